@@ -129,8 +129,8 @@ func (x *examination) readDirectories(ctx context.Context, found *compactedChain
 			s.Generation = a.Generation
 			s.Key = a.Key
 		}
-		for _, slice := range o.Directory.Slices {
-			if found.lostIndex {
+		if found.lostIndex {
+			for _, slice := range o.Directory.Slices {
 				x.stay(found, slice.Log, slice.Attachment).add(slice.Row(id))
 			}
 		}
@@ -166,14 +166,4 @@ func (x *examination) readLastBatches(ctx context.Context, found *compactedChain
 		})
 	}
 	return g.Wait()
-}
-
-// LastAppend returns the time of a log's last entry, if the log ends at end on a compacted chain.
-func (c *Changes) LastAppend(x fragment.SharedExtent, end fragment.LSN) (fragment.Micros, bool) {
-	found := c.compacted[x.Epoch]
-	if found == nil {
-		return 0, false
-	}
-	state := found.last[x.Log]
-	return state.Time, state.End == end
 }

@@ -1,5 +1,10 @@
 // Package copies finds intact copies of what a bucket has lost: in a backup, and among the objects that a lost one
-// has replaced. It writes nothing.
+// has replaced. It serves four tasks:
+//
+//   - [Open] checks that a backup shares its history with a bucket, and [Backup.Find] searches it.
+//   - A [Repair] lists what a bucket is to get from its backup, and copies that. Only it and [Take] write.
+//   - [Originals] finds the input of a cleaning whose base is damaged.
+//   - A [Reader] reads a damaged chain as a recovery would rebuild it.
 package copies
 
 import (

@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/bootnonce"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -29,6 +29,10 @@ const orphansMax = 64
 
 func otherHistory(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrOtherHistory, fmt.Sprintf(format, args...))
+}
+
+func otherStart(key string) error {
+	return otherHistory("another start of a node has written its %s, so it is of a clone, or the cluster's disks were rolled back", key)
 }
 
 func (b *Backup) checkHistory(ctx context.Context) error {
@@ -68,11 +72,12 @@ func (b *Backup) checkChains(ctx context.Context) error {
 			return err
 		}
 	}
+	claims, err := list(ctx, b.bucket, fragment.IncarnationsPrefix(), "")
+	if err != nil {
+		return err
+	}
 	incarnation := uint64(1)
-	for key, err := range b.bucket.List(ctx, fragment.IncarnationsPrefix(), "") {
-		if err != nil {
-			return errs.Object("list", fragment.IncarnationsPrefix(), err)
-		}
+	for _, key := range claims {
 		if n, err := fragment.ParseIncarnationKey(key); err == nil {
 			incarnation = n
 		}
@@ -85,12 +90,12 @@ func (b *Backup) checkChains(ctx context.Context) error {
 
 // epochs returns the chains of the backup's newest run, in order. Without its checkpoint, the record names the unsealed ones.
 func (b *Backup) epochs(ctx context.Context) ([]fragment.Epoch, error) {
-	s, err := b.view.Metadata(ctx)
-	if errs.Damaged(err) {
-		return slices.Sorted(maps.Keys(b.view.Tails())), nil
-	}
+	s, err := b.Metadata(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if s == nil {
+		return slices.Sorted(maps.Keys(b.view.Tails())), nil
 	}
 	var epochs []fragment.Epoch
 	for c := range s.Chains() {
@@ -115,7 +120,7 @@ func (b *Backup) compareChain(ctx context.Context, e fragment.Epoch) (same bool,
 		}
 		return b.compareBoot(ctx, theirs)
 	case ours.Head.Nonce != theirs.Head.Nonce:
-		return false, otherHistory("another start of a node has written its %s, so it is of a clone, or the cluster's disks were rolled back", ours.Key)
+		return false, otherStart(ours.Key)
 	}
 	return true, nil
 }
@@ -146,7 +151,7 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 	case ours.Nonce == opening.Head.Nonce.String():
 		return true, nil
 	case bootnonce.OfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
-		return false, otherHistory("another start of a node has written its %s, so it is of a clone, or the cluster's disks were rolled back", key)
+		return false, otherStart(key)
 	}
 	// The bucket has lost both objects, or that start was a clone's, which names another bucket.
 	theirs, err := readBoot(ctx, b.store, key)
@@ -163,39 +168,24 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 	return false, nil
 }
 
-// boot is what this package needs of an object under nodes/.
-type boot struct {
-	Nonce   string
-	Process struct {
-		Bucket string
-		Dir    string `json:"data_dir"`
-	}
-}
-
 // readBoot returns zeros for an object that is damaged or missing.
-func readBoot(ctx context.Context, store segment.Store, key string) (b boot, _ error) {
-	data, err := read(ctx, store, key)
-	if err != nil || json.Unmarshal(data, &b) != nil {
-		return boot{}, err
+func readBoot(ctx context.Context, store segment.Store, key string) (checked.BootRecord, error) {
+	record, _, err := checked.ReadRecord[checked.BootRecord](ctx, store, key, nil)
+	if errs.Damaged(err) {
+		return checked.BootRecord{}, nil
 	}
-	return b, nil
+	return record, err
 }
 
 // newestBoot returns the last start of a node that the bucket records.
-func (b *Backup) newestBoot(ctx context.Context, node string) (boot, error) {
-	newest := ""
-	for key, err := range b.bucket.List(ctx, fragment.NodePrefix(node), "") {
-		if err != nil {
-			return boot{}, errs.Object("list", fragment.NodePrefix(node), err)
-		}
+func (b *Backup) newestBoot(ctx context.Context, node string) (checked.BootRecord, error) {
+	keys, err := list(ctx, b.bucket, fragment.NodePrefix(node), "")
+	for _, key := range slices.Backward(keys) {
 		if _, _, err := fragment.ParseBootKey(key); err == nil {
-			newest = key
+			return readBoot(ctx, b.bucket, key)
 		}
 	}
-	if newest == "" {
-		return boot{}, nil
-	}
-	return readBoot(ctx, b.bucket, newest)
+	return checked.BootRecord{}, err
 }
 
 // sealInBucket returns the position of a chain's seal if that is before end, and otherwise 0.

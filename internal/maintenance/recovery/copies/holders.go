@@ -1,12 +1,14 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -73,14 +75,15 @@ func overlapping(cover []Holder, x Entries) []Holder {
 func without(wanted []Entries, holders []Holder) (rest []Entries) {
 	covers := make(map[stay][]Holder)
 	holders = slices.Clone(holders)
-	sort.SliceStable(holders, func(i, j int) bool { return holders[i].From < holders[j].From })
+	slices.SortStableFunc(holders, func(a, b Holder) int { return cmp.Compare(a.From, b.From) })
 	for _, h := range holders {
 		k := stay{h.Log, h.Attachment}
 		covers[k] = extend(covers[k], h)
 	}
 	for _, x := range wanted {
 		for _, h := range overlapping(covers[stay{x.Log, x.Attachment}], x) {
-			if before := x; x.From < h.From {
+			if x.From < h.From {
+				before := x
 				before.To = h.From
 				rest = append(rest, before)
 			}
@@ -91,4 +94,15 @@ func without(wanted []Entries, holders []Holder) (rest []Entries) {
 		}
 	}
 	return rest
+}
+
+// entriesIn returns the LSNs [from, to) of some extents.
+func entriesIn(extents []fragment.SharedExtent, from, to fragment.LSN) (all []Entries) {
+	for _, x := range extents {
+		part := Entries{Epoch: x.Epoch, Log: x.Log, Attachment: x.Attachment, From: max(from, x.First), To: min(to, cmp.Or(x.End, fsm.NoEnd))}
+		if part.From < part.To {
+			all = append(all, part)
+		}
+	}
+	return all
 }

@@ -3,12 +3,12 @@ package copies
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -20,26 +20,29 @@ type IntactRun struct {
 
 // OpenIntactRun returns nil if the backup has no such run, or has lost its metadata.
 func OpenIntactRun(ctx context.Context, store segment.Store) (*IntactRun, error) {
-	store = backup.AllObjects(store)
-	view, err := backup.OpenNewestKnown(ctx, store)
-	if err == nil && view.Run().Damaged > 0 {
-		var run backup.RunInfo
-		var found bool
-		if run, found, err = backup.LastIntactRun(ctx, store, view.Run()); err == nil && !found {
-			return nil, nil
-		}
-		if err == nil {
-			view, err = backup.OpenRun(ctx, store, run.ID)
-		}
-	}
-	var s *fsm.State
-	if err == nil {
-		s, err = view.Metadata(ctx)
-	}
-	switch {
-	case errs.Damaged(err), errors.Is(err, backup.ErrRunGone):
+	run, err := openIntactRun(ctx, backup.AllObjects(store))
+	if errs.Damaged(err) || errors.Is(err, backup.ErrRunGone) {
 		return nil, nil
-	case err != nil:
+	}
+	return run, err
+}
+
+func openIntactRun(ctx context.Context, store segment.Store) (*IntactRun, error) {
+	view, err := backup.OpenNewestKnown(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	if view.Run().Damaged > 0 {
+		run, found, err := backup.LastIntactRun(ctx, store, view.Run())
+		if err != nil || !found {
+			return nil, err
+		}
+		if view, err = backup.OpenRun(ctx, store, run.ID); err != nil {
+			return nil, err
+		}
+	}
+	s, err := view.Metadata(ctx)
+	if err != nil {
 		return nil, err
 	}
 	return &IntactRun{View: view, state: s}, nil
@@ -70,15 +73,15 @@ func (r *IntactRun) Restorable(ctx context.Context, l *fsm.Log, lost []fsm.Range
 	if old == nil {
 		return "", nil
 	}
-	var uncleaned Undo
+	var uncleaned []Entries
 	for _, x := range lost {
 		to := min(x.To, end)
 		if b := old.Base; b != nil && max(x.From, b.Start) < min(to, b.To) {
 			return old.Name, nil
 		}
-		uncleaned.need(slices.Concat(old.Shared(), sharedOf(old)), max(x.From, old.First), to)
+		uncleaned = append(uncleaned, entriesIn(chainmeta.StoredExtents(old), max(x.From, old.First), to)...)
 	}
-	holders, err := Holders(ctx, r.View, r.state.Cluster().ID, uncleaned.Entries)
+	holders, err := Holders(ctx, r.View, r.state.Cluster().ID, uncleaned)
 	if err != nil || len(holders) == 0 {
 		return "", err
 	}

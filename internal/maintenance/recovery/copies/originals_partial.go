@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
 
 // An undo with incomplete originals gives up the damaged base for good, and with it every copy of that base. So it
@@ -23,20 +24,22 @@ func (o *Originals) earlierInRun(u user) *fragment.Base {
 	if lineage := u.lineage(); old == nil || !slices.Contains(lineage[:min(len(lineage), 2)], old.ID) {
 		return nil
 	}
-	if b := old.Base; b == nil || b.Log >= u.Base.Log || b.To > min(end, u.Base.To) || b.Start > u.Start() {
+	b := old.Base
+	isEarlier := b != nil && b.Log < u.Base.Log && b.To <= min(end, u.Base.To)
+	if !isEarlier || b.Start > u.Start() {
 		return nil
 	}
-	return old.Base.Trimmed(u.Start())
+	return b.Trimmed(u.Start())
 }
 
 // mayGiveUp reports whether a log loses nothing with its base.
 func (o *Originals) mayGiveUp(ctx context.Context, u user) (bool, error) {
 	stored := o.bases[u.Base.Log]
-	if o.run == nil || stored == nil || o.run.Run().Time.Before(o.lastBackup.Truncate(time.Millisecond)) {
+	hasNewestBackup := o.run != nil && !o.run.Run().Time.Before(o.lastBackup.Truncate(time.Millisecond))
+	if !hasNewestBackup || stored == nil {
 		return false, nil
 	}
-	var blocks Undo
-	blocks.need(sharedOf(stored), 1, u.Base.Directory)
+	blocks := Undo{Entries: entriesIn(chainmeta.StoredExtents(stored), 1, u.Base.Directory)}
 	if err := o.locate(ctx, &blocks); err != nil {
 		return false, err
 	}

@@ -91,15 +91,10 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 	}
 	below := &withPacks{Store: r.store, packs: r.store}
 	if !isCopy && q.Seal == nil {
-		listed, err := segment.ListChain(ctx, r.store, e)
-		if err != nil {
+		var err error
+		if below.Store, err = asListed(ctx, r.store, e); err != nil {
 			return nil, err
 		}
-		end := uint64(1)
-		for _, run := range listed.Runs {
-			end = run.To
-		}
-		below.Store = reindex.Shortened(r.store, map[fragment.Epoch]uint64{e: end})
 	}
 	inMemory := overlay.New(below, overlay.Options{})
 	result, _, err := reindex.Run(ctx, inMemory, q)
@@ -107,21 +102,36 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 		return nil, err
 	}
 	statesLost := result.StatesLost
+
 	// The packs of later runs may repeat entries of this one. They come second, so that they move the end of no log.
 	hasLater := false
 	if isCopy {
-		hasLater, err = hasHiddenPacks(ctx, view, e)
+		if hasLater, err = hasHiddenPacks(ctx, view, e); err != nil {
+			return nil, err
+		}
 	}
 	if hasLater {
 		below.packs = backup.AllObjects(view)
-		seal := result.Seal
-		q.Cuts, q.Seal = result.Cuts, &seal
-		result, _, err = reindex.Run(ctx, inMemory, q)
+		q.Cuts = result.Cuts
+		q.Seal = new(result.Seal)
+		if result, _, err = reindex.Run(ctx, inMemory, q); err != nil {
+			return nil, err
+		}
 	}
+	return &rebuilt{store: inMemory, view: segment.View{Chain: q.Chain, Cuts: result.Cuts, Sealed: &result.Seal}, statesLost: statesLost}, nil
+}
+
+// asListed returns a store in which an open chain ends with the objects that it has now.
+func asListed(ctx context.Context, store segment.Store, e fragment.Epoch) (segment.Store, error) {
+	listed, err := segment.ListChain(ctx, store, e)
 	if err != nil {
 		return nil, err
 	}
-	return &rebuilt{store: inMemory, view: segment.View{Chain: q.Chain, Cuts: result.Cuts, Sealed: &result.Seal}, statesLost: statesLost}, nil
+	end := uint64(1)
+	if n := len(listed.Runs); n > 0 {
+		end = listed.Runs[n-1].To
+	}
+	return reindex.Shortened(store, map[fragment.Epoch]uint64{e: end}), nil
 }
 
 // hasHiddenPacks reports whether a copy has packs of a chain that a view does not show.
