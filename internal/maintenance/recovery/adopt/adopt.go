@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -19,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -29,12 +27,12 @@ import (
 // still be assigning more. None may be reused: clients keep log ids, and epochs and
 // attachments distinguish an old node's writes from new ones.
 const (
-	epochsLeap      = 1 << 20
-	logsLeap        = 1 << 20
-	attachmentsLeap = 1 << 16 // of 2³²
-	// generationsLeap does the same for a log's generation. It fences the exclusive writers of
+	epochsSkipped      = 1 << 20
+	logsSkipped        = 1 << 20
+	attachmentsSkipped = 1 << 16 // of 2³²
+	// generationsSkipped does the same for a log's generation. It fences the exclusive writers of
 	// earlier incarnations, which must open the log again.
-	generationsLeap = 1 << 10
+	generationsSkipped = 1 << 10
 )
 
 // Found is what the bucket holds beyond the metadata.
@@ -106,7 +104,7 @@ type Input struct {
 	Preview bool
 }
 
-// adoption is the state of one Run. Its steps change the embedded copy of the base.
+// adoption is the state of one Run. Its steps change a copy of the base.
 type adoption struct {
 	state        *fsm.State
 	in           Input
@@ -143,23 +141,61 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 	return a.state, a.report, nil
 }
 
+// steps returns the steps of an adoption, in order.
 func (a *adoption) steps(ctx context.Context) []func() error {
-	losses := func() error { return a.losses(ctx) }
+	reading := func(step func(context.Context) error) func() error {
+		return func() error { return step(ctx) }
+	}
+	sealChains := []func() error{
+		a.addCuts,
+		a.beginIncarnation,
+		a.removeUnknownNodes,
+		a.adoptChains,
+		a.recordSeals,
+		a.acceptJournalGaps,
+	}
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.resumeTokens, a.fitJournals, a.state.Check, losses}
+		return append(sealChains,
+			a.resumeTokens,
+			a.fitJournals,
+			a.checkState,
+			reading(a.findLosses),
+		)
 	}
-	setBack := func() error { return a.setBack(ctx) }
-	return []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.acceptJournalGaps, a.replaceIndexes, a.findSnapshotLogs, a.joinStays, a.logs,
-		func() error { return a.followCollection(ctx) }, a.topics, a.imports,
-		func() error { return a.snapshots(ctx) }, func() error { return a.undoCleanings(ctx) },
-		a.bases, a.retireCollected, a.fitJournals,
-		func() error { return a.uncoverEntries(ctx) }, a.pause,
-		func() error { return a.state.Check() }, losses, a.reportGaps, func() error { return a.addMissingBases(ctx) }, setBack,
-		func() error { return a.pauseRetention(ctx) }, a.restartTrashWindow, a.defaultTrashWindow,
-		func() error { return a.listStatesLost(ctx) }, func() error { return a.markUnknownValues(ctx) },
-	}
+	return append(sealChains,
+		a.replaceIndexes,
+
+		// Bring the logs up to date with the bucket.
+		a.findSnapshotLogs,
+		a.joinStays,
+		a.adoptLogs,
+		reading(a.followCollection),
+		a.completeTopics,
+		a.promoteImports,
+		reading(a.reconcileSnapshots),
+		reading(a.undoCleanings),
+		a.deleteUnusedBases,
+		a.retireCollected,
+		a.fitJournals,
+		reading(a.uncoverEntries),
+		a.pauseCollection,
+		a.checkState,
+
+		// Report what is lost, and keep the cluster from deleting more before the operator has looked.
+		reading(a.findLosses),
+		a.reportGaps,
+		reading(a.addMissingBases),
+		reading(a.setBackPositions),
+		reading(a.pauseRetention),
+		a.restartTrashWindow,
+		a.defaultTrashWindow,
+		reading(a.listStatesLost),
+		reading(a.markUnknownValues),
+	)
 }
+
+// checkState checks the invariants of the metadata. Earlier steps may have replaced a.state.
+func (a *adoption) checkState() error { return a.state.Check() }
 
 // clone returns a deep, packed copy of a state.
 func clone(s *fsm.State) (copied *fsm.State, err error) {
@@ -171,11 +207,21 @@ func clone(s *fsm.State) (copied *fsm.State, err error) {
 	return fsm.RestorePacked(out)
 }
 
-// do applies a command at the next index. A refusal is returned as an error.
-func (a *adoption) do(c *fsmpb.Command) error {
+// apply applies a command at the next index. A refusal is returned as an error.
+func (a *adoption) apply(c *fsmpb.Command) error {
 	a.index++
 	res, err := a.state.Apply(a.index, c)
 	return cmp.Or(err, res.Err)
+}
+
+// applyAll stops at the first command that is refused.
+func (a *adoption) applyAll(commands []*fsmpb.Command) error {
+	for _, c := range commands {
+		if err := a.apply(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // indexStays groups the stays by log and by attachment. A cluster never assigns an attachment
@@ -199,15 +245,15 @@ func (a *adoption) indexStays() {
 	}
 }
 
-// cuts adds the found cuts to the chains that the base has as open. It must run before begin,
+// addCuts adds the found cuts to the chains that the base has as open. It must run before beginIncarnation,
 // after which no chain is open and cuts are refused.
-func (a *adoption) cuts() error {
+func (a *adoption) addCuts() error {
 	for _, x := range a.in.Found.Chains {
 		if c, ok := a.state.Chain(x.Epoch); !ok || c.State != fsm.ChainOpen {
 			continue
 		}
 		for _, cut := range a.in.Found.Cuts[x.Epoch] {
-			if err := a.do(fsm.NewAddCut(x.Epoch, cut)); err != nil {
+			if err := a.apply(fsm.NewAddCut(x.Epoch, cut)); err != nil {
 				return fmt.Errorf("add a cut of chain %d: %w", uint64(x.Epoch), err)
 			}
 		}
@@ -215,113 +261,54 @@ func (a *adoption) cuts() error {
 	return nil
 }
 
-// begin starts the new incarnation, with the new node as its only member. It also raises the
-// feature level to what the chains' openings record, or their content requires.
-func (a *adoption) begin() error {
+// beginIncarnation starts the new incarnation, with the new node as its only member. It also raises the
+// feature level to what the bucket proves.
+func (a *adoption) beginIncarnation() error {
 	me := a.in.Node.Identity
-	epoch := a.state.HighestEpoch()
-	log := a.state.HighestLog()
-	attachment := a.state.HighestAttachment()
-	if l := a.in.Local; l != nil {
-		epoch, log, attachment = max(epoch, l.HighestEpoch()), max(log, l.HighestLog()), max(attachment, l.HighestAttachment())
+	epoch, log, attachment := a.highestKnown()
+	epoch += epochsSkipped
+	log += logsSkipped
+	attachment += min(attachmentsSkipped, fsm.AttachmentMax-min(attachment, fsm.AttachmentMax))
+	for a.state.Cluster().Incarnation < a.in.Incarnation {
+		c := fsm.NewNextIncarnation(a.state.Cluster().Incarnation, epoch, log, attachment, []string{me}, me)
+		if err := a.apply(c); err != nil {
+			return fmt.Errorf("begin the next incarnation: %w", err)
+		}
+	}
+	if err := a.apply(fsm.NewRegisterBoot(a.in.Node)); err != nil {
+		return fmt.Errorf("register node %s: %w", me, err)
+	}
+	a.report.Incarnation = a.state.Cluster().Incarnation
+	return a.raiseLevel(a.provenLevel())
+}
+
+// highestKnown returns the highest numbers that any metadata or the bucket show to be assigned.
+func (a *adoption) highestKnown() (epoch fragment.Epoch, log fragment.LogID, attachment fragment.Attachment) {
+	for _, s := range []*fsm.State{a.state, a.in.Local} {
+		if s != nil {
+			epoch = max(epoch, s.HighestEpoch())
+			log = max(log, s.HighestLog())
+			attachment = max(attachment, s.HighestAttachment())
+		}
 	}
 	for _, c := range a.in.Found.Chains {
 		epoch = max(epoch, c.Epoch)
 	}
 	for _, s := range a.byAttachment {
-		log, attachment = max(log, s.Log), max(attachment, s.Attachment)
+		log = max(log, s.Log)
+		attachment = max(attachment, s.Attachment)
 	}
-	attachment += min(attachmentsLeap, fsm.AttachmentMax-min(attachment, fsm.AttachmentMax))
-	for a.state.Cluster().Incarnation < a.in.Incarnation {
-		c := fsm.NewNextIncarnation(a.state.Cluster().Incarnation, epoch+epochsLeap, log+logsLeap, attachment, []string{me}, me)
-		if err := a.do(c); err != nil {
-			return fmt.Errorf("begin the next incarnation: %w", err)
-		}
-	}
-	if err := a.do(fsm.NewRegisterBoot(a.in.Node)); err != nil {
-		return fmt.Errorf("register node %s: %w", me, err)
-	}
-	level := a.in.Level
-	if a.outdated() {
-		level = max(level, fsm.LevelCollection)
-	}
-	for _, c := range a.in.Found.Chains {
-		level = max(level, c.Level)
-		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
-			level = max(level, fsm.LevelJournal)
-		}
-		if c.StreamFloors {
-			level = max(level, streams.LevelManyProducers)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return !s.Key.IsZero() }) {
-			level = max(level, fsm.LevelEncryption)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool {
-			return s.Attached != nil && (s.Attached.Cleaning != nil || fsm.IsBase(s.Attached.Name))
-		}) {
-			level = max(level, fsm.LevelCleaning)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool {
-			return s.Attached != nil && strings.HasPrefix(s.Attached.Name, fsm.TransactionLogsPrefix)
-		}) {
-			level = max(level, fsm.LevelTransactions)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && isSnapshotData(s.Attached.Name) }) {
-			level = max(level, fsm.LevelSnapshots)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Import != nil }) {
-			level = max(level, fsm.LevelImports)
-		}
-		if c.Kafka {
-			level = max(level, fsm.LevelTopics)
-		}
-		// A slice with Kafka batches has record times, unless it also has entries from before the
-		// upgrade. Then a later slice has them, or it is the last of its stay.
-		if c.RecordTimes || slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.KafkaBatches }) {
-			level = max(level, fsm.LevelKafkaBatches)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.KeyVersions }) {
-			level = max(level, fsm.LevelKeyOwner)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Fork != nil }) {
-			level = max(level, fsm.LevelForks)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && fsm.Internal(s.Attached.Name) }) {
-			level = max(level, fsm.LevelCursors)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool {
-			return s.Attached != nil && strings.HasPrefix(s.Attached.Name, fsm.GroupLogsPrefix)
-		}) {
-			level = max(level, fsm.LevelGroups)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Generation.Term() != 0 }) {
-			level = max(level, fsm.LevelTerms)
-		}
-		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Term64 != 0 }) {
-			level = max(level, fsm.LevelTerms64)
-		}
-	}
-	a.report.Incarnation = a.state.Cluster().Incarnation
-	return a.raiseLevel(level)
+	return epoch, log, attachment
 }
 
-// raiseLevel sets a feature level that the bucket proves, unless the metadata have it.
-func (a *adoption) raiseLevel(level uint64) error {
-	if have := a.state.Cluster().Feature; have < level {
-		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {
-			return fmt.Errorf("raise the feature level to %d: %w", level, err)
-		}
-	}
-	return nil
-}
-
-// pause stops garbage collection after a conflict. A log that could not be adopted looks
+// pauseCollection stops garbage collection after a conflict. A log that could not be adopted looks
 // deleted, and the collector would delete its entries. With outdated metadata, so may a lost range look trimmed.
-func (a *adoption) pause() error {
-	if len(a.report.Conflicts) == 0 && !a.outdated() || a.state.Require(fsm.LevelCollection) != nil {
+func (a *adoption) pauseCollection() error {
+	atRisk := len(a.report.Conflicts) > 0 || a.outdated()
+	if !atRisk || a.state.Require(fsm.LevelCollection) != nil {
 		return nil
 	}
-	return a.do(fsm.NewPauseCollection(true))
+	return a.apply(fsm.NewPauseCollection(true))
 }
 
 // removeUnknownNodes records as removed each node that the bucket knows and the metadata does
@@ -332,10 +319,10 @@ func (a *adoption) removeUnknownNodes() error {
 			continue
 		}
 		n := fsm.Node{Identity: identity, Name: identity, Boot: a.in.Boots[identity], Feature: fsm.FeatureLevel}
-		if err := a.do(fsm.NewRegisterBoot(n)); err != nil {
+		if err := a.apply(fsm.NewRegisterBoot(n)); err != nil {
 			return fmt.Errorf("register node %s: %w", identity, err)
 		}
-		if err := a.do(fsm.NewRemoveNode(identity)); err != nil {
+		if err := a.apply(fsm.NewRemoveNode(identity)); err != nil {
 			return fmt.Errorf("remove node %s: %w", identity, err)
 		}
 		a.report.removed(identity)
@@ -343,15 +330,12 @@ func (a *adoption) removeUnknownNodes() error {
 	return nil
 }
 
-// unknownNode is recorded as the writer of a chain whose opening is missing.
-const unknownNode = reindex.UnknownNode
-
-// chains adds the chains that the metadata lacks, and then all seals.
-func (a *adoption) chains() error {
+// adoptChains adds the chains that the metadata lacks.
+func (a *adoption) adoptChains() error {
 	for _, x := range a.in.Found.Chains {
 		c, known := a.state.Chain(x.Epoch)
 		switch {
-		case known && x.Opening != nil && c.Node != unknownNode && (x.Opening.Node != c.Node || x.Opening.Boot != c.Boot):
+		case known && hasOtherWriter(c, x.Opening):
 			return fmt.Errorf("chain %d was opened by boot %d of node %s, the metadata say boot %d of node %s: "+
 				"they are not this cluster's past; use other metadata, or a new data directory and none",
 				uint64(x.Epoch), x.Opening.Boot, x.Opening.Node, c.Boot, c.Node)
@@ -359,43 +343,58 @@ func (a *adoption) chains() error {
 			continue // an unwritten chain needs no record, since its epoch is never reused
 		}
 		adopted := fsm.Chain{
-			Epoch: x.Epoch, Node: unknownNode, Boot: 1, Incarnation: max(x.Incarnation, 1), Window: fsm.WindowMax, Kind: fsm.KindObjects,
+			Epoch: x.Epoch, Node: reindex.UnknownNode, Boot: 1, Incarnation: max(x.Incarnation, 1), Window: fsm.WindowMax, Kind: fsm.KindObjects,
 			Sealer: a.in.Node.Identity, Cuts: a.in.Found.Cuts[x.Epoch],
 		}
 		if o := x.Opening; o != nil {
-			adopted.Node, adopted.Boot, adopted.Window = o.Node, o.Boot, max(o.Window, 1)
+			adopted.Node = o.Node
+			adopted.Boot = o.Boot
+			adopted.Window = max(o.Window, 1)
 		}
-		if err := a.do(fsm.NewAdoptChain(adopted)); err != nil {
+		if err := a.apply(fsm.NewAdoptChain(adopted)); err != nil {
 			return fmt.Errorf("adopt chain %d: %w", uint64(x.Epoch), err)
 		}
 		a.report.ChainsAdopted++
 	}
-	return a.seals()
+	return nil
 }
 
-// seals records the seal of every unsealed chain. If a preview has none for a chain, it assumes
-// one where a sealer would put it, with an index key that does not exist. A reader then
-// rebuilds the index from the chain, and caches it under that key.
-func (a *adoption) seals() error {
+// hasOtherWriter reports whether the metadata contradict a chain's opening, which may be nil.
+func hasOtherWriter(c *fsm.Chain, o *fragment.Opening) bool {
+	if o == nil || c.Node == reindex.UnknownNode {
+		return false
+	}
+	return o.Node != c.Node || o.Boot != c.Boot
+}
+
+// recordSeals records the seal of every unsealed chain.
+func (a *adoption) recordSeals() error {
 	ends := make(map[fragment.Epoch]uint64)
 	for _, x := range a.in.Found.Chains {
 		ends[x.Epoch] = max(x.End, x.Durable+1)
 	}
 	for _, c := range slices.Collect(a.state.Unsealed()) {
-		s, ok := a.in.Found.Seals[c.Epoch]
-		if a.in.Preview && !ok {
-			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview-" + c.Epoch.String(), Size: 1}}, true
-			if n := len(c.Cuts); n > 0 {
-				s.At = max(s.At, c.Cuts[n-1].To)
-			}
-		}
-		if !ok {
+		s, sealed := a.in.Found.Seals[c.Epoch]
+		if !sealed && !a.in.Preview {
 			return fmt.Errorf("chain %d is not sealed", uint64(c.Epoch))
 		}
-		if err := a.do(fsm.NewSeal(c.Epoch, s)); err != nil {
+		if !sealed {
+			s = assumedSeal(c, ends[c.Epoch])
+		}
+		if err := a.apply(fsm.NewSeal(c.Epoch, s)); err != nil {
 			return fmt.Errorf("seal chain %d: %w", uint64(c.Epoch), err)
 		}
 		a.report.ChainsSealed++
 	}
 	return nil
+}
+
+// assumedSeal returns a seal for a preview, where a sealer would put it. Its index does not exist, so a reader
+// rebuilds that from the chain, and caches it under its key.
+func assumedSeal(c *fsm.Chain, end uint64) fsm.Seal {
+	at := max(end, c.DurableHint+1)
+	if n := len(c.Cuts); n > 0 {
+		at = max(at, c.Cuts[n-1].To)
+	}
+	return fsm.Seal{At: at, Index: reindex.MissingIndex("preview-" + c.Epoch.String())}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
-// bases deletes the bases that no log uses, and reports those that the bucket lacks.
+// deleteUnusedBases deletes the bases that no log uses, and reports those that the bucket lacks.
 //
 // A cleaning that the metadata do not know is undone by this. Nothing that they need was collected,
 // so the log still has that cleaning's input. A backup may lack a part of its output.
-func (a *adoption) bases() error {
+func (a *adoption) deleteUnusedBases() error {
 	for _, l := range slices.Collect(a.state.Logs("")) {
 		if _, there := a.state.Log(l.Base.ID()); l.Base != nil && !there {
 			a.report.lose(l, l.Start(), l.First)

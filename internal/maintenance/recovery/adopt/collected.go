@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
 
 // These steps do nothing unless collection has deleted objects that the base needs: see package collected.
@@ -27,7 +28,8 @@ func (a *adoption) joinStays() error {
 		if l, known := a.state.Log(id); known {
 			var attached bool
 			last, attached = l.Last()
-			if end = last.End; !attached {
+			end = last.End
+			if !attached {
 				end = l.Origin()
 			}
 		}
@@ -35,10 +37,12 @@ func (a *adoption) joinStays() error {
 			if s.Attachment > last.Attachment && end != 0 {
 				stays[i].First = min(s.First, end)
 			}
-			if s.Attachment < last.Attachment || s.Attachment == last.Attachment && last.End != 0 {
+			endedInBase := s.Attachment < last.Attachment || s.Attachment == last.Attachment && last.End != 0
+			if endedInBase {
 				continue
 			}
-			if end = s.End; s.Missing {
+			end = s.End
+			if s.Missing {
 				end = 0
 			}
 		}
@@ -65,7 +69,7 @@ type remains struct {
 
 func (a *adoption) remainsOf(l *fsm.Log) *remains {
 	r := &remains{log: l}
-	for _, x := range storedExtents(l) {
+	for _, x := range chainmeta.StoredExtents(l) {
 		within := fsm.Range{From: max(x.First, l.First), To: cmp.Or(x.End, fsm.NoEnd)}
 		kept, certain := a.in.Found.Collected.Kept(x)
 		if s, found := a.byAttachment[x.Attachment]; found && certain { // the extent may span stays that are collected
@@ -99,8 +103,8 @@ func (r *remains) gaps() (gaps []fsm.Range) {
 	return gaps
 }
 
-// whole returns the LSN after the last gap, or the trim point if there is none.
-func (r *remains) whole() fragment.LSN {
+// afterGaps returns the LSN after the last gap, or the trim point if there is none.
+func (r *remains) afterGaps() fragment.LSN {
 	if gaps := r.gaps(); len(gaps) > 0 {
 		return gaps[len(gaps)-1].To
 	}
@@ -118,22 +122,10 @@ func (a *adoption) followCollection(ctx context.Context) error {
 		return err
 	}
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
-	var all []*remains
-	for _, l := range slices.Collect(a.state.Logs("")) {
-		r := a.remainsOf(l.Unpacked())
-		isData := fsm.IsBase(l.Name) || isSnapshotData(l.Name) // these are deleted, but never trimmed
-		if len(r.ranges) == 0 || isData && r.whole() > 1 {
-			if err := a.dropCollected(l); err != nil {
-				return err
-			}
-			continue
-		}
-		var err error
-		if r.end, err = logs.End(ctx, l); err != nil {
-			return err
-		}
-		all = append(all, r)
+	defer logs.close()
+	all, err := a.findRemains(ctx, logs)
+	if err != nil {
+		return err
 	}
 	bases, err := a.findBases(ctx, logs, all)
 	if err != nil {
@@ -156,12 +148,32 @@ func (a *adoption) followCollection(ctx context.Context) error {
 		return err
 	}
 	a.reportMissingKeys(all)
-	a.reportAgain()
+	a.updateReport()
 	return nil
 }
 
-// reportAgain corrects what the adoption has reported of the logs that were trimmed, deleted or renamed since.
-func (a *adoption) reportAgain() {
+// findRemains returns what collection has left of each log. It deletes the logs that have nothing left, and the
+// bases and snapshots that are incomplete.
+func (a *adoption) findRemains(ctx context.Context, logs *sealedLogs) (all []*remains, err error) {
+	for _, l := range slices.Collect(a.state.Logs("")) {
+		r := a.remainsOf(l.Unpacked())
+		isData := fsm.IsBase(l.Name) || isSnapshotData(l.Name) // these are deleted, but never trimmed
+		if len(r.ranges) == 0 || isData && r.afterGaps() > 1 {
+			if err := a.dropCollected(l); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		if r.end, err = logs.End(ctx, l); err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// updateReport corrects what the adoption has reported of the logs that were trimmed, deleted or renamed since.
+func (a *adoption) updateReport() {
 	var logs []RecoveredLog
 	void := make(map[string]bool)
 	for _, x := range a.report.Logs {
@@ -190,7 +202,7 @@ func (a *adoption) purgeCollectedItems() error {
 	if len(purged) == 0 {
 		return nil
 	}
-	return a.do(fsm.NewPurgeTrash(purged))
+	return a.apply(fsm.NewPurgeTrash(purged))
 }
 
 // lacksEntries reports whether any entry of a log is gone, or any of its base.
@@ -221,7 +233,10 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	l := current.Unpacked()
 	next := *l
 	next.First = r.first
-	switch cleaned := l.Base != nil || l.Config.Compaction.Enabled; {
+	cleaned := l.Base != nil || l.Config.Compaction.Enabled
+	newAndNameless := hasSubstituteName(l) && l.ID > a.in.Base.HighestLog()
+	noEntryLeft := r.end != 0 && r.first >= r.end
+	switch {
 	case base != nil:
 		next.Base = base.Trimmed(l.Start())
 		next.First = base.To
@@ -231,7 +246,7 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	case cleaned && next.First > l.First:
 		// Readers must not take the later entries for all keys. No log has this id, so they report a loss.
 		next.Base = &fragment.Base{Log: a.state.HighestLog(), Directory: 2, Tail: 3, From: l.Start(), Start: l.Start(), To: next.First}
-	case l.Name == substituteName(l.ID) && l.ID > a.in.Base.HighestLog() && next.First >= r.end && r.end != 0:
+	case newAndNameless && noEntryLeft:
 		return false, a.dropCollected(l)
 	}
 	for _, gap := range r.gaps() {
@@ -242,47 +257,61 @@ func (a *adoption) trimCollected(r *remains, base *fragment.Base) (bool, error) 
 	if next.Start() > l.Start() {
 		a.report.Collected = append(a.report.Collected, LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: next.Start()})
 	}
-	return r.whole() > l.First, a.replace(l, next)
+	return r.afterGaps() > l.First, a.applyTrim(l, next)
 }
 
-// replace gives a log the trim point and the base of next, and drops what lies before them.
-func (a *adoption) replace(l *fsm.Log, next fsm.Log) error {
-	for _, x := range l.Snapshots {
-		current, _ := a.state.Log(l.ID)
-		_, hasData := a.state.Log(x.Data)
-		if hasData && x.KeepFrom >= next.Start() || !slices.Contains(current.Snapshots, x) {
-			continue
-		}
-		if err := a.do(fsm.NewDeleteSnapshot(l.ID, x.Data)); err != nil {
-			return err
-		}
-	}
-	for _, h := range l.Holds {
-		if h.From >= next.Start() {
-			continue
-		}
-		if err := a.do(fsm.NewSetHold(l.ID, h.Name, next.Start())); err != nil {
-			return err
-		}
+// applyTrim gives a log the trim point and the base of next, and drops what lies before them.
+func (a *adoption) applyTrim(l *fsm.Log, next fsm.Log) error {
+	if err := a.releaseBefore(l, next.Start()); err != nil {
+		return err
 	}
 	if len(next.Extents) > 0 {
 		next.Extents = keptExtents(next.Extents, next.OwnFirst())
 	}
-	onRetired := len(next.Extents) == 2 && next.Extents[0].End <= next.First && a.in.Found.Collected.IsRetired(next.Extents[0].Epoch)
+	firstIsTrimmed := len(next.Extents) == 2 && next.Extents[0].End <= next.First
+	onRetired := firstIsTrimmed && a.in.Found.Collected.IsRetired(next.Extents[0].Epoch)
 	if onRetired { // it was not among the log's last two
 		next.Extents = next.Extents[1:]
 	}
-	// That command keeps all other fields, but it neither sets a base nor drops one of the last two extents.
+	// NewAdoptExtents keeps all other fields, but it neither sets a base nor drops one of the last two extents.
 	onlyTrims := next.Base == nil || next.Base == l.Base
-	if onlyTrims && !onRetired && (next.First == l.First || a.do(fsm.NewAdoptExtents(fsm.Log{ID: l.ID, First: next.First}, 0, false)) == nil) {
-		return nil
+	if onlyTrims && !onRetired {
+		if next.First == l.First {
+			return nil
+		}
+		if refused := a.apply(fsm.NewAdoptExtents(fsm.Log{ID: l.ID, First: next.First}, 0, false)); refused == nil {
+			return nil
+		}
 	}
 	l, _ = a.state.Log(l.ID)
-	next.Holds, next.Snapshots = l.Holds, l.Snapshots
-	if err := a.remove(l); err != nil {
-		return err
+	next.Holds = l.Holds
+	next.Snapshots = l.Snapshots
+	return a.replace(l, next)
+}
+
+// releaseBefore deletes the snapshots of a log that need entries before start or have lost their data, and moves its
+// holds up to start.
+func (a *adoption) releaseBefore(l *fsm.Log, start fragment.LSN) error {
+	for _, x := range l.Snapshots {
+		current, _ := a.state.Log(l.ID)
+		_, hasData := a.state.Log(x.Data)
+		usable := hasData && x.KeepFrom >= start
+		if usable || !slices.Contains(current.Snapshots, x) {
+			continue
+		}
+		if err := a.apply(fsm.NewDeleteSnapshot(l.ID, x.Data)); err != nil {
+			return err
+		}
 	}
-	return a.put(next)
+	for _, h := range l.Holds {
+		if h.From >= start {
+			continue
+		}
+		if err := a.apply(fsm.NewSetHold(l.ID, h.Name, start)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // retireCollected retires the chains that collection has emptied, unless a log has lost entries there.
@@ -290,7 +319,7 @@ func (a *adoption) retireCollected() error {
 	if !a.outdated() {
 		return nil
 	}
-	return a.do(fsm.NewRetireChains(a.in.Found.Collected.Retired()))
+	return a.apply(fsm.NewRetireChains(a.in.Found.Collected.Retired()))
 }
 
 // reportGaps adds the gaps after intact entries to the losses, unless the search for those has found them.
@@ -300,7 +329,8 @@ func (a *adoption) reportGaps() error {
 		found[x.ID] = append(found[x.ID], x)
 	}
 	for _, gap := range a.gaps {
-		if !slices.ContainsFunc(found[gap.ID], func(x LostRange) bool { return x.From < gap.To && gap.From < cmp.Or(x.To, fsm.NoEnd) }) {
+		overlaps := func(x LostRange) bool { return x.From < gap.To && gap.From < cmp.Or(x.To, fsm.NoEnd) }
+		if !slices.ContainsFunc(found[gap.ID], overlaps) {
 			a.report.Lost = append(a.report.Lost, gap)
 		}
 	}

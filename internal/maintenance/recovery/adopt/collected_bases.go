@@ -6,14 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/security/keys"
 )
@@ -23,8 +22,8 @@ import (
 func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remains) (found []*fragment.Base, _ error) {
 	for _, r := range all {
 		l := r.log
-		mayBeBase := fsm.IsBase(l.Name) || l.Name == substituteName(l.ID)
-		if !mayBeBase || a.usedByItsMaker(l.ID) || r.whole() > 1 {
+		mayBeBase := fsm.IsBase(l.Name) || hasSubstituteName(l)
+		if !mayBeBase || a.usedByItsOwner(l.ID) || r.afterGaps() > 1 {
 			continue
 		}
 		b := &base.Base{Base: fragment.Base{Log: l.ID, Key: l.Config.Key, Tail: r.end}}
@@ -52,7 +51,7 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 // serveLeftBases serves the bases that an earlier recovery could not read, and has left as logs of blocks.
 func (a *adoption) serveLeftBases(ctx context.Context) error {
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
+	defer logs.close()
 	var all []*remains
 	for l := range a.state.Logs(substitutePrefix) {
 		limited := l.Config.RetentionAge != 0 || l.Config.RetentionBytes != 0 || l.Config.Compaction.Enabled
@@ -73,12 +72,12 @@ func (a *adoption) serveLeftBases(ctx context.Context) error {
 	if err := a.keepDataLogs(all, bases, nil, nil); err != nil {
 		return err
 	}
-	a.reportAgain()
+	a.updateReport()
 	return nil
 }
 
-// usedByItsMaker reports whether a log that is older than a base has it. Younger ones are forks.
-func (a *adoption) usedByItsMaker(id fragment.LogID) bool {
+// usedByItsOwner reports whether a log that is older than a base has it. Younger ones are forks.
+func (a *adoption) usedByItsOwner(id fragment.LogID) bool {
 	oldest := a.state.BaseUser(id)
 	return oldest != nil && oldest.ID < id
 }
@@ -90,7 +89,7 @@ func (a *adoption) matchBases(ctx context.Context, logs *sealedLogs, all []*rema
 	for _, r := range all {
 		_, there := a.state.Log(r.log.Base.ID())
 		r.baseGone = r.log.Base != nil && !there
-		if r.baseGone || r.whole() > r.log.First {
+		if r.baseGone || r.afterGaps() > r.log.First {
 			incomplete = append(incomplete, r)
 		} else {
 			intact = append(intact, r)
@@ -120,13 +119,10 @@ func (a *adoption) matchBases(ctx context.Context, logs *sealedLogs, all []*rema
 
 // dataOwner returns the log that a base or the data of a snapshot is named after.
 func dataOwner(name string) (fragment.LogID, bool) {
-	rest, isBase := strings.CutPrefix(name, fsm.BasePrefix)
-	if !isBase {
-		return fsm.SnapshotOwner(name)
+	if fsm.IsBase(name) {
+		return copies.BaseOwner(name)
 	}
-	owner, _, _ := strings.Cut(rest, "/")
-	id, err := strconv.ParseUint(owner, 10, 64)
-	return fragment.LogID(id), err == nil
+	return fsm.SnapshotOwner(name)
 }
 
 // keepDataLogs keeps the bases and snapshots that may stand for collected entries, because later steps delete those that
@@ -162,7 +158,8 @@ func (a *adoption) keepDataLogs(all []*remains, bases []*fragment.Base, matched 
 		encrypted[r.log.ID] = r.keyErr != nil
 	}
 	for _, l := range slices.Collect(a.state.Logs(fsm.InternalPrefix)) {
-		if keep := needed(l) || encrypted[l.ID] && unclaimed(l); !keep || a.state.InUse(l.ID) {
+		keep := needed(l) || encrypted[l.ID] && unclaimed(l)
+		if !keep || a.state.InUse(l.ID) {
 			continue
 		}
 		owner, _ := dataOwner(l.Name)
@@ -181,13 +178,10 @@ func (a *adoption) serveBase(b *fragment.Base, source fragment.Ancestor) error {
 		First: b.To, Base: b, Fork: &fragment.Fork{At: b.To, Time: b.Appended, Ancestors: []fragment.Ancestor{source}},
 	}
 	l.Name = substituteName(l.ID)
-	if err := a.do(fsm.NewCreateLog(l.Name, l.Config, l.Created)); err != nil { // only this gives out an id
+	if err := a.apply(fsm.NewCreateLog(l.Name, l.Config, l.Created)); err != nil { // only this gives out an id
 		return err
 	}
-	if err := a.remove(&l); err != nil {
-		return err
-	}
-	if err := a.put(l); err != nil {
+	if err := a.replace(&l, l); err != nil {
 		return err
 	}
 	a.report.Logs = append(a.report.Logs, RecoveredLog{Name: l.Name, ID: l.ID, State: logAdopted, Tail: b.To})
@@ -198,8 +192,5 @@ func (a *adoption) serveBase(b *fragment.Base, source fragment.Ancestor) error {
 func (a *adoption) rename(l *fsm.Log, name string) error {
 	renamed := *l.Unpacked()
 	renamed.Name = name
-	if err := a.remove(l); err != nil {
-		return err
-	}
-	return a.put(renamed)
+	return a.replace(l, renamed)
 }

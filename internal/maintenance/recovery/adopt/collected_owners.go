@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -40,10 +41,11 @@ func (a *adoption) ownerOf(ctx context.Context, logs *sealedLogs, l *fsm.Log, b 
 // appendOwners adds the candidates that a base fits, until there are two owners.
 func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fsm.Log, b *fragment.Base, candidates []*remains) ([]baseOwner, error) {
 	named, hasName := dataOwner(l.Name)
-	heir := s.adoption.state.BaseUser(l.ID)
+	user := s.adoption.state.BaseUser(l.ID)
 	for _, r := range candidates {
-		fits := r.log.ID < l.ID && r.whole() <= b.To && b.To <= r.end && r.log.Start() < b.To && r.mayHaveKey(b.Key)
-		if !fits || hasName && r.log.ID != named || heir != nil && !mayDescendFrom(heir, r.log.ID) {
+		otherName := hasName && r.log.ID != named
+		otherLineage := user != nil && !mayDescendFrom(user, r.log.ID)
+		if !r.fits(b) || otherName || otherLineage {
 			continue
 		}
 		if hasName {
@@ -53,7 +55,7 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 		if err != nil {
 			return nil, fmt.Errorf("compare log %s with the cleaned entries in log %s: %w", r.log.Name, l.Name, err)
 		}
-		mayBeCleaned := r.log.Config.Compaction.Enabled || r.baseGone || r.log.Name == substituteName(r.log.ID)
+		mayBeCleaned := r.log.Config.Compaction.Enabled || r.baseGone || hasSubstituteName(r.log)
 		if same || !known && mayBeCleaned {
 			owners = append(owners, baseOwner{r, same})
 		}
@@ -64,9 +66,15 @@ func (s *sealedLogs) appendOwners(ctx context.Context, owners []baseOwner, l *fs
 	return owners, nil
 }
 
+// fits reports whether a base is younger than the log, has its key, and ends where the log goes on without a gap.
+func (r *remains) fits(b *fragment.Base) bool {
+	continues := r.afterGaps() <= b.To && b.To <= r.end && r.log.Start() < b.To
+	return r.log.ID < b.Log && continues && r.mayHaveKey(b.Key)
+}
+
 // mayHaveKey allows for a log whose key is unknown, because its attach records and all its entries are collected.
 func (r *remains) mayHaveKey(key fragment.KeyID) bool {
-	unknown := r.log.Config.Key.IsZero() && r.log.Name == substituteName(r.log.ID) && r.whole() >= r.end
+	unknown := r.log.Config.Key.IsZero() && hasSubstituteName(r.log) && r.afterGaps() >= r.end
 	return r.log.Config.Key == key || unknown
 }
 
@@ -88,7 +96,7 @@ func (s *sealedLogs) appendedAt(ctx context.Context, l *fsm.Log, lsn fragment.LS
 	}
 	collected := s.adoption.in.Found.Collected
 	var holder *fragment.SharedExtent
-	for _, x := range storedExtents(l) {
+	for _, x := range chainmeta.StoredExtents(l) {
 		if x.First > lsn+1 || cmp.Or(x.End, fsm.NoEnd) <= lsn {
 			continue
 		}

@@ -18,7 +18,7 @@ func (a *adoption) chooseTrimPoints(all []*remains, bases map[fragment.LogID]*fr
 		}
 	}
 	for _, r := range all {
-		r.first = r.whole()
+		r.first = r.afterGaps()
 		if b := bases[r.log.ID]; b != nil {
 			r.first = b.To
 		}

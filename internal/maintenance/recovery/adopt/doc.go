@@ -5,6 +5,8 @@
 // the result passes the same checks as metadata that Raft built. Where the base and the
 // bucket disagree, the bucket wins and the report lists a conflict.
 //
+// The method adoption.steps lists the steps, in order.
+//
 // A stay (offline.FoundStay) is what the bucket holds of one attachment of a log to a chain.
 // It becomes an extent in the metadata.
 //

@@ -2,22 +2,12 @@ package adopt
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
-
-// storedExtents returns a log's shared extents and its own, each with the log that stored it.
-func storedExtents(l *fsm.Log) []fragment.SharedExtent {
-	all := slices.Clone(l.Shared())
-	for _, x := range l.AllExtents() {
-		all = append(all, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: x.End})
-	}
-	return all
-}
 
 // completeFork adds the shared extents that a log's attach record leaves out. Such a record proves its feature level.
 func (a *adoption) completeFork(f *foundLog) error {
@@ -40,13 +30,8 @@ func (a *adoption) completeFork(f *foundLog) error {
 // findPredecessors looks at the base, which is older than any fork that is adopted, and so has trimmed nothing that one shares.
 func (a *adoption) findPredecessors() visibility.Predecessors {
 	known := make(visibility.Predecessors)
-	for l := range a.in.Base.Logs("") {
+	for l := range chainmeta.LogsAndTrash(a.in.Base) {
 		known.Add(visibility.Extents(l, 0))
-	}
-	for item := range a.in.Base.Trash() {
-		for _, l := range item.Logs {
-			known.Add(visibility.Extents(l.Log, 0))
-		}
 	}
 	for id, stays := range a.stays {
 		l, ok := a.in.Base.Log(id)
@@ -54,7 +39,7 @@ func (a *adoption) findPredecessors() visibility.Predecessors {
 			l = new(describeLog(id, stays).Log)
 		}
 		last, _ := l.Last()
-		since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
+		since := staysAfter(last, stays)
 		extents := visibility.Extents(l, 0)
 		for _, x := range extentsOf(since, cmp.Or(last, fsm.Extent{First: l.Fork.Start()})) {
 			extents = append(extents, fragment.SharedExtent{Log: id, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, Key: l.Config.Key})
@@ -76,7 +61,8 @@ func (a *adoption) reachableFork(f foundLog) *fragment.Fork {
 	var lostFrom fragment.LSN
 	for _, x := range f.Fork.From(f.First) {
 		if lostFrom != 0 {
-			x.First, lostFrom = lostFrom, 0
+			x.First = lostFrom
+			lostFrom = 0
 		}
 		if c, ok := a.state.Chain(x.Epoch); ok && !c.Retired {
 			fork.Shared = append(fork.Shared, x)

@@ -17,9 +17,8 @@ import (
 
 // uncoverEntries gives each empty extent of the base the entries that its chain has. All chains must be sealed.
 func (a *adoption) uncoverEntries(ctx context.Context) error {
-	search := hiddenSearch{adoption: a, views: make(map[fragment.Epoch]segment.View)}
-	search.reader = segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes))
-	defer search.reader.Close()
+	logs := a.sealedLogs()
+	defer logs.close()
 	for _, l := range slices.Collect(a.state.Logs("")) {
 		extents := slices.Clone(l.AllExtents())
 		changed := false
@@ -28,7 +27,7 @@ func (a *adoption) uncoverEntries(ctx context.Context) error {
 			if before.First != before.End || x.Attachment > a.in.Base.HighestAttachment() {
 				continue
 			}
-			end, err := search.hiddenEnd(ctx, l, *before, *x)
+			end, err := logs.hiddenEnd(ctx, l, *before, *x)
 			if err != nil {
 				return fmt.Errorf("log %s: look for entries that its extents hide: %w", l.Name, err)
 			}
@@ -47,15 +46,9 @@ func (a *adoption) uncoverEntries(ctx context.Context) error {
 	return nil
 }
 
-type hiddenSearch struct {
-	*adoption
-	reader *segment.Reader
-	views  map[fragment.Epoch]segment.View
-}
-
 // hiddenEnd returns the end of the entries that a log keeps under an empty extent. It returns 0 if there are none,
 // or if the next extent has entries with the same LSNs.
-func (s hiddenSearch) hiddenEnd(ctx context.Context, l *fsm.Log, empty, next fsm.Extent) (end fragment.LSN, _ error) {
+func (s *sealedLogs) hiddenEnd(ctx context.Context, l *fsm.Log, empty, next fsm.Extent) (end fragment.LSN, _ error) {
 	for row, err := range s.storedRows(ctx, l, empty) {
 		if err != nil {
 			return 0, err
@@ -75,18 +68,15 @@ func (s hiddenSearch) hiddenEnd(ctx context.Context, l *fsm.Log, empty, next fsm
 }
 
 // storedRows yields the rows of a stay that are not lost, from the log's trim point on, whatever the extent's end.
-func (s hiddenSearch) storedRows(ctx context.Context, l *fsm.Log, x fsm.Extent) iter.Seq2[fragment.Row, error] {
+func (s *sealedLogs) storedRows(ctx context.Context, l *fsm.Log, x fsm.Extent) iter.Seq2[fragment.Row, error] {
 	return func(yield func(fragment.Row, error) bool) {
-		c, known := s.state.Chain(x.Epoch)
-		if !known || c.Retired {
+		v, stored := s.viewOf(x.Epoch)
+		if !stored {
 			return
-		}
-		if _, ok := s.views[x.Epoch]; !ok {
-			s.views[x.Epoch] = s.view(c)
 		}
 		stay := segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First}
 		for from := max(x.First, l.First); ; {
-			rows, err := s.reader.Rows(ctx, s.views[x.Epoch], stay, from, lossRows)
+			rows, err := s.reader.Rows(ctx, v, stay, from, lossRows)
 			if err != nil && !errs.Damaged(err) { // the search for losses reports damage
 				yield(fragment.Row{}, err)
 			}

@@ -8,10 +8,10 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// imports promotes the logs whose promotion the bucket records, with the other partitions of their topics. A writer
+// promoteImports promotes the logs whose promotion the bucket records, with the other partitions of their topics. A writer
 // records it before it takes an ordinary entry, so every other importing log has only entries of its source. Those stay
 // importing, and the report names them.
-func (a *adoption) imports() error {
+func (a *adoption) promoteImports() error {
 	recordsPromotion := func(s offline.FoundStay) bool {
 		return s.Attached != nil && s.Attached.Import != nil && s.Attached.Import.Promoted
 	}
@@ -22,7 +22,7 @@ func (a *adoption) imports() error {
 			continue
 		}
 		promoted[topic] = true
-		if err := a.do(fsm.NewPromoteImport(l.ID)); err != nil {
+		if err := a.apply(fsm.NewPromoteImport(l.ID)); err != nil {
 			return fmt.Errorf("promote log %s: %w", l.Name, err)
 		}
 	}

@@ -17,10 +17,8 @@ func (a *adoption) replaceIndexes() error {
 		if !known || !x.Changed {
 			continue
 		}
-		for _, command := range x.Commands(c) {
-			if err := a.do(command); err != nil {
-				return fmt.Errorf("replace the lost indexes of chain %d: %w", uint64(e), err)
-			}
+		if err := a.applyAll(x.Commands(c)); err != nil {
+			return fmt.Errorf("replace the lost indexes of chain %d: %w", uint64(e), err)
 		}
 		a.report.ChainsReindexed = append(a.report.ChainsReindexed, uint64(e))
 	}
@@ -30,7 +28,7 @@ func (a *adoption) replaceIndexes() error {
 // listStatesLost reports the logs whose next writer starts from a state that a rebuilt index lacks.
 func (a *adoption) listStatesLost(ctx context.Context) error {
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
+	defer logs.close()
 	for e, x := range a.in.Found.Rebuilt {
 		for _, id := range x.StatesLost {
 			l, ok := a.state.Log(id)

@@ -24,7 +24,7 @@ func (a *adoption) acceptJournalGaps() error {
 		gaps := a.in.Found.JournalGaps[e]
 		for _, c := range fsm.NewAcceptLosses(e, gaps.Objects, gaps.Entries) {
 			// What a chain has no room for stays a problem of wpd verify.
-			if err := a.do(c); err != nil && !errs.Has[*fsm.InvalidError](err) {
+			if err := a.apply(c); err != nil && !errs.Has[*fsm.InvalidError](err) {
 				return fmt.Errorf("accept the loss of the journals of chain %d: %w", uint64(e), err)
 			}
 		}

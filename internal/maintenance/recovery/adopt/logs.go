@@ -12,10 +12,10 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// logs adopts the logs that the metadata lacks, adds new extents to the others, and fences all
+// adoptLogs adopts the logs that the metadata lacks, adds new extents to the others, and fences all
 // exclusive writers. It handles the newest log first: if two logs have the same name, the
 // older one was deleted.
-func (a *adoption) logs() error {
+func (a *adoption) adoptLogs() error {
 	for _, l := range slices.Collect(a.state.Logs("")) {
 		if err := a.dropUncommitted(l.Unpacked()); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
@@ -23,7 +23,7 @@ func (a *adoption) logs() error {
 	}
 	ids := slices.Sorted(maps.Keys(a.stays))
 	for _, id := range slices.Backward(ids) {
-		if err := a.log(id, a.stays[id]); err != nil {
+		if err := a.reconcileLog(id, a.stays[id]); err != nil {
 			return fmt.Errorf("log %d: %w", id, err)
 		}
 	}
@@ -31,7 +31,7 @@ func (a *adoption) logs() error {
 		if l.Generation == 0 || len(a.stays[l.ID]) > 0 {
 			continue
 		}
-		if err := a.do(fsm.NewAdoptExtents(fsm.Log{ID: l.ID, Generation: fencedGeneration(l.Generation)}, 0, false)); err != nil {
+		if err := a.apply(fsm.NewAdoptExtents(fsm.Log{ID: l.ID, Generation: fencedGeneration(l.Generation)}, 0, false)); err != nil {
 			return fmt.Errorf("log %d: fence its exclusive writers: %w", l.ID, err)
 		}
 		a.report.Fenced++
@@ -45,63 +45,81 @@ func fencedGeneration(g fragment.Generation) fragment.Generation {
 	if g == 0 {
 		return 0
 	}
-	return g + generationsLeap
+	return g + generationsSkipped
 }
 
-// log reconciles one log with its stays in the bucket.
-func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
+// reconcileLog reconciles one log with its stays in the bucket.
+func (a *adoption) reconcileLog(id fragment.LogID, stays []offline.FoundStay) error {
 	known, ok := a.state.Log(id)
 	found := describeLog(id, stays)
 	if a.snapshotted[id] {
 		found.First = snapshottedFirst(known, stays)
 	}
-	if ok {
-		// If the bucket shows a trim beyond a hold, the hold was moved or released after the
-		// base was saved. The metadata does not say which, so the hold stays and keeps its
-		// entries.
-		if h, held := known.LowestHold(); held {
-			found.First = min(found.First, h.From)
-		}
+	if !ok && id > a.in.Base.HighestLog() {
+		return a.adoptLog(found, stays)
 	}
-	switch {
-	case !ok && id <= a.in.Base.HighestLog():
+	if !ok {
 		if _, was := a.in.Base.Log(id); !was { // otherwise adoptLog reported it when a newer log took its name
 			a.report.drop(found, "was deleted before the metadata were saved")
 		}
 		return nil
-	case !ok:
-		return a.adoptLog(found, stays)
-	case found.Name != "" && found.Name != known.Name, !found.Config.Key.IsZero() && found.Config.Key != known.Config.Key, a.contradicted(known, stays):
-		return a.rebuild(known, found, stays)
 	}
+	// If the bucket shows a trim beyond a hold, the hold was moved or released after the
+	// base was saved. The metadata does not say which, so the hold stays and keeps its
+	// entries.
+	if h, held := known.LowestHold(); held {
+		found.First = min(found.First, h.From)
+	}
+	otherName := found.Name != "" && found.Name != known.Name
+	otherKey := !found.Config.Key.IsZero() && found.Config.Key != known.Config.Key
+	if otherName || otherKey || contradicted(known, stays) {
+		return a.mergeLog(known, found, stays)
+	}
+	return a.extendLog(known, found, stays)
+}
+
+// extendLog gives a log of the metadata the extents of its later stays.
+func (a *adoption) extendLog(known *fsm.Log, found foundLog, stays []offline.FoundStay) error {
 	last, _ := known.Last()
-	since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
-	next := fsm.Log{ID: id, First: found.First, Generation: fencedGeneration(max(found.Generation, known.Generation)), Extents: extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Origin()}))}
-	next.Term64 = found.Term64
-	if err := a.do(fsm.NewAdoptExtents(next, last.Attachment, a.wasEmpty(last, since))); err != nil {
-		return a.rebuild(known, found, stays)
+	since := staysAfter(last, stays)
+	next := fsm.Log{
+		ID:         known.ID,
+		First:      found.First,
+		Generation: fencedGeneration(max(found.Generation, known.Generation)),
+		Term64:     found.Term64,
+		Extents:    extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Origin()})),
 	}
-	// A log must not be cleaned if that was turned off since. Step topics does this for partitions.
-	if n := len(since); n > 0 && since[n-1].Attached != nil && known.Partitions() == 1 && found.Config.Compaction != known.Config.Compaction {
+	if err := a.apply(fsm.NewAdoptExtents(next, last.Attachment, a.wasEmpty(last, since))); err != nil {
+		return a.mergeLog(known, found, stays)
+	}
+	if len(since) == 0 {
+		a.reportLog(found, logKnown)
+		return nil
+	}
+	// A log must not be cleaned if that was turned off since. completeTopics does this for partitions.
+	hasNewerSettings := since[len(since)-1].Attached != nil && known.Partitions() == 1
+	if hasNewerSettings && found.Config.Compaction != known.Config.Compaction {
 		config := known.Config
 		config.Compaction = found.Config.Compaction
-		if err := a.do(fsm.NewConfigureLog(id, known.ConfigVersion, config)); err != nil {
+		if err := a.apply(fsm.NewConfigureLog(known.ID, known.ConfigVersion, config)); err != nil {
 			return err
 		}
 	}
-	state := logKnown
-	if len(since) > 0 {
-		state = logMoved
-	}
-	a.reportLog(found, state)
+	a.reportLog(found, logMoved)
 	return nil
+}
+
+// staysAfter returns the stays that are newer than an extent, which may be zero.
+func staysAfter(last fsm.Extent, stays []offline.FoundStay) []offline.FoundStay {
+	return slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
 }
 
 // wasEmpty reports whether the last extent in the metadata never got an entry: the bucket has
 // no stay for it, and the next stay starts at the same LSN.
 func (a *adoption) wasEmpty(last fsm.Extent, since []offline.FoundStay) bool {
-	_, there := a.byAttachment[last.Attachment]
-	return len(since) > 0 && last.Attachment != 0 && last.End == 0 && !there && since[0].First == last.First
+	_, hasStay := a.byAttachment[last.Attachment]
+	isOpen := last.Attachment != 0 && last.End == 0
+	return isOpen && !hasStay && len(since) > 0 && since[0].First == last.First
 }
 
 // dropUncommitted removes a log's first extent whose attachment the bucket assigns to another
@@ -116,17 +134,16 @@ func (a *adoption) dropUncommitted(l *fsm.Log) error {
 		return nil
 	}
 	next := *l
-	if next.Extents = l.Extents[:i]; i == 0 {
-		next.First, next.Generation = min(l.First, l.Origin()), 0 // as for a log that was never attached
+	next.Extents = l.Extents[:i]
+	if i == 0 { // as for a log that was never attached
+		next.First = min(l.First, l.Origin())
+		next.Generation = 0
 		next.Term64 = 0
 		if next.First < l.First {
 			next.Base = nil
 		}
 	}
-	if err := a.remove(l); err != nil {
-		return err
-	}
-	if err := a.put(next); err != nil {
+	if err := a.replace(l, next); err != nil {
 		return err
 	}
 	a.report.conflict("log %s (%d): attachment %d does not belong to it according to the bucket, and is removed", l.Name, l.ID, l.Extents[i].Attachment)
@@ -136,32 +153,40 @@ func (a *adoption) dropUncommitted(l *fsm.Log) error {
 // remove releases a log's holds and deletes it.
 func (a *adoption) remove(l *fsm.Log) error {
 	for _, h := range l.Holds {
-		if err := a.do(fsm.NewReleaseHold(l.ID, h.Name)); err != nil {
+		if err := a.apply(fsm.NewReleaseHold(l.ID, h.Name)); err != nil {
 			return err
 		}
 	}
-	return a.do(fsm.NewDeletePartition(l.ID))
+	return a.apply(fsm.NewDeletePartition(l.ID))
 }
 
 // put adopts a log with its holds and its mirror's state.
 func (a *adoption) put(l fsm.Log) error {
-	if err := a.do(fsm.NewAdoptLog(l)); err != nil {
+	if err := a.apply(fsm.NewAdoptLog(l)); err != nil {
 		return err
 	}
 	for _, h := range l.Holds {
-		if err := a.do(fsm.NewSetHold(l.ID, h.Name, h.From)); err != nil {
+		if err := a.apply(fsm.NewSetHold(l.ID, h.Name, h.From)); err != nil {
 			return err
 		}
 	}
 	if l.Mirror == nil || !l.Import.Active() {
 		return nil
 	}
-	return a.do(fsm.NewSetMirrorState(l.ID, 1, *l.Mirror))
+	return a.apply(fsm.NewSetMirrorState(l.ID, 1, *l.Mirror))
+}
+
+// replace gives a log another record.
+func (a *adoption) replace(l *fsm.Log, next fsm.Log) error {
+	if err := a.remove(l); err != nil {
+		return err
+	}
+	return a.put(next)
 }
 
 // contradicted reports whether the bucket has entries beyond the LSN at which the metadata
 // says that the log was detached.
-func (a *adoption) contradicted(l *fsm.Log, stays []offline.FoundStay) bool {
+func contradicted(l *fsm.Log, stays []offline.FoundStay) bool {
 	last, ok := l.Last()
 	if !ok || last.End == 0 {
 		return false
@@ -214,14 +239,16 @@ func describeLog(id fragment.LogID, stays []offline.FoundStay) foundLog {
 
 // extentsOf converts stays into the extents that follow the extent before.
 func extentsOf(stays []offline.FoundStay, before fsm.Extent) (all []fsm.Extent) {
-	previous, first := before.Attachment, max(before.First, before.End, 1)
+	previous := before.Attachment
+	first := max(before.First, before.End, 1)
 	for i, s := range stays {
 		x := fsm.Extent{Epoch: s.Epoch, Attachment: s.Attachment, Previous: previous, First: cmp.Or(s.First, first)}
 		if i > 0 {
 			all[i-1].End = x.First
 		}
 		all = append(all, x)
-		previous, first = x.Attachment, max(x.First, s.End)
+		previous = x.Attachment
+		first = max(x.First, s.End)
 	}
 	return all
 }
@@ -253,7 +280,7 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 	}
 	f.Fork = a.reachableFork(f)
 	f.Extents = keptExtents(extentsOf(stays, fsm.Extent{}), f.OwnFirst())
-	if err := a.do(fsm.NewAdoptLog(f.Log)); err != nil {
+	if err := a.apply(fsm.NewAdoptLog(f.Log)); err != nil {
 		a.report.conflict("log %s (%d) cannot be adopted: %v", f.Name, f.ID, err)
 		return nil
 	}
@@ -263,6 +290,8 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 
 // substituteName is the name of a log whose own is nowhere in the bucket.
 func substituteName(id fragment.LogID) string { return fmt.Sprintf("%s%d", substitutePrefix, id) }
+
+func hasSubstituteName(l *fsm.Log) bool { return l.Name == substituteName(l.ID) }
 
 const substitutePrefix = "recovered-"
 
@@ -275,7 +304,9 @@ func nameLost(id fragment.LogID) string {
 // point, it is extended down to it, so that readers find those LSNs lost.
 func keptExtents(all []fsm.Extent, first fragment.LSN) (out []fsm.Extent) {
 	for i, x := range all {
-		if i >= len(all)-2 || x.End != x.First && x.End > first {
+		amongLastTwo := i >= len(all)-2
+		hasEntries := x.End != x.First && x.End > first
+		if amongLastTwo || hasEntries {
 			out = append(out, x)
 		}
 	}
@@ -285,9 +316,9 @@ func keptExtents(all []fsm.Extent, first fragment.LSN) (out []fsm.Extent) {
 	return out
 }
 
-// rebuild replaces a log with a merge of its extents in the metadata and its stays in the
+// mergeLog replaces a log with a merge of its extents in the metadata and its stays in the
 // bucket. Where they disagree, the bucket wins.
-func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay) error {
+func (a *adoption) mergeLog(known *fsm.Log, f foundLog, stays []offline.FoundStay) error {
 	known = known.Unpacked()
 	merged := make(map[fragment.Attachment]offline.FoundStay)
 	for _, x := range known.Extents {
@@ -300,7 +331,8 @@ func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay
 	again := *known
 	again.Name = cmp.Or(f.Name, known.Name)
 	again.Config.Key = cmp.Or(f.Config.Key, known.Config.Key)
-	again.First, again.Base = max(f.First, known.First), known.Base.Trimmed(f.First)
+	again.First = max(f.First, known.First)
+	again.Base = known.Base.Trimmed(f.First)
 	again.Generation = fencedGeneration(max(f.Generation, known.Generation))
 	again.Term64 = max(f.Term64, known.Term64)
 	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.OwnFirst())

@@ -13,7 +13,7 @@ import (
 // The metadata were saved in the middle of a handover.
 func TestOnlyTheNextStayCanContradictADetach(t *testing.T) {
 	detached := &fsm.Log{First: 1, Extents: []fsm.Extent{{Attachment: 1, First: 1, End: 5}}}
-	contradicted := func(stays ...offline.FoundStay) bool { return new(adoption).contradicted(detached, stays) }
+	contradicted := func(stays ...offline.FoundStay) bool { return contradicted(detached, stays) }
 	second := offline.FoundStay{Attachment: 2, First: 5, End: 9}
 	third := offline.FoundStay{Attachment: 3, First: 9, End: 12}
 	require.False(t, contradicted(second, third))
@@ -66,7 +66,7 @@ func TestFencesExclusiveWriters(t *testing.T) {
 
 		r := w.recover()
 		for _, name := range []string{"idle", "known", "adopted"} {
-			require.EqualValues(t, 1+generationsLeap, r.log(name).Generation, name)
+			require.EqualValues(t, 1+generationsSkipped, r.log(name).Generation, name)
 		}
 		require.Zero(t, r.log("shared").Generation)
 		require.Equal(t, 3, r.Fenced)

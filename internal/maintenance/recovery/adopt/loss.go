@@ -3,78 +3,56 @@ package adopt
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
-	"sort"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
 const (
-	// skippedLSNs is how many LSNs a sealer skips where nothing says how many were lost.
-	skippedLSNs = 1 << 32
 	// The search for losses caches this many bytes of indexes, and requests this many rows at
 	// a time.
 	lossCacheBytes = 64 << 20
 	lossRows       = 4096
 )
 
-// inventory holds the fragments and packs of one chain that the bucket lists.
-type inventory struct {
-	runs  []segment.Run
-	packs map[fragment.ObjectID]bool
+// listing is the fragments and packs of one chain that the bucket lists.
+type listing struct {
+	reindex.Listing
 	// damaged are listed, but none of the rows that are left in them can be read.
 	damaged []fragment.ObjectID
 }
 
-func listInventory(ctx context.Context, bucket segment.Store, c *fsm.Chain) (inventory, error) {
-	listed, err := segment.ListChain(ctx, bucket, c.Epoch)
-	v := inventory{runs: listed.Runs, packs: make(map[fragment.ObjectID]bool)}
-	if err != nil || !slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted) {
-		return v, err
-	}
-	for key, err := range bucket.List(ctx, fragment.PackPrefix(c.Epoch), "") {
-		if err != nil {
-			return v, fmt.Errorf("list the packs of chain %d: %w", uint64(c.Epoch), err)
-		}
-		if _, id, err := fragment.ParsePackKey(key); err == nil {
-			v.packs[id] = true
-		}
-	}
-	return v, nil
-}
+func (v listing) has(id fragment.ObjectID) bool { return v.Has(id) && !slices.Contains(v.damaged, id) }
 
-// listingsAtOnce bounds the chains whose inventories are listed and held at the same time.
+// listingsAtOnce bounds the chains whose objects are listed and held at the same time.
 const listingsAtOnce = 16
 
-func listInventories(ctx context.Context, bucket segment.Store, chains []*fsm.Chain) ([]inventory, error) {
-	all := make([]inventory, len(chains))
+func (a *adoption) listChains(ctx context.Context, chains []*fsm.Chain) ([]listing, error) {
+	all := make([]listing, len(chains))
 	g, ctx := errgroup.WithContext(ctx)
 	for i, c := range chains {
+		list := reindex.ListFragments
+		if slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted) {
+			list = reindex.ListObjects
+		}
+		all[i].damaged = a.in.Found.Rebuilt[c.Epoch].Damaged
 		g.Go(func() (err error) {
-			all[i], err = listInventory(ctx, bucket, c)
+			all[i].Listing, err = list(ctx, a.in.Bucket, c.Epoch, math.MaxUint64)
 			return err
 		})
 	}
 	return all, g.Wait()
-}
-
-// covers reports whether the chain's objects [from, to) are all there.
-func (v inventory) covers(from, to uint64) bool {
-	i := sort.Search(len(v.runs), func(i int) bool { return v.runs[i].To > from })
-	return i < len(v.runs) && v.runs[i].From <= from && to <= v.runs[i].To
-}
-
-func (v inventory) has(id fragment.ObjectID) bool {
-	listed := v.packs[id] || id.Job.IsZero() && v.covers(id.N, id.N+1)
-	return listed && !slices.Contains(v.damaged, id)
 }
 
 // logExtent is an extent that a log reads from an LSN on.
@@ -84,48 +62,58 @@ type logExtent struct {
 	from fragment.LSN
 }
 
-// losses reports the entries that the metadata or the indexes know of and the bucket lacks. It runs after all
+// findLosses reports the entries that the metadata or the indexes know of and the bucket lacks. It runs after all
 // chains are sealed, and looks entries up the way a node will.
-func (a *adoption) losses(ctx context.Context) error {
+func (a *adoption) findLosses(ctx context.Context) error {
 	extents := make(map[fragment.Epoch][]logExtent)
 	for l := range a.state.Logs("") {
-		for _, x := range storedExtents(l) {
+		for _, x := range chainmeta.StoredExtents(l) {
 			extents[x.Epoch] = append(extents[x.Epoch], logExtent{x, l, max(x.First, l.First)})
 		}
 	}
 	a.appendTrashedExtents(extents)
-	damaged := make(map[fragment.Epoch]bool)
-	for _, x := range a.in.Found.Chains {
-		damaged[x.Epoch] = x.Damaged
-	}
 	var chains []*fsm.Chain
-	gaps := make(map[fragment.Epoch]bool)
 	for c := range a.state.Chains() {
 		if len(extents[c.Epoch]) > 0 {
 			chains = append(chains, c)
-			// A sealer fills holes with gaps, which a listing does not show. Nor does it show what a rebuilt index lacks.
-			_, rebuilt := a.in.Found.Rebuilt[c.Epoch]
-			before, known := a.in.Base.Chain(c.Epoch)
-			gaps[c.Epoch] = rebuilt || (!known || before.State != fsm.ChainSealed) && damaged[c.Epoch] ||
-				slices.ContainsFunc(extents[c.Epoch], a.spansLostChain)
 		}
 	}
+	unlisted := a.chainsWithUnlistedLosses(extents)
 	for some := range slices.Chunk(chains, listingsAtOnce) {
-		inventories, err := listInventories(ctx, a.in.Bucket, some)
+		listings, err := a.listChains(ctx, some)
 		if err != nil {
 			return fmt.Errorf("compare the chains with the metadata: %w", err)
 		}
 		for i, c := range some {
-			inventories[i].damaged = a.in.Found.Rebuilt[c.Epoch].Damaged
-			if err := a.chainLosses(ctx, c, inventories[i], extents[c.Epoch], gaps[c.Epoch]); err != nil {
+			if err := a.chainLosses(ctx, c, listings[i], extents[c.Epoch], unlisted[c.Epoch]); err != nil {
 				return fmt.Errorf("compare chain %d with the metadata: %w", uint64(c.Epoch), err)
 			}
 		}
 	}
-	if !a.in.Preview || a.in.Unproven || len(a.report.Lost) == 0 {
-		return nil
+	if a.in.Preview && !a.in.Unproven && len(a.report.Lost) > 0 {
+		return a.checkNoCollector(ctx)
 	}
-	// Before Begin, a node that still runs may have collected what seems lost.
+	return nil
+}
+
+// chainsWithUnlistedLosses returns the chains that may have lost entries although all their objects are listed. A sealer
+// fills holes with gaps, which a listing does not show. Nor does it show what a rebuilt index lacks.
+func (a *adoption) chainsWithUnlistedLosses(extents map[fragment.Epoch][]logExtent) map[fragment.Epoch]bool {
+	chains := make(map[fragment.Epoch]bool)
+	for _, x := range a.in.Found.Chains {
+		before, known := a.in.Base.Chain(x.Epoch)
+		sealedSince := !known || before.State != fsm.ChainSealed
+		chains[x.Epoch] = sealedSince && x.Damaged
+	}
+	for e, some := range extents {
+		_, rebuilt := a.in.Found.Rebuilt[e]
+		chains[e] = chains[e] || rebuilt || slices.ContainsFunc(some, a.spansLostChain)
+	}
+	return chains
+}
+
+// checkNoCollector is for a preview. Before the claim, a node that still runs may have collected what seems lost.
+func (a *adoption) checkNoCollector(ctx context.Context) error {
 	if collected, err := checkpoint.Guarded(ctx, a.in.Bucket); err != nil || !collected {
 		return err
 	}
@@ -141,8 +129,8 @@ func (a *adoption) spansLostChain(x logExtent) bool {
 	return found && !a.outdated() && (x.from < s.First || x.End > s.End)
 }
 
-func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventory, extents []logExtent, gaps bool) error {
-	if whole, err := a.whole(ctx, c, there); err != nil || whole && !gaps {
+func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there listing, extents []logExtent, unlisted bool) error {
+	if complete, err := a.listsAll(ctx, c, there); err != nil || complete && !unlisted {
 		return err
 	}
 	reader := segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes))
@@ -156,11 +144,11 @@ func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there inventor
 	return nil
 }
 
-// whole reports whether the bucket lists every object that holds entries of a sealed chain.
-func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bool, error) {
+// listsAll reports whether the bucket lists every object that holds entries of a sealed chain.
+func (a *adoption) listsAll(ctx context.Context, c *fsm.Chain, there listing) (bool, error) {
 	for _, cut := range c.Compactable() {
 		if !cut.Compacted() {
-			if !there.covers(cut.From, cut.To) {
+			if !there.Covers(cut.From, cut.To) {
 				return false, nil
 			}
 			continue
@@ -192,7 +180,7 @@ func (a *adoption) view(c *fsm.Chain) segment.View {
 	}
 }
 
-func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, x logExtent) error {
+func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there listing, x logExtent) error {
 	l := x.log
 	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
 	accepted := func(from, to fragment.LSN) bool { // before this recovery
@@ -218,7 +206,7 @@ func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v s
 			}
 			switch {
 			case to <= from, accepted(from, to):
-			case row.Lost && row.Count >= skippedLSNs && x.End == 0:
+			case row.Lost && row.Count >= visibility.LostUnknown && x.End == 0:
 				a.report.lose(l, from, 0)
 			case row.Lost || !there.has(row.Object()):
 				a.report.lose(l, from, to)

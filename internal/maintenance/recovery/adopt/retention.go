@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -18,7 +19,7 @@ import (
 // that has retention, and nodes of earlier releases obey it.
 func (a *adoption) pauseRetention(ctx context.Context) error {
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
+	defer logs.close()
 	now := fragment.Micros(time.Now().UnixMicro())
 	var limited []*fsm.Log
 	for l := range a.state.Logs("") {
@@ -49,13 +50,11 @@ func losesEntries(c fsm.LogConfig) bool {
 
 func (a *adoption) holdAll(logs []*fsm.Log) error {
 	// Without a checkpoint the level may be too low. That a log can expire proves this one.
-	if have := a.state.Cluster().Feature; have < fsm.LevelCollection {
-		if err := a.do(fsm.NewSetFeature(have, fsm.LevelCollection)); err != nil {
-			return fmt.Errorf("raise the feature level for holds: %w", err)
-		}
+	if err := a.raiseLevel(fsm.LevelCollection); err != nil {
+		return err
 	}
 	for _, l := range logs {
-		err := a.do(fsm.NewSetHold(l.ID, api.RecoveryHold, 0))
+		err := a.apply(fsm.NewSetHold(l.ID, api.RecoveryHold, 0))
 		if errs.Has[*fsm.InvalidError](err) { // it has the most holds that a log may have
 			a.report.conflict("retention is not paused below the lowest hold of log %s: %v", l.Name, err)
 		} else if err != nil {
@@ -94,7 +93,7 @@ func (s *sealedLogs) hasEntryBefore(ctx context.Context, l *fsm.Log, cutoff frag
 	if l.Base != nil { // the times of its entries may be encrypted
 		return true, nil
 	}
-	for _, x := range storedExtents(l) {
+	for _, x := range chainmeta.StoredExtents(l) {
 		first := max(x.First, l.First)
 		v, stored := s.viewOf(x.Epoch)
 		if !stored || x.End != 0 && first >= x.End {

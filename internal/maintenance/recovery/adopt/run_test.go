@@ -111,9 +111,9 @@ func TestNumbersAreNotUsedAgain(t *testing.T) {
 		in := w.input()
 		requireAboveLive := func(s *fsm.State) {
 			t.Helper()
-			require.Equal(t, w.live.HighestEpoch()+epochsLeap, s.HighestEpoch())
-			require.Equal(t, w.live.HighestLog()+logsLeap, s.HighestLog())
-			require.Equal(t, w.live.HighestAttachment()+attachmentsLeap, s.HighestAttachment())
+			require.Equal(t, w.live.HighestEpoch()+epochsSkipped, s.HighestEpoch())
+			require.Equal(t, w.live.HighestLog()+logsSkipped, s.HighestLog())
+			require.Equal(t, w.live.HighestAttachment()+attachmentsSkipped, s.HighestAttachment())
 		}
 		requireAboveLive(w.run(in).state)
 

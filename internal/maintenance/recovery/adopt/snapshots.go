@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -66,10 +67,10 @@ func snapshottedFirst(known *fsm.Log, stays []offline.FoundStay) fragment.LSN {
 	return 1
 }
 
-// snapshots gives new forks their snapshots, and deletes the snapshots that do not count. All chains must be sealed.
-func (a *adoption) snapshots(ctx context.Context) error {
+// reconcileSnapshots gives new forks their snapshots, and deletes the snapshots that do not count. All chains must be sealed.
+func (a *adoption) reconcileSnapshots(ctx context.Context) error {
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
+	defer logs.close()
 	for _, id := range slices.Sorted(maps.Keys(a.snapshotted)) {
 		l, ok := a.state.Log(id)
 		if !ok || !a.snapshotted[id] {
@@ -118,7 +119,7 @@ func (a *adoption) forkAgain(l *fsm.Log) error {
 	}
 	fork := *l.Fork
 	fork.Shared = nil
-	for _, x := range storedExtents(source) {
+	for _, x := range chainmeta.StoredExtents(source) {
 		x.End = min(cmp.Or(x.End, fork.At), fork.At)
 		if x.Log == source.ID {
 			x.Key = source.Config.Key
@@ -187,7 +188,7 @@ func (a *adoption) checkSnapshots(ctx context.Context, logs *sealedLogs, l *fsm.
 	for _, x := range l.Snapshots {
 		if end != 0 && x.Next > end {
 			a.report.conflict("log %s (%d) ends before LSN %d, so its snapshot of the entries before LSN %d is deleted", l.Name, l.ID, end, x.Next)
-			if err := a.do(fsm.NewDeleteSnapshot(l.ID, x.Data)); err != nil {
+			if err := a.apply(fsm.NewDeleteSnapshot(l.ID, x.Data)); err != nil {
 				return err
 			}
 			continue
@@ -201,7 +202,9 @@ func (a *adoption) checkSnapshots(ctx context.Context, logs *sealedLogs, l *fsm.
 		if err != nil {
 			return err
 		}
-		if want := fragment.LSN(x.Chunks) + 1; stored != 0 && stored < want && a.state.SnapshotUser(x.Data).ID == l.ID {
+		want := fragment.LSN(x.Chunks) + 1
+		incomplete := stored != 0 && stored < want
+		if incomplete && a.state.SnapshotUser(x.Data).ID == l.ID {
 			a.report.lose(data, stored, want)
 		}
 	}

@@ -74,7 +74,7 @@ func (a *adoption) dropJournals() error {
 		if config.Topic.Partitions > 0 {
 			command = fsm.NewConfigureTopic(l.ID, l.ConfigVersion, config, l.Created, "")
 		}
-		if err := a.do(command); err != nil {
+		if err := a.apply(command); err != nil {
 			return fmt.Errorf("give log %s durability bucket: %w", l.Name, err)
 		}
 		name, _ := fsm.SplitPartition(l.Name)
@@ -90,7 +90,7 @@ func (a *adoption) dropJournalDefault() error {
 	if !defaults.DropJournal() {
 		return nil
 	}
-	if err := a.do(fsm.NewSetTopicDefaults(stored, defaults.String())); err != nil {
+	if err := a.apply(fsm.NewSetTopicDefaults(stored, defaults.String())); err != nil {
 		return fmt.Errorf("give new topics durability bucket: %w", err)
 	}
 	a.report.JournalDefaultDropped = true
@@ -103,7 +103,7 @@ func (a *adoption) resumeTokens() error {
 		if t.State != fsm.TokenActive {
 			continue
 		}
-		if err := a.do(fsm.NewResumeToken(t.Name)); err != nil {
+		if err := a.apply(fsm.NewResumeToken(t.Name)); err != nil {
 			return fmt.Errorf("resume token %s: %w", t.Name, err)
 		}
 	}

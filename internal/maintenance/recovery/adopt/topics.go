@@ -12,17 +12,17 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 )
 
-// topics completes each topic after its partitions were adopted one by one. The bucket lacks
+// completeTopics completes each topic after its partitions were adopted one by one. The bucket lacks
 // the partitions that were never written, and may hold partitions of a deleted topic with the
 // same name.
-func (a *adoption) topics() error {
+func (a *adoption) completeTopics() error {
 	byName := make(map[string][]*fsm.Log)
 	for l := range a.state.Logs("") {
 		name, _ := fsm.SplitPartition(l.Name)
 		byName[name] = append(byName[name], l)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		if err := a.topic(name, byName[name]); err != nil {
+		if err := a.completeTopic(name, byName[name]); err != nil {
 			return fmt.Errorf("topic %s: %w", name, err)
 		}
 	}
@@ -32,7 +32,7 @@ func (a *adoption) topics() error {
 // topicID distinguishes topics that had the same name. A later topic has a higher id.
 func topicID(l *fsm.Log) fragment.LogID { return cmp.Or(l.Config.Topic.ID, l.ID) }
 
-func (a *adoption) topic(name string, logs []*fsm.Log) error {
+func (a *adoption) completeTopic(name string, logs []*fsm.Log) error {
 	id := topicID(slices.MaxFunc(logs, func(x, y *fsm.Log) int { return cmp.Compare(topicID(x), topicID(y)) }))
 	var model *fsm.Log // the oldest partition; if the base has any partition, it has this one
 	var stored fragment.Topic
@@ -49,7 +49,8 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 			a.report.drop(foundLog{Log: *l}, fmt.Sprintf("was deleted: a newer topic or log is called %s", name))
 			continue
 		}
-		if kept = append(kept, l); model == nil || l.ID < model.ID {
+		kept = append(kept, l)
+		if model == nil || l.ID < model.ID {
 			model = l
 		}
 		partitions = max(partitions, int(l.Config.Topic.Partitions))
@@ -57,7 +58,8 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 			if at := s.Attached; at != nil && at.Topic != nil && at.Topic.ID == id {
 				partitions = max(partitions, int(at.Topic.Partitions))
 				if s.Attachment > newest {
-					stored, newest = *at.Topic, s.Attachment
+					newest = s.Attachment
+					stored = *at.Topic
 					compaction = cmp.Or(at.Cleaning, &fragment.Cleaning{}).Settings
 				}
 			}
@@ -66,20 +68,24 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 	if partitions == 0 {
 		return nil // a plain log
 	}
-	if model.Fork != nil && model.Name != name && id > a.in.Base.HighestLog() && len(kept) < partitions {
+	newFork := model.Fork != nil && model.Name != name && id > a.in.Base.HighestLog()
+	if newFork && len(kept) < partitions {
 		a.report.conflict("topic %s was forked after the metadata were saved, and the bucket has only %d of its %d partitions: the others lack their shared records", name, len(kept), partitions)
 	}
 	config := model.Config
-	config.Topic.ID, config.Topic.Partitions = id, uint32(partitions)
+	config.Topic.ID = id
+	config.Topic.Partitions = uint32(partitions)
 	if newest > a.in.Base.HighestAttachment() { // it was attached after the metadata were saved
-		config.Topic.Settings, config.Compaction = stored.Settings, compaction
+		config.Topic.Settings = stored.Settings
+		config.Compaction = compaction
 		if err := dropOutdatedRetention(&config, model.Config.Topic.Settings); err != nil {
 			return err
 		}
 	}
-	if len(kept) == partitions && !slices.ContainsFunc(kept, func(l *fsm.Log) bool {
+	differs := func(l *fsm.Log) bool {
 		return l.Config.Topic != config.Topic || l.Config.Compaction != config.Compaction
-	}) {
+	}
+	if len(kept) == partitions && !slices.ContainsFunc(kept, differs) {
 		return nil
 	}
 	config.Attributes = ""
@@ -88,21 +94,27 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 		if model.Import != nil {
 			missing.Import = &fragment.Import{Source: model.Import.Source, First: 1, Promoted: model.Import.Promoted}
 		}
-		if err := a.do(fsm.NewAdoptLog(missing)); err != nil {
+		if err := a.apply(fsm.NewAdoptLog(missing)); err != nil {
 			return err
 		}
 	}
 	first, _ := a.state.Partition(name, 0)
-	return a.do(fsm.NewConfigureTopic(first.ID, first.ConfigVersion, config, model.Created, ""))
+	return a.apply(fsm.NewConfigureTopic(first.ID, first.ConfigVersion, config, model.Created, ""))
 }
 
 // dropOutdatedRetention removes the limits of a topic whose cleanup.policy has lost delete since it had the
 // earlier settings. Attachments do not record retention, and the old limits would trim the last values of keys.
 func dropOutdatedRetention(config *fsm.LogConfig, earlier string) error {
 	var before, after topics.Config
-	err := cmp.Or(json.Unmarshal([]byte(cmp.Or(earlier, "{}")), &before.Settings), json.Unmarshal([]byte(cmp.Or(config.Topic.Settings, "{}")), &after.Settings))
-	if before.Deletes() && !after.Deletes() {
-		config.RetentionAge, config.RetentionBytes = 0, 0
+	if err := json.Unmarshal([]byte(cmp.Or(earlier, "{}")), &before.Settings); err != nil {
+		return err
 	}
-	return err
+	if err := json.Unmarshal([]byte(cmp.Or(config.Topic.Settings, "{}")), &after.Settings); err != nil {
+		return err
+	}
+	if before.Deletes() && !after.Deletes() {
+		config.RetentionAge = 0
+		config.RetentionBytes = 0
+	}
+	return nil
 }

@@ -87,7 +87,7 @@ func (s *sealedLogs) lastState(ctx context.Context, l *fsm.Log) (fragment.LogSta
 			continue
 		}
 		st, ok, err := s.reader.State(ctx, v, l.ID)
-		if err != nil && !errs.Damaged(err) { // losses has reported damage
+		if err != nil && !errs.Damaged(err) { // findLosses has reported damage
 			return fragment.LogState{}, 0, fmt.Errorf("read the state of log %s: %w", l.Name, err)
 		}
 		if ok && st.Attachment >= x.Attachment {

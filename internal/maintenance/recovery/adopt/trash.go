@@ -17,7 +17,7 @@ func (a *adoption) restartTrashWindow() error {
 	if a.report.TrashItems == 0 {
 		return nil
 	}
-	if err := a.do(a.state.NewRestartTrashWindow(fragment.Micros(time.Now().UnixMicro()))); err != nil {
+	if err := a.apply(a.state.NewRestartTrashWindow(fragment.Micros(time.Now().UnixMicro()))); err != nil {
 		return fmt.Errorf("restart the window of the trash: %w", err)
 	}
 	return nil
@@ -33,7 +33,7 @@ func (a *adoption) defaultTrashWindow() error {
 		a.report.TrashTurnedOff = true
 		return nil
 	}
-	if err := a.do(fsm.NewSetTrashWindow(fragment.Micros(trash.DefaultWindow.Microseconds()))); err != nil {
+	if err := a.apply(fsm.NewSetTrashWindow(fragment.Micros(trash.DefaultWindow.Microseconds()))); err != nil {
 		return fmt.Errorf("set the window of the trash: %w", err)
 	}
 	a.report.TrashWindowReset = true

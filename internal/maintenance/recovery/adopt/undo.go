@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
@@ -61,17 +62,12 @@ func nameOfUndone(u copies.Undo) string {
 // usedBases returns the oldest user of each base, which may be in the trash.
 func (a *adoption) usedBases() map[fragment.LogID]*fsm.Log {
 	users := make(map[fragment.LogID]*fsm.Log)
-	add := func(l *fsm.Log) {
-		if other := users[l.Base.ID()]; l.Base != nil && (other == nil || l.ID < other.ID) {
-			users[l.Base.Log] = l
+	for l := range chainmeta.LogsAndTrash(a.state) {
+		if l.Base == nil {
+			continue
 		}
-	}
-	for l := range a.state.Logs("") {
-		add(l)
-	}
-	for item := range a.state.Trash() {
-		for _, l := range item.Logs {
-			add(l.Log)
+		if other := users[l.Base.Log]; other == nil || l.ID < other.ID {
+			users[l.Base.Log] = l
 		}
 	}
 	return users
@@ -80,7 +76,7 @@ func (a *adoption) usedBases() map[fragment.LogID]*fsm.Log {
 // damagedBases reads every base, and returns those that lack a piece.
 func (a *adoption) damagedBases(ctx context.Context) (damaged []fragment.LogID, _ error) {
 	logs := a.sealedLogs()
-	defer logs.reader.Close()
+	defer logs.close()
 	for id, user := range a.usedBases() {
 		next := fragment.LSN(1)
 		if l, ok := a.state.Log(id); ok {
@@ -112,8 +108,8 @@ func withUndos(s *fsm.State, undos []copies.Undo) *fsm.State {
 		}
 		c := *old
 		c.Retired = false
-		c.Cuts = []fsm.Cut{{From: 1, To: c.Seal.At, Index: fsm.Ref{Key: fragment.CompactedIndexKeys(e, noJob)[0], Size: 1}}}
-		c.Seal.Index = fsm.Ref{Key: fragment.IndexKey(e, c.Seal.At, c.Seal.At, 0), Size: 1}
+		c.Cuts = []fsm.Cut{{From: 1, To: c.Seal.At, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(e, noJob)[0])}}
+		c.Seal.Index = reindex.MissingIndex(fragment.IndexKey(e, c.Seal.At, c.Seal.At, 0))
 		chains = append(chains, c)
 	}
 	records := make(map[fragment.LogID][]*fsm.Log)
@@ -137,7 +133,8 @@ func (a *adoption) reportUndoneLosses() {
 		var rest []LostRange
 		for _, x := range r.Lost {
 			if x.ID == u.Log.ID && x.From < u.Damaged.To {
-				if x.From = u.Damaged.To; x.To != 0 && x.To <= x.From {
+				x.From = u.Damaged.To
+				if x.To != 0 && x.To <= x.From {
 					continue
 				}
 			}
@@ -191,10 +188,8 @@ func (a *adoption) reindex(ctx context.Context, e fragment.Epoch) error {
 	if err != nil {
 		return err
 	}
-	for _, command := range rebuilt.Commands(c) {
-		if err := a.do(command); err != nil {
-			return fmt.Errorf("replace the indexes of chain %d: %w", uint64(e), err)
-		}
+	if err := a.applyAll(rebuilt.Commands(c)); err != nil {
+		return fmt.Errorf("replace the indexes of chain %d: %w", uint64(e), err)
 	}
 	return nil
 }
@@ -213,17 +208,17 @@ func (a *adoption) addMissingBases(ctx context.Context) error {
 	e := a.state.HighestEpoch() + 1
 	a.state = fsm.WithChains(a.state, []fsm.Chain{{
 		Epoch: e, Node: a.in.Node.Identity, Boot: a.in.Node.Boot, Incarnation: a.in.Incarnation, Window: 1, Kind: fsm.KindObjects,
-		State: fsm.ChainSealed, Seal: fsm.Seal{At: 2, Index: fsm.Ref{Key: fragment.IndexKey(e, 1, 2, 0), Size: 1}},
+		State: fsm.ChainSealed, Seal: fsm.Seal{At: 2, Index: reindex.MissingIndex(fragment.IndexKey(e, 1, 2, 0))},
 	}})
 	for i, id := range slices.Sorted(maps.Keys(users)) {
 		b := users[id].Base
-		unused := a.state.HighestAttachment() - fragment.Attachment(i) // see attachmentsLeap
+		unused := a.state.HighestAttachment() - fragment.Attachment(i) // see attachmentsSkipped
 		l := fsm.Log{
 			ID: id, Name: fsm.BaseName(users[id].ID, uint64(id)), First: 1, Created: b.Time,
 			Extents: []fsm.Extent{{Epoch: e, Attachment: unused, First: 1, End: b.Tail}},
 			Config:  fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: b.Key},
 		}
-		if err := a.do(fsm.NewAdoptLog(l)); err != nil {
+		if err := a.apply(fsm.NewAdoptLog(l)); err != nil {
 			a.report.conflict("the base of log %s is lost, and only a trim can end that loss: %v", users[id].Name, err)
 		}
 	}

@@ -17,7 +17,7 @@ func (a *adoption) markUnknownValues(ctx context.Context) error {
 		return nil
 	}
 	saved := a.savedLogs()
-	defer saved.reader.Close()
+	defer saved.close()
 	for _, l := range slices.Collect(a.state.Logs("")) {
 		from, err := a.unknownValuesFrom(ctx, saved, l)
 		if err != nil {
@@ -26,7 +26,7 @@ func (a *adoption) markUnknownValues(ctx context.Context) error {
 		if from == 0 {
 			continue
 		}
-		if err := a.do(fsm.NewOpenValueSpan(l.ID, fsm.UnknownValues, from, 0)); err != nil {
+		if err := a.apply(fsm.NewOpenValueSpan(l.ID, fsm.UnknownValues, from, 0)); err != nil {
 			return fmt.Errorf("log %s: note that its large values are unknown: %w", l.Name, err)
 		}
 	}
