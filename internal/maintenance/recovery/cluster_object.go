@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
@@ -23,6 +24,9 @@ const witnesses = 16
 // assumeClusterObject lets the recovery see an intact cluster.json if the bucket's is lost or damaged. The founders
 // are left out: only nodes of the first incarnation need them.
 func (r *Recovery) assumeClusterObject(ctx context.Context) error {
+	if r.convert { // a conversion repairs nothing
+		return nil
+	}
 	// A Finder compares the object with the chains, because it has no checksum.
 	_, err := offline.NewFinder(ctx, r.view, offline.Options{})
 	if !errs.Damaged(err) {
@@ -76,16 +80,18 @@ func (r *Recovery) restoreClusterObject(ctx context.Context) error {
 // removeDamagedKeyStoreObject deletes the bucket's copy of the key store's root if it names no store. The next
 // start writes it again, after it has checked that the store has the logs' keys.
 func (r *Recovery) removeDamagedKeyStoreObject(ctx context.Context) error {
-	for range 2 { // the bytes may have been damaged only in transit
+	_, err := checked.Twice(func() ([]byte, error) {
 		data, _, err := r.store.ReadRange(ctx, keys.StoreObject, 0, fragment.OwnBytesMax)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			return nil
-		case err != nil:
-			return errs.Object("read", keys.StoreObject, err)
-		case !keystore.DamagedRoot(data):
-			return nil
+		if err == nil && keystore.DamagedRoot(data) {
+			return nil, fragment.ErrCorrupt
 		}
+		return data, err
+	})
+	switch checked.VerdictOf(err) {
+	case checked.Intact, checked.Missing:
+		return nil
+	case checked.Unanswered:
+		return errs.Object("read", keys.StoreObject, err)
 	}
 	r.cfg.Logger.Warn("deleting a damaged object, which the next start writes again", "key", keys.StoreObject)
 	if err := r.store.Delete(ctx, keys.StoreObject); err != nil {

@@ -239,3 +239,11 @@ func (r *Recovery) copyRun(ctx context.Context) error {
 	r.bucket.Store = r.view
 	return nil
 }
+
+// leaveBackup makes the recovery look for chains in the new bucket, once that has the run and its cluster.json.
+func (r *Recovery) leaveBackup(ctx context.Context) error {
+	if r.transfer == nil {
+		return nil
+	}
+	return r.resetFinder(ctx)
+}

@@ -1,13 +1,11 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
@@ -176,13 +174,8 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	if isCopy && convert { // its metadata may lack revocations and fencing
 		return nil, buckets.RefuseCopy(r.store)
 	}
-	if err := r.loadRunMetadata(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if !convert {
-		if err := r.assumeClusterObject(ctx); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
+	if err := runSteps(ctx, r.loadRunMetadata, r.assumeClusterObject); err != nil {
+		return nil, err
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot, Backup: r.backupState,
@@ -196,7 +189,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	if err := r.checkNewDir(); err != nil {
 		return nil, err
 	}
-	if err := r.alone(ctx); err != nil {
+	if err := r.refuseRunningNodes(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.openOldJournals(); err != nil {
@@ -208,8 +201,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	if err := r.planRepair(ctx); err != nil {
 		return nil, err
 	}
-	r.finder, err = offline.NewFinder(ctx, r.bucket.Store, offline.Options{Progress: c.Progress})
-	return r, err
+	return r, r.resetFinder(ctx)
 }
 
 // Close unlocks the data directory.
@@ -230,20 +222,8 @@ func (r *Recovery) Close() error {
 // Look scans what the bucket holds beyond the metadata, and reports what Run would do. It changes
 // nothing.
 func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
-	var err error
-	if err := r.findCollected(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if r.found, err = r.look(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if r.cfg.Alive != nil {
-		if r.ends, err = r.chainEnds(ctx); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-	}
-	if err := r.findRunningOwners(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
+	if err := runSteps(ctx, r.findCollected, r.lookAndRemember, r.findRunningOwners); err != nil {
+		return nil, err
 	}
 	return r.preview(ctx)
 }
@@ -258,7 +238,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if r.cfg.DryRun {
 		return nil, errors.New("recover: the recovery was opened for a dry run")
 	}
-	if err := r.alone(ctx); err != nil {
+
+	// 1. Refuse to begin beside a running node, or with too few journals.
+	if err := r.refuseRunningNodes(ctx); err != nil {
 		return nil, err
 	}
 	if err := r.findRunningOwners(ctx); err != nil {
@@ -267,62 +249,52 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.checkJournals(ctx); err != nil {
 		return nil, err
 	}
-	// The disk may have no other space. Until now, the stopped nodes could have needed it to start again.
-	if err := reserve.RemoveUnused(r.store.URL()); err != nil {
-		r.cfg.Logger.Warn("cannot remove the reserve of a node that has stopped", "err", err)
+
+	// 2. Prepare the bucket: copy what it needs of a backup, and replace the records that a node cannot start without.
+	r.removeReserves()
+	if err := runSteps(ctx, r.takeBucket, r.restoreClusterObject, r.leaveBackup, r.removeDamagedKeyStoreObject); err != nil {
+		return nil, err
 	}
-	if err := r.takeBucket(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if err := r.restoreClusterObject(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	if r.transfer != nil { // the first Finder reads the backup
-		var err error
-		if r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: r.cfg.Progress}); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-	}
-	if err := r.removeDamagedKeyStoreObject(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
+
+	// 3. Claim the next incarnation. A node that opens a chain checks for a later incarnation before it writes
+	// entries there. So each chain with entries exists after the claim, and step 5 finds it.
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	if err := r.findCollected(ctx); err != nil { // before a sealer fills collected keys
+
+	// 4. Find what garbage collection has deleted, before a sealer fills those keys with gaps (package collected).
+	if err := r.findCollected(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	// A node that opens a chain checks for a later incarnation before it writes entries there. So
-	// each chain with entries exists by now, and this look finds it.
-	found, err := r.look(ctx)
+
+	// 5. Seal all chains, and rebuild their lost indexes (package reindex).
+	s := &sealing{Recovery: r, store: r.store}
+	found, err := s.sealAll(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	// From the seals on, nothing is acknowledged on these chains. A node that still runs
-	// opens one more chain before it sees the claim, and that needs a seal too.
-	s := &sealing{Recovery: r, store: r.store}
-	for {
-		if err := s.run(ctx, found); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
+
+	// 6. Add what only the bucket knows to the metadata (package adopt), and store them.
+	report, err := r.Finish(ctx, found)
+	s.addTo(report)
+	return report, err
+}
+
+// runSteps stops at the first step that fails.
+func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return fmt.Errorf("recover: %w", err)
 		}
-		cuts := found.Cuts
-		if found, err = r.look(ctx); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
-		// A seal's index begins where these cuts end. A cut that only this look finds would overlap it.
-		found.Cuts = cuts
-		found.Seals = s.seals
-		found.Rebuilt = s.rebuilt
-		found.JournalGaps = s.journalGaps
-		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
-			_, known := r.State().Chain(x.Epoch)
-			_, sealed := s.seals[x.Epoch]
-			return x.Written() && !known && !sealed
-		}) {
-			report, err := r.Finish(ctx, found)
-			s.addTo(report)
-			return report, err
-		}
+	}
+	return nil
+}
+
+// removeReserves frees space, because the disk may have no other. Until the recovery begins, the stopped nodes could
+// need their reserves to start again.
+func (r *Recovery) removeReserves() {
+	if err := reserve.RemoveUnused(r.store.URL()); err != nil {
+		r.cfg.Logger.Warn("cannot remove the reserve of a node that has stopped", "err", err)
 	}
 }
 
@@ -333,159 +305,4 @@ func (r *Recovery) State() *fsm.State {
 		return r.Recovery.State()
 	}
 	return r.caughtUp
-}
-
-// findCollected compares the metadata with what garbage collection has left. A conversion has complete ones.
-func (r *Recovery) findCollected(ctx context.Context) error {
-	if r.convert {
-		return nil
-	}
-	earlier := r.collected
-	base := r.Recovery.State()
-	found, err := collected.Find(ctx, collected.Request{Store: r.bucket.Store, Base: base, Epochs: r.finder.Epochs, Unproven: r.Unproven() || r.runMetadataLost})
-	if err != nil {
-		return err
-	}
-	r.collected = found
-	r.caughtUp = found.Apply(base)
-	if earlier != nil || found != nil { // the Finder remembers sealed chains, with their earlier cuts
-		r.finder, err = offline.NewFinder(ctx, r.bucket.Store, offline.Options{Progress: r.cfg.Progress})
-	}
-	return err
-}
-
-// look looks at the chains that the metadata don't know, or don't know the seal
-// of, or may be wrong about; and at those where a log was that went on since.
-func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
-	there, err := r.finder.Epochs(ctx)
-	if err != nil {
-		return f, err
-	}
-	s := r.State()
-	r.finder.SetBase(r.collected.ForFinder(r.Recovery.State()))
-	f.Collected = r.collected
-	f.Store = r.store
-	f.Backup = r.from
-	for c := range s.Unsealed() { // the bucket may lack all of it
-		there = append(there, c.Epoch)
-	}
-	slices.Sort(there)
-	there = slices.DeleteFunc(slices.Compact(there), func(e fragment.Epoch) bool {
-		c, ok := s.Chain(e)
-		return ok && c.Retired
-	})
-	wanted := func(e fragment.Epoch) bool {
-		c, ok := s.Chain(e)
-		return !ok || c.State != fsm.ChainSealed || slices.Contains(r.Suspects(), e)
-	}
-	epochs := slices.DeleteFunc(slices.Clone(there), func(e fragment.Epoch) bool { return !wanted(e) })
-	if f.Chains, err = r.finder.Find(ctx, epochs); err != nil {
-		return f, err
-	}
-	var more []fragment.Epoch
-	for _, c := range f.Chains {
-		for _, stay := range c.Stays {
-			l, ok := s.Log(stay.Log)
-			if !ok {
-				continue
-			}
-			if last, ok := l.Last(); ok && last.End == 0 && last.Attachment < stay.Attachment && slices.Contains(there, last.Epoch) {
-				more = append(more, last.Epoch)
-			}
-		}
-	}
-	slices.Sort(more)
-	if more = slices.DeleteFunc(slices.Compact(more), wanted); len(more) > 0 {
-		earlier, err := r.finder.Find(ctx, more)
-		if err != nil {
-			return f, err
-		}
-		f.Chains = append(f.Chains, earlier...)
-		slices.SortFunc(f.Chains, func(a, b *offline.FoundChain) int { return cmp.Compare(a.Epoch, b.Epoch) })
-	}
-	for i, x := range f.Chains {
-		f.Chains[i] = r.collected.Complete(x)
-	}
-	beginStays(s, f.Chains)
-	markShortChains(s, f.Chains)
-	if r.identities, err = r.Identities(ctx); err != nil { // after the chains, so that it has their members
-		return f, err
-	}
-	f.JournalsLostSince = r.journalsLostSince(f)
-	f.Cuts = make(map[fragment.Epoch][]fsm.Cut)
-	for _, x := range f.Chains {
-		from := uint64(1)
-		if c, ok := s.Chain(x.Epoch); ok {
-			if c.State != fsm.ChainOpen {
-				continue
-			}
-			if n := len(c.Cuts); n > 0 {
-				from = c.Cuts[n-1].To
-			}
-		} else if compacted := r.collected.Cuts(x.Epoch); len(compacted) > 0 {
-			f.Cuts[x.Epoch] = compacted
-			from = compacted[len(compacted)-1].To
-		}
-		cuts, err := r.finder.Cuts(ctx, x, from)
-		if err != nil {
-			return f, err
-		}
-		for _, c := range cuts {
-			f.Cuts[x.Epoch] = append(f.Cuts[x.Epoch], fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)})
-		}
-	}
-	return f, nil
-}
-
-// markShortChains raises Durable of each unsealed chain that ends before the metadata say
-// that it can. Its sealer then puts a gap at the end. That records the loss in the bucket,
-// and makes the logs on the chain skip the LSNs that the missing objects may have held.
-func markShortChains(s *fsm.State, found []*offline.FoundChain) {
-	unsealed := make(map[fragment.Epoch]*offline.FoundChain)
-	ends := make(map[fragment.Attachment]fragment.LSN)
-	for _, x := range found {
-		if c, ok := s.Chain(x.Epoch); ok && c.State != fsm.ChainSealed && !x.Sealed {
-			unsealed[x.Epoch] = x
-		}
-		for _, stay := range x.Stays {
-			ends[stay.Attachment] = stay.End
-		}
-	}
-	for l := range s.Logs("") {
-		for _, e := range l.Shared() { // a log is forked only at an LSN that is durable
-			if x := unsealed[e.Epoch]; x != nil && e.End > ends[e.Attachment] && (ends[e.Attachment] > 0 || !compacted(s, e.Epoch)) {
-				x.Durable = max(x.Durable, x.End, 1)
-			}
-		}
-		for _, e := range l.Extents {
-			x := unsealed[e.Epoch]
-			// A compacted index has only the last stay of each log. That stay proves that the
-			// chain reaches beyond the earlier ones.
-			if x == nil || e.Attachment < x.LastAttachments[l.ID] {
-				continue
-			}
-			// A log is attached only after the opening is durable, and is detached or
-			// trimmed only at an LSN that is.
-			if !x.Written() || cmp.Or(e.End, l.First) > max(e.First, ends[e.Attachment]) {
-				x.Durable = max(x.Durable, x.End, 1)
-			}
-		}
-	}
-}
-
-// compacted reports whether a chain has a compacted cut. Stays that lie in those are not always found.
-func compacted(s *fsm.State, e fragment.Epoch) bool {
-	c, ok := s.Chain(e)
-	return ok && slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted)
-}
-
-// ended reports whether the metadata know that a stay is over. Its log needs no LSNs skipped
-// for objects that are lost at the end of the chain.
-func ended(s *fsm.State, stay offline.FoundStay) bool {
-	l, ok := s.Log(stay.Log)
-	if !ok {
-		return false
-	}
-	last, _ := l.Last()
-	return stay.Attachment < last.Attachment || stay.Attachment == last.Attachment && last.End != 0 && stay.End <= last.End
 }

@@ -78,8 +78,8 @@ func (r *Recovery) Running(ctx context.Context) ([]RunningNode, error) {
 	return r.writers(ctx)
 }
 
-// alone refuses to go on while a node of the cluster runs.
-func (r *Recovery) alone(ctx context.Context) error {
+// refuseRunningNodes refuses to go on while a node of the cluster runs.
+func (r *Recovery) refuseRunningNodes(ctx context.Context) error {
 	if r.cfg.Force {
 		return nil
 	}

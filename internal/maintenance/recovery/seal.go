@@ -45,6 +45,39 @@ type chainToSeal struct {
 	seal    *segment.Cut        // nil unless the metadata have it
 }
 
+// sealAll seals chains until a look finds no new one, and returns that look. From its seal on, nothing is acknowledged
+// on a chain. But a node that still runs opens one more before it sees the claim, and that needs a seal too.
+func (s *sealing) sealAll(ctx context.Context) (cluster.Found, error) {
+	found, err := s.look(ctx)
+	if err != nil {
+		return found, err
+	}
+	for {
+		if err := s.run(ctx, found); err != nil {
+			return found, err
+		}
+		cuts := found.Cuts
+		if found, err = s.look(ctx); err != nil {
+			return found, err
+		}
+		// A seal's index begins where these cuts end. A cut that only this look finds would overlap it.
+		found.Cuts = cuts
+		found.Seals = s.seals
+		found.Rebuilt = s.rebuilt
+		found.JournalGaps = s.journalGaps
+		if !slices.ContainsFunc(found.Chains, s.isNew) {
+			return found, nil
+		}
+	}
+}
+
+// isNew reports whether a chain was opened after the look that the last run had.
+func (s *sealing) isNew(x *offline.FoundChain) bool {
+	_, known := s.State().Chain(x.Epoch)
+	_, sealed := s.seals[x.Epoch]
+	return x.Written() && !known && !sealed
+}
+
 // run seals the chains that are not known to be, and replaces the lost and damaged derived objects of all chains.
 func (s *sealing) run(ctx context.Context, f cluster.Found) error {
 	s.seals = make(map[fragment.Epoch]fsm.Seal)
@@ -152,7 +185,8 @@ func (s *sealing) addTo(report *cluster.RecoveryReport) {
 func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
 	for c := range r.State().Unsealed() {
 		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
-		q.Cuts, q.Attached = chainmeta.Cuts(c.Cuts), chainmeta.Attachments(r.State(), c.Epoch)
+		q.Cuts = chainmeta.Cuts(c.Cuts)
+		q.Attached = chainmeta.Attachments(r.State(), c.Epoch)
 		all = append(all, q)
 	}
 	for _, x := range f.Chains {
@@ -184,6 +218,7 @@ func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain
 	q.Cuts = append(q.Cuts, chainmeta.Cuts(f.Cuts[q.Chain.Epoch])...)
 	q.Chain.Cluster = r.ClusterID()
 	q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
-	q.Applied, q.Logger = r.Applied(), r.cfg.Logger
+	q.Applied = r.Applied()
+	q.Logger = r.cfg.Logger
 	q.SplitIndex = r.State().Require(fsm.LevelSplitIndexes) == nil
 }

@@ -56,7 +56,8 @@ func beginAfter(last fsm.Extent, end fragment.LSN, stays []*offline.FoundStay) {
 		if stay.First == 0 && stay.Attachment > last.Attachment {
 			stay.First = min(end, stay.Lowest)
 		}
-		if end = max(stay.First, stay.End); stay.Missing {
+		end = max(stay.First, stay.End)
+		if stay.Missing {
 			end = fsm.NoEnd
 		}
 	}
