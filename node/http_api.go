@@ -52,7 +52,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 		return
 	}
 	config := httpapi.Config{
-		Logs: n.router.Streams(), Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
+		Logs: n.router.Streams(), Ready: n.readyForAPI, WantsJournals: n.router.WantsJournalsByName, TokensRequired: c.tokensRequired(),
 		Requests: n.plan.HTTPRequests, BodyBytes: n.plan.HTTPBodies, ResponseBytes: n.plan.HTTPResponses, FetchBytes: n.plan.HTTPFetches,
 		SpareConnections: n.plan.HTTPSpare, Console: n.newConsole(), Logger: c.Logger, Withdrawal: n.router.Withdrawal(),
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -18,6 +19,26 @@ import (
 
 // Another program may implement Aged, which the adapter finds by this method.
 var _ Aged = logservice.Router(nil)
+
+// journalLogs tells from the node's metadata whether a log's settings ask for journals. Its methods do not wait.
+type journalLogs interface {
+	WantsJournals(log fragment.LogID) bool
+	WantsJournalsByName(name string) bool
+}
+
+// adaptJournals returns the journalLogs of Config.Logs.
+func adaptJournals(logs Logs) journalLogs {
+	if own, ok := logs.(journalLogs); ok {
+		return own
+	}
+	return noJournalLogs{}
+}
+
+type noJournalLogs struct{}
+
+func (noJournalLogs) WantsJournals(fragment.LogID) bool { return false }
+
+func (noJournalLogs) WantsJournalsByName(string) bool { return false }
 
 // adaptKeys returns the KeyStoreAdmin of Config.Keys.
 func adaptKeys(eraser keys.Eraser) KeyStoreAdmin {

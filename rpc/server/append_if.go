@@ -32,10 +32,12 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 	if err := auth.From(ctx).Charge(ctx, size); err != nil {
 		return nil, err
 	}
-	if !x.appending.TryAcquire(int64(size)) {
+	hold := x.waiting.holdOf(ctx)
+	hold.SetOwner(x.waiting.ownerOfName(ctx, r.Name))
+	if !hold.TryTake(size) {
 		return nil, errTooManyEntries
 	}
-	defer x.appending.Release(int64(size))
+	defer hold.Release()
 	log, ack, err := x.s.logs.AppendIfNamed(span.Into(ctx), r)
 	return &logv1.AppendIfResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),

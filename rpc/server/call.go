@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -52,7 +53,8 @@ type call struct {
 	refused error      // why the call must not begin
 	auth    *auth.Call // nil: nothing is checked, or it has not begun
 
-	midBatch atomic.Bool // a batch is partly received
+	midBatch atomic.Bool         // a batch is partly received
+	appended listenerbudget.Hold // of waitingAppends; it stands here to save an allocation
 }
 
 // The states of call.begun. A call either reaches a handler or is abandoned first.

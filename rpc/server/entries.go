@@ -6,7 +6,6 @@ import (
 	"math"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -20,9 +19,9 @@ import (
 // entryService is wpd.log.v1.EntryService.
 type entryService struct {
 	logv1.UnimplementedEntryServiceServer
-	s         *Server
-	appending *semaphore.Weighted // bytes of the requests that wait for their outcome
-	streams   *appendstream.Streams
+	s       *Server
+	waiting *waitingAppends
+	streams *appendstream.Streams
 }
 
 var errTooManyEntries = &api.BusyError{What: "too many bytes of AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}
@@ -44,10 +43,12 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 	if err := auth.From(ctx).Charge(ctx, size); err != nil {
 		return nil, err
 	}
-	if !x.appending.TryAcquire(int64(size)) {
+	hold := x.waiting.holdOf(ctx)
+	hold.SetOwner(x.waiting.ownerOf(ctx, log))
+	if !hold.TryTake(size) {
 		return nil, errTooManyEntries
 	}
-	defer x.appending.Release(int64(size))
+	defer hold.Release()
 	ack, err = x.append(span.Into(ctx), logcall.Request{Log: log, Entries: entries, IfTail: fragment.LSN(r.GetIfTail())}, r.GetProducer())
 	return &logv1.AppendEntriesResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),

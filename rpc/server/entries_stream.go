@@ -21,7 +21,7 @@ import (
 
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
-func newAppendStreams(s *Server) *appendstream.Streams {
+func newAppendStreams(s *Server, journals journalLogs) *appendstream.Streams {
 	var fences logservice.FenceChecker
 	if !s.logs.Lacks().Fences {
 		fences = s.logs
@@ -29,7 +29,7 @@ func newAppendStreams(s *Server) *appendstream.Streams {
 	receive := int(s.cfg.Limits.ReceiveBytes)
 	return appendstream.New(appendstream.Config{
 		Logs: s.logs, Fences: fences, Cluster: s.cfg.ClusterID, Incarnation: s.logs.Incarnation,
-		StreamBytes: 3 * receive, NodeBytes: 4 * receive,
+		WantsJournals: journals.WantsJournals, StreamBytes: 3 * receive, NodeBytes: 4 * receive,
 	})
 }
 

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records"
@@ -24,18 +23,19 @@ import (
 // recordService is wpd.log.v1.RecordService.
 type recordService struct {
 	logv1.UnimplementedRecordServiceServer
-	limits    Limits
-	topics    topics.Forwarder
-	appending *semaphore.Weighted // shared with entryService
+	limits  Limits
+	topics  topics.Forwarder
+	waiting *waitingAppends // shared with entryService
 }
 
 var errTooManyRecords = &api.BusyError{What: "too many bytes of AppendRecords and AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}
 
 func (x *recordService) AppendRecords(stream logv1.RecordService_AppendRecordsServer) error {
 	ctx := stream.Context()
+	hold := x.waiting.holdOf(ctx)
+	defer hold.Release()
 	var sent topics.Sent
-	defer func() { x.appending.Release(int64(len(sent.Bytes))) }()
-	if err := x.receive(stream, &sent); err != nil {
+	if err := x.receive(stream, hold, &sent); err != nil {
 		return err
 	}
 	topic, err := x.topicOf(ctx, sent)
@@ -49,8 +49,8 @@ func (x *recordService) AppendRecords(stream logv1.RecordService_AppendRecordsSe
 	return stream.SendAndClose(&logv1.AppendRecordsResponse{FromLsn: uint64(from)})
 }
 
-// receive fills in sent. Its bytes are taken from x.appending, also after an error.
-func (x *recordService) receive(stream logv1.RecordService_AppendRecordsServer, sent *topics.Sent) error {
+// receive fills in sent. Its bytes stay in hold, also after an error.
+func (x *recordService) receive(stream logv1.RecordService_AppendRecordsServer, hold *listenerbudget.Hold, sent *topics.Sent) error {
 	ctx := stream.Context()
 	stalled := func() { callOf(ctx).cancel(malformed("the next part of a batch did not come in time")) }
 	patience := x.limits.StallTimeout
@@ -79,7 +79,10 @@ func (x *recordService) receive(stream logv1.RecordService_AppendRecordsServer, 
 		if err := auth.From(ctx).Charge(ctx, size-have); err != nil { // before the part takes memory that all callers share
 			return err
 		}
-		if !x.appending.TryAcquire(int64(size - have)) {
+		if have == 0 {
+			hold.SetOwner(x.waiting.ownerOf(ctx, fragment.LogID(m.GetLogId())))
+		}
+		if !hold.TryTake(size - have) {
 			return errTooManyRecords
 		}
 		*sent = topics.Sent{Topic: m.GetTopic(), Log: fragment.LogID(m.GetLogId()), Bytes: append(sent.Bytes, m.GetPart()...)}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"golang.org/x/sync/semaphore"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
@@ -39,9 +38,10 @@ func (s *Server) register() {
 
 func (s *Server) registerLogs(r registrar) {
 	c := &s.cfg
-	appending := semaphore.NewWeighted(c.Limits.ReceiveBytes)
+	journals := adaptJournals(c.Logs)
+	waiting := newWaitingAppends(c.Limits.ReceiveBytes, journals)
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
-	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s), appending: appending})
+	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s, journals), waiting: waiting})
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	lacks := s.logs.Lacks()
 	if !lacks.Retention {
@@ -64,7 +64,7 @@ func (s *Server) registerLogs(r registrar) {
 		logv1.RegisterTrashServiceServer(r, &trashService{trash: s.logs})
 	}
 	if c.Records != nil {
-		logv1.RegisterRecordServiceServer(r, &recordService{limits: c.Limits, topics: c.Records, appending: appending})
+		logv1.RegisterRecordServiceServer(r, &recordService{limits: c.Limits, topics: c.Records, waiting: waiting})
 	}
 	if c.Transfers != nil {
 		logv1.RegisterTransferServiceServer(r, &transferService{s: s, entries: &entryService{s: s}, transfers: c.Transfers})

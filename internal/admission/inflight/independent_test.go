@@ -25,6 +25,8 @@ func TestIndependentHolderPassesAnyNumberOfStuckOnes(t *testing.T) {
 			_ = acquire(id, 10) // the later ones find the reserve used up
 		}
 		taken := s.Taken()
+		require.False(t, s.TryAcquire(journal, 300))
+		require.NotContains(t, s.holders, uint64(journal))
 		require.ErrorIs(t, acquire(journal, 300), context.DeadlineExceeded)
 
 		result := make(chan error)
@@ -32,6 +34,7 @@ func TestIndependentHolderPassesAnyNumberOfStuckOnes(t *testing.T) {
 		synctest.Wait()
 		s.SetIndependent(journal, true)
 		require.NoError(t, <-result, "a call that was waiting")
+		require.False(t, s.TryAcquire(journal, 700), "it leaves the second reserve alone")
 		require.NoError(t, acquire(journal, 700))
 		require.ErrorIs(t, acquire(journal, 300), context.DeadlineExceeded, "the second reserve is bounded")
 

@@ -91,6 +91,18 @@ func (s *Shared) Acquire(ctx context.Context, stopped <-chan struct{}, id uint64
 	}
 }
 
+// TryAcquire takes bytes for a holder if that needs neither a wait nor the second reserve.
+func (s *Shared) TryAcquire(id uint64, bytes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.holderLocked(id)
+	if h.waiters.Len() == 0 && s.takeLocked(h, bytes, s.waiting.Len() == 0) {
+		return true
+	}
+	s.forgetIfIdleLocked(id, h)
+	return false
+}
+
 // Free gives a holder's bytes back.
 func (s *Shared) Free(id uint64, bytes int) {
 	s.mu.Lock()
@@ -169,6 +181,10 @@ func (s *Shared) freeLocked(id uint64, bytes int) {
 	s.used -= bytes - lent
 	s.noteNeedLocked(h)
 	s.grantLocked()
+	s.forgetIfIdleLocked(id, h)
+}
+
+func (s *Shared) forgetIfIdleLocked(id uint64, h *holder) {
 	if h.used == 0 && h.lent == 0 && h.second == 0 && h.waiters.Len() == 0 {
 		delete(s.holders, id)
 		s.spare = h

@@ -1,5 +1,7 @@
 package listenerbudget
 
+import "github.com/wpd-io/wpd/fragment"
+
 // A request may keep its bytes for long, for example while it waits for its quota or for the bucket. A fair order of
 // the waiters does not help then, because nothing is given back. So the end of a pool is a reserve, of which an owner
 // may use the less, the more it already has.
@@ -7,8 +9,17 @@ package listenerbudget
 // Owner says on whose behalf a Hold takes its bytes.
 type Owner struct {
 	Tenant string // for example a token, as auth.Call.Tenant names it
-	Flow   string // within the tenant, for example a log
+	// Flow and Log together name a flow within the tenant. One of them is enough.
+	Flow string // for example a log's name
+	Log  fragment.LogID
+	// Journal says that the bytes come back without the bucket, as those of an append to a journal log do. A tenant's
+	// journal logs count as another tenant, so no number of its logs that wait for the bucket keeps them out.
+	// It matters only near the reserves, so a caller need not find it out until the pool is Crowded.
+	Journal bool
 }
+
+// tenant returns the Owner that stands for all flows of o's tenant.
+func (o Owner) tenant() Owner { return Owner{Tenant: o.Tenant, Journal: o.Journal} }
 
 // rank says how much of a pool a request must leave free. It passes the waiters of higher ranks. A tenant or a flow is
 // heavy if its other Holds have more than half a reserve.
@@ -49,7 +60,7 @@ func (h *Hold) SetOwner(o Owner) {
 func (p *Pool) rankOf(h *Hold, n int) rank {
 	light := p.charge(h.bytes) + p.reserve/2
 	switch {
-	case !h.owned || p.tenants[h.owner.Tenant] <= light:
+	case !h.owned || p.tenants[h.owner.tenant()] <= light:
 		return rankLight
 	case p.flows[h.owner] > light:
 		return rankHeavyFlow
@@ -59,12 +70,12 @@ func (p *Pool) rankOf(h *Hold, n int) rank {
 	return rankHeavyTenant
 }
 
-// tally is the bytes that each key has. It keeps nothing for a key without any.
-type tally[K comparable] map[K]int
+// tally is the bytes that each owner has. It keeps nothing for an owner without any.
+type tally map[Owner]int
 
-func (t tally[K]) add(key K, bytes int) {
-	t[key] += bytes
-	if t[key] == 0 {
-		delete(t, key)
+func (t tally) add(o Owner, bytes int) {
+	t[o] += bytes
+	if t[o] == 0 {
+		delete(t, o)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -24,18 +25,37 @@ func takeAll(p *Pool, o Owner) (holds []*Hold) {
 
 func TestNoOwnerGetsTheWholePool(t *testing.T) {
 	p := NewPool(128, Exact)
-	require.Len(t, takeAll(p, Owner{"a", "bulk"}), 96)
+	require.Len(t, takeAll(p, Owner{Tenant: "a", Flow: "bulk"}), 96)
 	for i := range 100 {
-		takeAll(p, Owner{"a", strconv.Itoa(i)})
+		takeAll(p, Owner{Tenant: "a", Flow: strconv.Itoa(i)})
 	}
 	require.Equal(t, 120, p.Used())
-	require.Len(t, takeAll(p, Owner{"b", "quiet"}), 8)
+	require.Len(t, takeAll(p, Owner{Tenant: "b", Flow: "quiet"}), 8)
+}
+
+func TestJournalLogsPassAnyNumberOfTheirTenantsLogs(t *testing.T) {
+	p := NewPool(128, Exact)
+	require.False(t, p.Crowded())
+	for log := range fragment.LogID(100) {
+		takeAll(p, Owner{Tenant: "a", Log: log})
+	}
+	require.True(t, p.Crowded())
+	require.Empty(t, takeAll(p, Owner{Tenant: "a", Log: 100}))
+	require.Len(t, takeAll(p, Owner{Tenant: "a", Log: 100, Journal: true}), 8)
+}
+
+func TestJournalLogsLeaveRoomForOtherTenants(t *testing.T) {
+	p := NewPool(128, Exact)
+	for log := range fragment.LogID(100) {
+		takeAll(p, Owner{Tenant: "a", Log: log, Journal: true})
+	}
+	require.Len(t, takeAll(p, Owner{Tenant: "b"}), 8)
 }
 
 func TestLightOwnersPassABacklog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(32*mib, InOrder)
-		bulk := Owner{"a", "bulk"}
+		bulk := Owner{Tenant: "a", Flow: "bulk"}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		// The backlog arrives while its flow has nothing, and the pool is full.
@@ -43,10 +63,10 @@ func TestLightOwnersPassABacklog(t *testing.T) {
 		for range 100 {
 			taking(ctx, p.HoldFor(bulk, nil), FreeBytes+mib)
 		}
-		quiet := taking(ctx, p.HoldFor(Owner{"a", "quiet"}, nil), FreeBytes+2*mib)
+		quiet := taking(ctx, p.HoldFor(Owner{Tenant: "a", Flow: "quiet"}, nil), FreeBytes+2*mib)
 		all.Release()
 		require.False(t, waits(quiet))
-		require.True(t, p.HoldFor(Owner{"b", "bulk"}, nil).TryTake(4*mib))
+		require.True(t, p.HoldFor(Owner{Tenant: "b", Flow: "bulk"}, nil).TryTake(4*mib))
 		require.False(t, p.HoldFor(bulk, nil).TryTake(2*FreeBytes))
 	})
 }
@@ -54,8 +74,8 @@ func TestLightOwnersPassABacklog(t *testing.T) {
 func TestHeavyFlowIsServedOnceItIsLight(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(16, Exact)
-		heavy := takeAll(p, Owner{"a", "bulk"})
-		older := taking(t.Context(), p.HoldFor(Owner{"a", "bulk"}, nil), 16)
+		heavy := takeAll(p, Owner{Tenant: "a", Flow: "bulk"})
+		older := taking(t.Context(), p.HoldFor(Owner{Tenant: "a", Flow: "bulk"}, nil), 16)
 		newer := taking(t.Context(), p.Hold(nil), 16)
 		for _, h := range heavy {
 			h.Release()
@@ -70,11 +90,11 @@ func TestWaiterWhoseRankHasFallenPassesHeavierOnes(t *testing.T) {
 		p := NewPool(128, Exact)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		brief := p.HoldFor(Owner{"a", "brief"}, nil)
+		brief := p.HoldFor(Owner{Tenant: "a", Flow: "brief"}, nil)
 		require.True(t, brief.TryTake(10))
-		takeAll(p, Owner{"a", "stuck"})
-		stuck := taking(ctx, p.HoldFor(Owner{"a", "stuck"}, nil), 20)
-		fallen := taking(ctx, p.HoldFor(Owner{"a", "brief"}, nil), 4)
+		takeAll(p, Owner{Tenant: "a", Flow: "stuck"})
+		stuck := taking(ctx, p.HoldFor(Owner{Tenant: "a", Flow: "stuck"}, nil), 20)
+		fallen := taking(ctx, p.HoldFor(Owner{Tenant: "a", Flow: "brief"}, nil), 4)
 		require.True(t, waits(fallen))
 		brief.Release()
 		time.Sleep(stallShort)
@@ -93,7 +113,7 @@ func TestSmallRequestsStarveNoLargeOne(t *testing.T) {
 			defer cancel()
 			for i := range 200 {
 				busy.Go(func() {
-					h := p.HoldFor(Owner{"a", strconv.Itoa(i)}, nil)
+					h := p.HoldFor(Owner{Tenant: "a", Flow: strconv.Itoa(i)}, nil)
 					for ctx.Err() == nil && h.Take(ctx, 1) == nil {
 						time.Sleep(time.Duration(50+i%50) * time.Millisecond)
 						h.Release()
@@ -103,7 +123,7 @@ func TestSmallRequestsStarveNoLargeOne(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			require.Equal(t, 120, p.Used())
 			began := time.Now()
-			require.NoError(t, p.HoldFor(Owner{"a", "large"}, nil).Take(ctx, bytes))
+			require.NoError(t, p.HoldFor(Owner{Tenant: "a", Flow: "large"}, nil).Take(ctx, bytes))
 			require.Less(t, time.Since(began), 500*time.Millisecond)
 		})
 	}
@@ -114,13 +134,13 @@ func TestLargeRequestKeepsNoSmallOneOutInAnOutage(t *testing.T) {
 		p := NewPool(128, Exact)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		takeAll(p, Owner{"a", "stuck"})
-		brief := p.HoldFor(Owner{"a", "brief"}, nil)
+		takeAll(p, Owner{Tenant: "a", Flow: "stuck"})
+		brief := p.HoldFor(Owner{Tenant: "a", Flow: "brief"}, nil)
 		require.True(t, brief.TryTake(2))
-		large := taking(ctx, p.HoldFor(Owner{"a", "large"}, nil), 16)
-		require.True(t, p.HoldFor(Owner{"a", "stuck too"}, nil).TryTake(2))
+		large := taking(ctx, p.HoldFor(Owner{Tenant: "a", Flow: "large"}, nil), 16)
+		require.True(t, p.HoldFor(Owner{Tenant: "a", Flow: "stuck too"}, nil).TryTake(2))
 		brief.Release()
-		small := p.HoldFor(Owner{"a", "small"}, nil)
+		small := p.HoldFor(Owner{Tenant: "a", Flow: "small"}, nil)
 		require.False(t, small.TryTake(1), "the large one has its turn")
 		time.Sleep(stallShort)
 		for range 10 {
@@ -139,7 +159,7 @@ func TestEveryRequestIsServedAndEverythingComesBack(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, uint64(policy)))
 			var requests sync.WaitGroup
 			for range 300 {
-				h := p.HoldFor(Owner{strconv.Itoa(random.IntN(3)), strconv.Itoa(random.IntN(3))}, nil)
+				h := p.HoldFor(Owner{Tenant: strconv.Itoa(random.IntN(3)), Flow: strconv.Itoa(random.IntN(3))}, nil)
 				bytes := 1 << (10 + random.IntN(15))
 				keeps := time.Duration(random.IntN(50)) * time.Millisecond
 				patient := random.IntN(4) > 0

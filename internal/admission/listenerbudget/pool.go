@@ -55,8 +55,8 @@ type Pool struct {
 	mu      sync.Mutex
 	used    atomic.Int64       // changed under mu
 	holds   map[*Hold]struct{} // those that have a client, and bytes of the pool
-	tenants tally[string]
-	flows   tally[Owner]
+	tenants tally
+	flows   tally
 	waiters [ranks]list.List // of *waiter, oldest first; a waiter's rank may have changed since it was queued
 	waiting int              // in all of waiters
 	waits   uint64           // numbers the waiters
@@ -79,7 +79,7 @@ type waiter struct {
 func NewPool(bytes int64, policy Policy) *Pool {
 	p := &Pool{
 		policy: policy, size: int(bytes), chargeMax: int(bytes), reserve: int(bytes / 8),
-		holds: make(map[*Hold]struct{}), tenants: make(tally[string]), flows: make(tally[Owner]),
+		holds: make(map[*Hold]struct{}), tenants: make(tally), flows: make(tally),
 	}
 	if policy != Exact {
 		p.free = FreeBytes
@@ -95,6 +95,9 @@ func (p *Pool) Size() int { return p.size }
 
 // Used returns the bytes that all Holds have of the pool. It takes no lock.
 func (p *Pool) Used() int { return int(p.used.Load()) }
+
+// Crowded reports whether more than half of the pool is in use. It takes no lock.
+func (p *Pool) Crowded() bool { return p.Used() > p.size/2 }
 
 // Contended reports whether a request waits for bytes, or has waited within the last period.
 func (p *Pool) Contended(period time.Duration) bool {
@@ -169,7 +172,7 @@ func (p *Pool) add(h *Hold, n int) {
 	p.passing.count(h, growth)
 	h.bytes += n
 	if h.owned {
-		p.tenants.add(h.owner.Tenant, growth)
+		p.tenants.add(h.owner.tenant(), growth)
 		p.flows.add(h.owner, growth)
 	}
 	if h.client == nil {

@@ -63,6 +63,8 @@ type Config struct {
 	Logs Logs
 	// Ready waits until the node can serve.
 	Ready func(context.Context) error
+	// WantsJournals reports whether a log's settings ask for journals. It must not wait, even before Ready. nil: none does.
+	WantsJournals func(name string) bool
 	// Withdrawal says when clients must leave this node. nil: never.
 	Withdrawal *health.Withdrawal
 	// Origins may call the API from a browser; see ParseOrigins.

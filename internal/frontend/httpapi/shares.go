@@ -26,7 +26,7 @@ func newRequestSlots(c Config) *listenerbudget.Pool {
 // claimSlot counts a request against its token and its log, once the token is known.
 func (s *Server) claimSlot(w http.ResponseWriter, r *http.Request) error {
 	p := pacerOf(r.Context())
-	p.owner = listenerbudget.Owner{Tenant: auth.From(r.Context()).Tenant(), Flow: r.PathValue("name")}
+	p.owner = listenerbudget.Owner{Tenant: auth.From(r.Context()).Tenant(), Flow: r.PathValue("name"), Journal: s.passesBucketLogs(r)}
 	owner := p.owner
 	if isLive(r) {
 		owner.Flow = followersFlow
@@ -37,6 +37,15 @@ func (s *Server) claimSlot(w http.ResponseWriter, r *http.Request) error {
 		return s.refuseAsFull(w)
 	}
 	return nil
+}
+
+// passesBucketLogs reports whether a request appends to a journal log, and may need the reserves for that.
+func (s *Server) passesBucketLogs(r *http.Request) bool {
+	if r.Method != http.MethodPost || s.cfg.WantsJournals == nil {
+		return false
+	}
+	crowded := s.bodies.Crowded() || s.requests.Crowded()
+	return crowded && s.cfg.WantsJournals(r.PathValue("name"))
 }
 
 func isLive(r *http.Request) bool {

@@ -139,7 +139,8 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 		t, refused = p.writable(out, in.x.version)
 	}
 	if t != nil {
-		in.x.frame.SetOwner(listenerbudget.Owner{Tenant: p.r.call.Tenant(), Flow: t.Name})
+		journal := t.Config.Durability == api.DurabilityJournal
+		in.x.frame.SetOwner(listenerbudget.Owner{Tenant: p.r.call.Tenant(), Flow: t.Name, Journal: journal})
 		o = records.OptionsOf(t.Config, o.AsSent)
 		o.InTransaction = p.txn != ""
 		out.appendTime = o.AppendTime

@@ -35,7 +35,7 @@ func (s *Router) appendInOrder(ctx context.Context, r api.AppendRequest, done fu
 
 // enqueue puts a batch into its log's queue.
 func (s *Router) enqueue(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
-	s.queues.budget.SetIndependent(uint64(r.Log), s.wantsJournals(r.Log))
+	s.queues.budget.SetIndependent(uint64(r.Log), s.WantsJournals(r.Log))
 	arrived := time.Now()
 	return s.queues.put(ctx, r.Log, r.Batch.Len(), func() {
 		if err := s.appendWaiting(ctx, arrived, r, done); err != nil {

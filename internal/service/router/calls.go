@@ -37,7 +37,7 @@ func (s *Router) Create(ctx context.Context, name string, c api.LogConfig) (api.
 // Lookup implements api.Service.
 func (s *Router) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
 	id, err := locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Lookup(ctx, name) })
-	if err == nil && s.wantsJournals(id) {
+	if err == nil && s.WantsJournals(id) {
 		logservice.ReportJournalLog(ctx)
 	}
 	return id, err

@@ -35,10 +35,23 @@ func (s *Router) journalWriter(log fragment.LogID) (epoch fragment.Epoch, addr s
 	return epoch, addr
 }
 
-// wantsJournals reports whether a log's settings ask for journals, even if it is on no journal chain at present.
-func (s *Router) wantsJournals(log fragment.LogID) (journal bool) {
+// WantsJournals reports whether a log's settings ask for journals, even if it is on no journal chain at present.
+// It does not wait, so it returns false for a log that this node does not know yet.
+func (s *Router) WantsJournals(log fragment.LogID) (journal bool) {
 	s.meta.View(func(m *fsm.State) {
 		l, ok := m.Log(log)
+		journal = ok && l.Config.Journal
+	})
+	return journal
+}
+
+// WantsJournalsByName is WantsJournals for the log that has a name. It may be called before SetMeta.
+func (s *Router) WantsJournalsByName(name string) (journal bool) {
+	if s.Local() == nil {
+		return false
+	}
+	s.meta.View(func(m *fsm.State) {
+		l, ok := m.LogByName(name)
 		journal = ok && l.Config.Journal
 	})
 	return journal

@@ -31,8 +31,10 @@ type Config struct {
 	Fences      logservice.FenceChecker // nil: a stream learns of a fence only from its next batch
 	Cluster     string                  // its id
 	Incarnation func() uint64
+	// WantsJournals reports whether a log's settings ask for journals. It must not wait.
+	WantsJournals func(fragment.LogID) bool
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
-	// Logs that have few may exceed NodeBytes by an eighth.
+	// Logs that have few may exceed NodeBytes by an eighth, and journal logs by another.
 	StreamBytes, NodeBytes int
 }
 

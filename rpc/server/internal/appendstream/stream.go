@@ -252,7 +252,7 @@ func (s *Stream) admit(ctx context.Context, c Client, b *batch) error {
 	if err := s.window.Acquire(ctx, nil, b.cost); err != nil {
 		return err
 	}
-	if err := s.streams.budget.Acquire(ctx, nil, uint64(s.session.Log), b.cost); err != nil {
+	if err := s.streams.acquire(ctx, s.session.Log, b.cost); err != nil {
 		return err
 	}
 	select {
@@ -262,6 +262,15 @@ func (s *Stream) admit(ctx context.Context, c Client, b *batch) error {
 		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		return ctx.Err()
 	}
+}
+
+// acquire waits for the memory that all streams share. It looks at the log's settings only if it would have to wait.
+func (x *Streams) acquire(ctx context.Context, log fragment.LogID, bytes int) error {
+	if x.budget.TryAcquire(uint64(log), bytes) {
+		return nil
+	}
+	x.budget.SetIndependent(uint64(log), x.cfg.WantsJournals(log))
+	return x.budget.Acquire(ctx, nil, uint64(log), bytes)
 }
 
 func wake(c chan<- struct{}) {

@@ -83,7 +83,8 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 func (w *world) config() Config {
 	return Config{
 		Logs: w, Fences: w, Cluster: "east", Incarnation: func() uint64 { return w.now().incarnation },
-		StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin,
+		WantsJournals: func(fragment.LogID) bool { return false },
+		StreamBytes:   streamBatches * costMin, NodeBytes: nodeBatches * costMin,
 	}
 }
 
