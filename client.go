@@ -24,7 +24,7 @@ type Client struct {
 	transfersHandle
 
 	service   logservice.Service
-	budget    *inflight.Shared // by all writers; its holders are logs
+	budget    *inflight.Budget // by all writers; its holders are logs
 	submitted atomic.Int64     // the bytes of budget whose batches were passed to the service at least once
 
 	node     logservice.Embedded // the service, if it is a node of this process; otherwise nil
@@ -71,7 +71,7 @@ func NewClient(s api.Service, closers ...func() error) *Client {
 
 func newClient(s logservice.Service, closers []func() error) *Client {
 	c := &Client{
-		service: s, node: s.Embedded(), budget: inflight.NewShared(clientBytes, clientBytes/inflight.ReserveShare), writers: map[*Writer]struct{}{},
+		service: s, node: s.Embedded(), budget: inflight.NewBudget(clientBytes, clientBytes/inflight.ReserveShare), writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
 	c.handle = logservice.NewHandle(s)

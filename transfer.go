@@ -16,7 +16,7 @@ import (
 // openTransfers is for logservice.TransfersOf. The transfers get a client of their own, for its budget.
 func (c *Client) openTransfers(inFlightBytes int) logservice.Transfers {
 	client := newClient(c.service, nil)
-	client.budget = inflight.NewShared(inFlightBytes, inFlightBytes/inflight.ReserveShare)
+	client.budget = inflight.NewBudget(inFlightBytes, inFlightBytes/inflight.ReserveShare)
 	return transfers{client: client, inFlight: inFlightBytes / 2}
 }
 

@@ -285,13 +285,13 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 // admit takes bytes from the writer's budget and from the client's, and waits for them if it must.
 func (w *Writer) admit(ctx context.Context, bytes int) error {
 	full := "the writer's buffer is full: too many earlier appends are not acknowledged yet"
-	err := w.budget.Acquire(ctx, w.stopped, bytes)
+	err := w.budget.Acquire(ctx, w.stopped, uint64(w.log), bytes)
 	if err == nil {
 		full = "the client's buffer is full: too many appends of all its writers together are not acknowledged yet"
 		if err = w.client.budget.Acquire(ctx, w.stopped, uint64(w.log), bytes); err == nil {
 			return nil
 		}
-		w.budget.Free(bytes)
+		w.budget.Free(uint64(w.log), bytes)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -307,7 +307,7 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 
 func (w *Writer) release(bytes int) {
 	w.client.budget.Free(uint64(w.log), bytes)
-	w.budget.Free(bytes)
+	w.budget.Free(uint64(w.log), bytes)
 }
 
 // Stored returns how many entries the named producer had stored, through all its earlier writers,

@@ -28,7 +28,7 @@ const (
 type routes struct {
 	pool   *pool
 	limit  int              // bytes
-	budget *inflight.Shared // of limit; its holders are logs
+	budget *inflight.Budget // of limit; its holders are logs
 
 	mu       sync.Mutex // guards what follows
 	known    map[fragment.LogID]route
@@ -53,7 +53,7 @@ func newRoutes(p *pool) *routes {
 		limit = pacedBytesMax
 	}
 	return &routes{
-		pool: p, limit: limit, budget: inflight.NewShared(limit, limit/inflight.ReserveShare),
+		pool: p, limit: limit, budget: inflight.NewBudget(limit, limit/inflight.ReserveShare),
 		known: make(map[fragment.LogID]route), flows: make(map[fragment.LogID]*flow),
 		journals: make(map[fragment.LogID]struct{}),
 	}

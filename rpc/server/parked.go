@@ -75,7 +75,7 @@ func (p *parked) has(log fragment.LogID) bool {
 
 // full reports whether the stream must stop receiving. In a crowded budget it stops at one parked batch, because in an
 // outage a few streams would otherwise take the memory that all others need.
-func (p *parked) full(budget *inflight.Shared) bool {
+func (p *parked) full(budget *inflight.Budget) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.bytes >= parkedBytesMax || p.bytes > 0 && budget.Crowded()

@@ -237,15 +237,15 @@ func (r *receiver) reserve(b *incoming, whole bool) error {
 }
 
 // newReceiveBudget returns a budget of so many bytes, whose last part is for streams that hold little.
-func newReceiveBudget(bytes int64) *inflight.Shared {
+func newReceiveBudget(bytes int64) *inflight.Budget {
 	reserve := int(bytes / inflight.ReserveShare)
-	return inflight.NewShared(int(bytes)-reserve, reserve)
+	return inflight.NewBudget(int(bytes)-reserve, reserve)
 }
 
 // receiveGrant is a batch's part of a receive budget.
 type receiveGrant struct {
 	s      *Server
-	budget *inflight.Shared
+	budget *inflight.Budget
 	holder uint64
 	bytes  int
 }

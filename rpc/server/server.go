@@ -43,8 +43,8 @@ type Server struct {
 	clients callQuota
 	peers   callQuota // for the calls that other nodes make on their own behalf
 
-	receiveWhole   *inflight.Shared    // bytes of batches that come in one piece
-	receiveParts   *inflight.Shared    // bytes of the others
+	receiveWhole   *inflight.Budget    // bytes of batches that come in one piece
+	receiveParts   *inflight.Budget    // bytes of the others
 	penalized      *semaphore.Weighted // how many of those come from penalized connections
 	discarding     *semaphore.Weighted // held while discarding a batch that is far too large
 	slow           *semaphore.Weighted // bytes kept for stalled readers

@@ -15,12 +15,12 @@ import (
 // ones, and who leaves makes way.
 func TestByteBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := NewBudget(10)
+		r := NewBudget(10, 0)
 		stopped := make(chan struct{})
 		got := make(chan int, 10)
 		ask := func(ctx context.Context, bytes int) {
 			go func() {
-				if err := r.Acquire(ctx, stopped, bytes); err == nil {
+				if err := r.Acquire(ctx, stopped, 0, bytes); err == nil {
 					got <- bytes
 				} else if !errors.Is(err, context.DeadlineExceeded) && err != api.ErrClosed {
 					t.Error(err)
@@ -50,7 +50,7 @@ func TestByteBudget(t *testing.T) {
 		ask(t.Context(), 100) // alone
 		ask(t.Context(), 1)
 		check(100)
-		r.Free(100)
+		r.Free(0, 100)
 		check(1)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -62,9 +62,9 @@ func TestByteBudget(t *testing.T) {
 		check(9)
 		close(stopped)
 		check()
-		r.Free(10)
-		if r.used != 0 || len(r.waiting) != 0 {
-			t.Errorf("%d bytes used, %d waiting; want none", r.used, len(r.waiting))
+		r.Free(0, 10)
+		if r.used != 0 || r.waiting.Len() != 0 {
+			t.Errorf("%d bytes used, %d waiting; want none", r.used, r.waiting.Len())
 		}
 	})
 }

@@ -14,38 +14,38 @@ import (
 func TestIndependentHolderPassesAnyNumberOfStuckOnes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const stuck, journal = 300, 1000
-		s := NewShared(8000, 1000)
+		b := NewBudget(8000, 1000)
 		acquire := func(id uint64, bytes int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			return s.Acquire(ctx, nil, id, bytes)
+			return b.Acquire(ctx, nil, id, bytes)
 		}
 		require.NoError(t, acquire(0, 8000))
 		for id := range uint64(stuck) {
 			_ = acquire(id, 10) // the later ones find the reserve used up
 		}
-		taken := s.Taken()
-		require.False(t, s.TryAcquire(journal, 300))
-		require.NotContains(t, s.holders, uint64(journal))
+		taken := b.Taken()
+		require.False(t, b.TryAcquire(journal, 300))
+		require.NotContains(t, b.holders, uint64(journal))
 		require.ErrorIs(t, acquire(journal, 300), context.DeadlineExceeded)
 
 		result := make(chan error)
 		go func() { result <- acquire(journal, 300) }()
 		synctest.Wait()
-		s.SetIndependent(journal, true)
+		b.SetIndependent(journal, true)
 		require.NoError(t, <-result, "a call that was waiting")
-		require.False(t, s.TryAcquire(journal, 700), "it leaves the second reserve alone")
+		require.False(t, b.TryAcquire(journal, 700), "it leaves the second reserve alone")
 		require.NoError(t, acquire(journal, 700))
 		require.ErrorIs(t, acquire(journal, 300), context.DeadlineExceeded, "the second reserve is bounded")
 
 		go func() { result <- acquire(journal, 5000) }()
 		synctest.Wait()
-		s.Free(journal, 1000)
+		b.Free(journal, 1000)
 		require.NoError(t, <-result, "alone, a request may be larger")
-		s.Free(journal, 5000)
-		require.Equal(t, taken, s.Taken())
+		b.Free(journal, 5000)
+		require.Equal(t, taken, b.Taken())
 
-		s.SetIndependent(journal, false)
+		b.SetIndependent(journal, false)
 		require.ErrorIs(t, acquire(journal, 300), context.DeadlineExceeded)
 	})
 }

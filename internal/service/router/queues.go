@@ -24,7 +24,7 @@ const (
 // queues hold the batches that wait for a hand-over, for the choice of a writer or for the
 // leader. Each log has its own, so that it delays no other log on the same stream.
 type queues struct {
-	budget *inflight.Shared // queueBytesMax; its holders are logs
+	budget *inflight.Budget // queueBytesMax; its holders are logs
 	count  atomic.Int64     // of logs; 0 spares the others the lock
 	wg     sync.WaitGroup
 
@@ -36,7 +36,7 @@ type queues struct {
 type queue struct{ tasks []func() }
 
 func (l *queues) init() {
-	l.budget = inflight.NewShared(queueBytesMax-queueReserve, queueReserve)
+	l.budget = inflight.NewBudget(queueBytesMax-queueReserve, queueReserve)
 	l.all = make(map[fragment.LogID]*queue)
 }
 

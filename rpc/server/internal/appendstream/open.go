@@ -41,13 +41,13 @@ type Config struct {
 // Streams opens the streams of one node. Safe for concurrent use.
 type Streams struct {
 	cfg     Config
-	budget  *inflight.Shared // of NodeBytes; its holders are logs
+	budget  *inflight.Budget // of NodeBytes; its holders are logs
 	watcher watcher
 }
 
 // New returns Streams that need no closing.
 func New(c Config) *Streams {
-	budget := inflight.NewShared(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
+	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
 	return &Streams{cfg: c, budget: budget, watcher: watcher{fences: c.Fences}}
 }
 

@@ -97,7 +97,7 @@ func (x *Streams) newStream(s Session, o Opened, resumed bool) *Stream {
 	o.Generation = s.Generation
 	o.Resume = x.encode(s)
 	return &Stream{
-		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes),
+		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes, 0),
 		incoming: make(chan *batch), attempts: make(chan struct{}, 1), answered: make(chan struct{}, 1), progress: time.Now(),
 		lastStored: o.Last,
 	}
@@ -175,7 +175,7 @@ func (s *Stream) sendAnswers(c Client) error {
 		if err := c.Send(a); err != nil {
 			return err
 		}
-		s.window.Free(a.cost)
+		s.window.Free(uint64(s.session.Log), a.cost)
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func (s *Stream) admit(ctx context.Context, c Client, b *batch) error {
 	if err := c.Charge(ctx, b.data.Len()); err != nil {
 		return err
 	}
-	if err := s.window.Acquire(ctx, nil, b.cost); err != nil {
+	if err := s.window.Acquire(ctx, nil, uint64(s.session.Log), b.cost); err != nil {
 		return err
 	}
 	if err := s.streams.acquire(ctx, s.session.Log, b.cost); err != nil {
