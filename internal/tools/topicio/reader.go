@@ -3,10 +3,10 @@ package topicio
 import (
 	"bytes"
 	"cmp"
-	"container/heap"
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -96,8 +96,8 @@ type partition struct {
 	spare  *page       // written, and kept for its memory
 	ahead  chan *page  // gets the next page; nil: that is not asked for yet
 
-	// nextTime is the partition's key in the queue: the append time of its next record, in microseconds. While
-	// that record is not fetched yet, it is a lower bound: the time of the previous record, or 0.
+	// nextTime is the append time of the partition's next record, in microseconds. While that record is
+	// not fetched yet, it is a lower bound: the time of the previous record, or 0.
 	nextTime int64
 }
 
@@ -231,65 +231,66 @@ func (r *Reader) Merge(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	m := &merge{Reader: r, streams: make(chan struct{}, streamsMax)}
-	for _, p := range r.partitions {
+	unread := slices.DeleteFunc(slices.Clone(r.partitions), func(p *partition) bool { return p.Next >= p.End })
+	slices.SortFunc(unread, func(a, b *partition) int { return a.Partition - b.Partition })
+	m.active = len(unread)
+	sources := make([]Source, len(unread))
+	for i, p := range unread {
 		p.page.next = p.Next
-		if p.Next < p.End {
-			heap.Push(&m.queue, p)
-		}
-	}
-	for _, p := range m.queue {
 		m.startFetch(ctx, p)
+		sources[i] = mergedPartition{m, p}
 	}
-	for len(m.queue) > 0 && r.left > 0 {
-		if err := cmp.Or(ctx.Err(), m.step(ctx)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return MergeByTime(ctx, sources, func() bool { return r.left == 0 })
 }
 
 // merge is one call of Merge.
 type merge struct {
 	*Reader
-	queue   queue
+	active  int           // partitions that have not ended
 	streams chan struct{} // a semaphore
 }
 
-// step advances the partition that is first in the order.
-func (m *merge) step(ctx context.Context) error {
-	p := m.queue[0]
+// mergedPartition is the Source of a partition at a node.
+type mergedPartition struct {
+	merge     *merge
+	partition *partition
+}
+
+// NextTime implements Source.
+func (s mergedPartition) NextTime() int64 { return s.partition.nextTime }
+
+// Step implements Source.
+func (s mergedPartition) Step(ctx context.Context) (ended bool, err error) {
+	m, p := s.merge, s.partition
 	pg := p.page
 	if pg.written < len(pg.marks) {
 		rest := pg.marks[pg.written:]
-		// Write only the records at the partition's place in the queue. Another partition may come before its later ones.
+		// Write only the records at the partition's place in the order. Another partition may come before its later ones.
 		sameTime := sort.Search(len(rest), func(i int) bool { return rest[i].time > p.nextTime })
-		if err := m.write(p, pg, sameTime); err != nil {
-			return err
-		}
-		m.requeue(p)
-		return nil
+		err := m.write(p, pg, sameTime)
+		p.updateNextTime()
+		return false, err
 	}
 	if err := m.finish(p, pg); err != nil {
-		return err
+		return false, err
 	}
 	switch {
 	case !pg.last:
 		m.turnPage(ctx, p)
-		m.requeue(p)
+		p.updateNextTime()
+		return false, nil
 	case m.overtaken(p):
-		return m.extend(ctx, p)
-	default:
-		p.release()
-		heap.Pop(&m.queue)
+		return false, m.extend(ctx, p)
 	}
-	return nil
+	p.release()
+	m.active--
+	return true, nil
 }
 
-// requeue moves the first partition to the place of its next record, if its page has one.
-func (m *merge) requeue(p *partition) {
+// updateNextTime takes the time of the partition's next record, if its page has one.
+func (p *partition) updateNextTime() {
 	if pg := p.page; pg.written < len(pg.marks) {
 		p.nextTime = pg.marks[pg.written].time
-		heap.Fix(&m.queue, 0)
 	}
 }
 
@@ -299,7 +300,7 @@ func (m *merge) turnPage(ctx context.Context, p *partition) {
 		m.startFetch(ctx, p)
 	}
 	// Reuse the written page's memory, unless a large batch has grown it far beyond the partition's share.
-	oversized := p.page.data.Cap() > 2*m.share(len(m.queue))
+	oversized := p.page.data.Cap() > 2*m.share(m.active)
 	if !oversized {
 		p.spare = p.page
 	}
@@ -316,7 +317,7 @@ func (m *merge) turnPage(ctx context.Context, p *partition) {
 
 // startFetch fetches the page after the current one in the background. The page arrives on p.ahead.
 func (m *merge) startFetch(ctx context.Context, p *partition) {
-	want := span{from: p.page.next, bytes: m.share(len(m.queue)), recordBytes: p.page.recordBytes, left: m.left}
+	want := span{from: p.page.next, bytes: m.share(m.active), recordBytes: p.page.recordBytes, left: m.left}
 	fetch := m.fetchFromNewStream
 	worthAStream := want.bytes >= streamBytes && m.left > smallLimit
 	if worthAStream || p.stream != nil {
@@ -391,21 +392,4 @@ func (r *Reader) finish(p *partition, pg *page) error {
 		return err
 	}
 	return r.out.Lost(err)
-}
-
-// queue is a heap of the partitions that have records left.
-type queue []*partition
-
-func (q queue) Len() int      { return len(q) }
-func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *queue) Push(p any)   { *q = append(*q, p.(*partition)) }
-
-func (q queue) Less(i, j int) bool {
-	return q[i].nextTime < q[j].nextTime || q[i].nextTime == q[j].nextTime && q[i].Partition < q[j].Partition
-}
-
-func (q *queue) Pop() any {
-	last := (*q)[len(*q)-1]
-	*q = (*q)[:len(*q)-1]
-	return last
 }
