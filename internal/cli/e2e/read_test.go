@@ -87,7 +87,7 @@ func TestReadPositions(t *testing.T) {
 			require.Equal(t, exit.NotFound, code)
 			for _, args := range []string{"--from tail", "--linearizable", "--max-lag 1s"} {
 				code, out, said := run(append([]string{"read", "a"}, strings.Fields(args)...)...)
-				if offline {
+				if offline && args != "--from tail" {
 					require.Equal(t, exit.Usage, code, said)
 				} else {
 					require.Zero(t, code, said)

@@ -249,8 +249,8 @@ func readUnderCursor(cmd *cobra.Command, s *readrun.Options, cursor readrun.Curs
 }
 
 func readBucket(cmd *cobra.Command, url string, s *readrun.Options) error {
-	if s.Follow || s.Linearizable || s.MaxLag > 0 || s.From.Kind == cmdline.PlaceTail {
-		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable, --max-lag and --from tail need a server, or --data-dir")
+	if s.Follow || s.Linearizable || s.MaxLag > 0 {
+		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or wait for its entries: --follow, --linearizable and --max-lag need a server, or --data-dir")
 	}
 	return connect.WithOfflineBucket(cmd, url, s.NewProgress(), func(ctx context.Context, b *offline.Bucket) error {
 		log, err := lookup.PartitionInBucket(cmd, b, s.Name)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -33,32 +32,17 @@ func (o *readOutput) mayLackKeys(from, next wpd.LSN) bool {
 	return o.bounded() && (gaps || !o.options.Until.IsZero())
 }
 
-// checkBound checks a reader that has ended. It began at an LSN and a time.
-func (o *readOutput) checkBound(ctx context.Context, log *wpd.Log, r *wpd.Reader, from wpd.LSN, began time.Time) error {
-	if tail, _ := r.Tail(); r.Position() == tail || !o.mayLackKeys(from, r.Position()) {
+// checkBound checks whether the read has ended in the cleaned part.
+func (l *nodeLog) checkBound(ctx context.Context) error {
+	next := l.reader.Position()
+	if tail, _ := l.reader.Tail(); next == tail || !l.out.mayLackKeys(l.start, next) {
 		return nil
 	}
-	info, err := log.Info(ctx)
-	if err != nil || info.Cleaning.To <= r.Position() {
+	info, err := l.log.Info(ctx)
+	if err != nil || info.Cleaning.To <= next {
 		return causeIfDone(ctx, err)
 	}
-	return o.endedInCleanedPart(info.Cleaning.Time.After(began))
-}
-
-// checkBounds is checkBound for all partitions.
-func (o *topicOutput) checkBounds(began time.Time) error {
-	inside, overtaken := false, false
-	for _, p := range o.reader.Progress() {
-		if p.Cleaning.To > p.Next {
-			inside = true
-			overtaken = overtaken || p.Cleaning.Time.After(began)
-		}
-	}
-	o.counts = o.reader.Counts()
-	if !inside || !o.bounded() {
-		return nil
-	}
-	return o.endedInCleanedPart(overtaken)
+	return l.out.endedInCleanedPart(info.Cleaning.Time.After(l.began))
 }
 
 func (o *readOutput) endedInCleanedPart(overtaken bool) error {

@@ -4,117 +4,205 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // FromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
-// the log, start at its tail, or promise that the entries are recent.
+// the log, or promise that the entries are recent.
 func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Options) error {
-	o := offline.ReadOptions{To: s.To}
-	switch s.From.Kind {
-	case cmdline.PlaceLSN:
-		o.From = wpd.LSN(s.From.N)
-	case cmdline.PlaceLast:
-		o.Last = s.From.N
-	}
-	if err := leaveChunksOutOfLast(ctx, b, l, &o); err != nil {
-		return err
-	}
 	out := newReadOutput(s)
+	out.subject = "log " + l.Ref()
 	out.takeValuesFromBucket(ctx, b, l)
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
-	info := l.Info()
-	var met wpd.CleaningInfo
-	o.Cleaning = &met
-	deletions := newBucketDeletions(out, info, &met)
-	next, err := s.copyOffline(ctx, b, l, o, out, deletions)
-	if err == nil {
-		err = deletions.check(next)
-	}
-	end := next
-	if s.Until.IsZero() {
-		end = s.To
-	}
-	if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
-		err = out.endedInCleanedPart(met.To > info.Cleaning.To)
-	}
-	wantsTheEnd := s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > l.Stable())
-	if err == nil && wantsTheEnd {
-		if max(next, l.Stable()) < l.End {
-			out.failIfStrict(errCutShort)
-		}
-		defer notice.OpenTransaction(s.Streams.Err, l.Name, max(next, l.Stable()), l.End)
-	}
-	if s.Filter != nil {
-		out.warnings = s.Filter.Warnings()
-	}
-	return out.end(l.Ref(), next, err)
-}
-
-// copyOffline writes what the bucket has of a log, and returns the LSN behind
-// what was written.
-func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline.Log, o offline.ReadOptions, out *readOutput, deletions *bucketDeletions) (next wpd.LSN, err error) {
-	next = max(o.From, l.First)
-	// Losses wait for the next entry. If that is from before the start, so were they.
-	var losses []error
-	tell := func() (err error) {
-		for _, loss := range losses {
-			err = errors.Join(err, out.lost(loss))
-		}
-		losses = nil
+	src := newBucketSource(out, b, []BucketPartition{{Log: l, From: s.From}})
+	if err := src.locate(ctx); err != nil {
 		return err
 	}
-	for e, err := range b.Read(ctx, l, o) {
-		switch {
-		case errs.Has[*wpd.DataLossError](err):
-			losses = append(losses, err)
-			continue
-		case err != nil:
-			return next, errors.Join(err, tell())
-		case s.From.Kind == cmdline.PlaceTime && e.Time.Before(s.From.Time):
-			losses = nil
-			deletions.start.from = e.LSN + 1
-			continue
-		case e.LSN == l.First:
-			deletions.start.hasFirst = true
+	return out.run(ctx, bucketLog{src})
+}
+
+// TopicFromBucket is FromTopic without a node. s.Filter must be one for records.
+func TopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *Options) error {
+	out := newTopicOutput(s)
+	src := bucketTopic{newBucketSource(out, b, partitions)}
+	if err := src.locate(ctx); err != nil {
+		return out.finish(ctx, src, err)
+	}
+	return out.run(ctx, src)
+}
+
+// errLimitReached ends the scan of a partition.
+var errLimitReached = errors.New("the read has reached its limit")
+
+// bucketSource reads partitions from a bucket. A log is one partition. bucketLog and bucketTopic add what
+// each says at the end.
+type bucketSource struct {
+	out        *readOutput
+	partitions []*partitionScan
+
+	take  func(page) error // set by read
+	entry [1]wpd.Entry     // the memory of each page
+}
+
+func newBucketSource(out *readOutput, b *offline.Bucket, partitions []BucketPartition) *bucketSource {
+	src := &bucketSource{out: out}
+	for _, p := range partitions {
+		src.partitions = append(src.partitions, newPartitionScan(b, p, out))
+	}
+	return src
+}
+
+func (b *bucketSource) locate(ctx context.Context) error {
+	return topicio.Each(ctx, len(b.partitions), func(ctx context.Context, i int) error { return b.partitions[i].locate(ctx) })
+}
+
+func (b *bucketSource) read(ctx context.Context, take func(page) error) (err error) {
+	b.take = take
+	if len(b.partitions) == 1 { // no entry waits for another partition, so none is copied
+		p := b.partitions[0]
+		err = p.scan(ctx, func(item *scanned) error { return b.pass(ctx, p, item) })
+	} else {
+		err = b.merge(ctx)
+	}
+	if filter := b.out.options.Filter; filter != nil {
+		b.out.warnings = filter.Warnings()
+	}
+	if errors.Is(err, errLimitReached) {
+		return nil
+	}
+	return err
+}
+
+// pass passes on an item of a partition. It runs in the order of the output, so the filter counts
+// nothing that was only read ahead.
+func (b *bucketSource) pass(ctx context.Context, p *partitionScan, item *scanned) error {
+	out, s := b.out, b.out.options
+	switch {
+	case item.loss != nil:
+		return b.take(page{loss: item.loss})
+	case item.missed != nil:
+		return b.reportMissed(p, item.missed)
+	}
+	b.entry[0] = item.Entry
+	entries := b.entry[:]
+	if s.Filter != nil {
+		m := api.Match{Entry: fragment.Entry{Headers: item.Headers, Data: item.Data}, LSN: item.LSN, Time: fragment.Micros(item.Time.UnixMicro())}
+		matched, err := s.Filter.Match(m)
+		if err = cmp.Or(p.describe(err), ctx.Err()); err != nil {
+			return err
 		}
-		if err := cmp.Or(tell(), deletions.check(next)); err != nil {
-			return next, err
-		}
-		if !s.Until.IsZero() && !e.Time.Before(s.Until) { // times never decrease within a log
-			return next, nil
-		}
-		if largevalue.IsChunk(e.Headers) {
-			next = e.LSN + 1
-			continue
-		}
-		entries := []wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}
-		if s.Filter != nil {
-			m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
-			matched, err := s.Filter.Match(m)
-			if err = cmp.Or(err, ctx.Err()); err != nil {
-				return next, err
-			}
-			out.counts = s.Filter.Counts()
-			if !matched || s.CountOnly {
-				entries = nil
-			}
-		}
-		if err := out.write(entries); err != nil {
-			return next, err
-		}
-		next = e.LSN + 1
-		if s.Limit != 0 && max(out.count, out.counts.Matched) == s.Limit {
-			break
+		out.counts = s.Filter.Counts()
+		if !matched || s.CountOnly {
+			entries = nil
 		}
 	}
-	return next, tell()
+	if err := b.take(page{entries: entries, partition: p.Number}); err != nil {
+		return err
+	}
+	p.passed = item.LSN + 1
+	if s.Limit != 0 && max(out.count, out.counts.Matched) == s.Limit {
+		return errLimitReached
+	}
+	return nil
+}
+
+// reportMissed reports expired tombstones as a node's reader does. An error ends the read.
+func (b *bucketSource) reportMissed(p *partitionScan, missed *wpd.MissedDeletionsError) error {
+	switch {
+	case b.out.isTopic:
+		return b.out.missedInPartition(p.Number, missed.Tombstone)
+	case b.out.options.Strict:
+		return missed
+	}
+	b.out.missedDeletions(missed.Tombstone)
+	return nil
+}
+
+// bucketLog is the source of a log in a bucket.
+type bucketLog struct{ *bucketSource }
+
+// next returns the LSN at which the read would go on.
+func (b bucketLog) next() wpd.LSN {
+	p := b.partitions[0]
+	return cmp.Or(p.passed, p.lowest)
+}
+
+func (b bucketLog) checkEnd(context.Context) error {
+	out, s, p := b.out, b.out.options, b.partitions[0]
+	end := s.To
+	if !s.Until.IsZero() {
+		end = b.next()
+	}
+	if p.cleaning.To > end && out.mayLackKeys(p.lowest, end) {
+		if err := out.endedInCleanedPart(p.overtaken()); err != nil {
+			return err
+		}
+	}
+	wantsTheEnd := s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > p.Log.Stable())
+	if at := max(b.next(), p.Log.Stable()); wantsTheEnd && at < p.Log.End {
+		out.failIfStrict(errCutShort)
+		out.lastNote = func() { notice.OpenTransaction(s.Streams.Err, p.Log.Name, at, p.Log.End) }
+	}
+	return nil
+}
+
+func (b bucketLog) stopped(err error) error { return b.out.stoppedInLog(b.next(), err) }
+
+// bucketTopic is the source of a topic in a bucket.
+type bucketTopic struct{ *bucketSource }
+
+func (b bucketTopic) checkEnd(context.Context) error {
+	out := b.out
+	if out.limited() {
+		return nil
+	}
+	var held []string
+	inside, overtaken := false, false
+	for _, p := range b.partitions {
+		end := cmp.Or(out.options.To, p.Log.End)
+		if p.reachedUntil {
+			end = cmp.Or(p.passed, p.start)
+		}
+		if at := max(p.Log.Stable(), p.start); at < min(end, p.Log.End) {
+			held = append(held, heldAt(p.Number, at, p.Log.End))
+		}
+		if p.cleaning.To > end {
+			inside = true
+			overtaken = overtaken || p.overtaken()
+		}
+	}
+	if err := out.w.Flush(); err != nil {
+		return err
+	}
+	out.progress.Clear()
+	out.noteHeld(held)
+	if inside && out.bounded() {
+		return out.endedInCleanedPart(overtaken)
+	}
+	return nil
+}
+
+func (b bucketTopic) stopped(err error) error {
+	said := b.out.done()
+	if b.out.count > 0 { // so the start of every partition is known
+		var all []topicio.Progress
+		for _, p := range b.partitions {
+			all = append(all, topicio.Progress{Partition: p.Number, Next: cmp.Or(p.passed, p.start)})
+		}
+		said += "; to go on: " + resumeOffsets(all)
+	}
+	fmt.Fprintln(b.out.streams.Err, said)
+	if errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.BeyondTailError](err) {
+		return exit.Advise(err, "wpd log list with the same --bucket shows the LSNs of each partition; an offset is an LSN less 1")
+	}
+	return b.out.partial(err)
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"os/exec"
@@ -41,14 +40,13 @@ type Cursor struct {
 	SkipLost bool   // move past lost entries instead of stopping at them
 }
 
-// cursorRead is one wpd read --cursor.
+// cursorRead is one wpd read --cursor: the read of a log, with a commit after each page.
 type cursorRead struct {
+	nodeLog // starts where the cursor stood at first
 	cursor  Cursor
 	options *Options
 	r       *wpd.CursorReader
-	out     *readOutput
 
-	start     wpd.LSN       // where the cursor stood at first
 	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
 	commits   sync.Mutex    // guards committed
 	committed wpd.LSN
@@ -59,7 +57,8 @@ type cursorRead struct {
 // FromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
 // The start in s counts only if the cursor does not exist yet.
 func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (err error) {
-	c := &cursorRead{cursor: cursor, options: s, out: newReadOutput(s)}
+	c := &cursorRead{cursor: cursor, options: s}
+	c.nodeLog = nodeLog{out: newReadOutput(s), log: log, stopsAtLoss: !cursor.SkipLost}
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one
 		c.out.takeValuesFrom(ctx, log)
 	}
@@ -73,16 +72,17 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 	}
 	defer c.r.Close() //nolint:errcheck // it only frees
 	defer c.out.progress.Clear()
-	c.start, c.committed = c.r.Position(), c.r.Position()
-	c.out.deletions = deletionCheck{info: log.Info, from: c.start, began: time.Now(), resumes: true}
+	c.reader = c.r.Reader
+	c.begin(true)
+	c.committed = c.start
 	if err := c.run(ctx); err != nil {
 		c.out.summarize()
 		return c.advise(err)
 	}
-	defer c.out.noteTransaction(ctx, log, c.r.Position())
+	c.noteTransactionLast(ctx)
 	// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
-	err = c.out.checkBound(ctx, log, c.r.Reader, c.start, time.Now())
-	return c.out.end(s.Name, c.r.Position(), err)
+	c.began = time.Now()
+	return c.out.finish(ctx, &c.nodeLog, nil)
 }
 
 // run reads, and commits what was handed over, also after an error.
@@ -100,7 +100,7 @@ func (c *cursorRead) run(ctx context.Context) error {
 			}
 		}
 	})
-	err := c.copy(reading)
+	err := c.readWith(reading, c.group, func(p page) error { return c.take(reading, p) })
 	cancel(nil)
 	background.Wait()
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
@@ -114,74 +114,72 @@ func (c *cursorRead) run(ctx context.Context) error {
 	return cmp.Or(err, failed)
 }
 
-// commit commits what was handed over. It outlasts a server that goes away only if it follows.
+// commit commits what was handed over.
 func (c *cursorRead) commit(ctx context.Context) error {
 	c.commits.Lock()
 	defer c.commits.Unlock()
 	for next := wpd.LSN(c.done.Load()); next > c.committed; {
 		err := c.r.CommitTo(ctx, next)
-		transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
 		if err == nil {
 			c.committed = next
-		} else if !transient || !c.options.Follow || retry.Sleep(ctx, time.Second) != nil {
+		} else if !c.waitToRetry(ctx, err) {
 			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.cursor.Name, next, err)
 		}
 	}
 	return nil
 }
 
-func (c *cursorRead) copy(ctx context.Context) error {
-	for ctx.Err() == nil {
-		entries, err := c.group(ctx)
-		if err == nil && len(entries) == 0 && !atTail(c.r.Reader) && len(c.out.unwarned()) > 0 {
-			continue // later entries may withdraw the warning; the cursor waits for that
+// waitToRetry reports whether a commit that has failed is sent again, and pauses if so. Only a follower outlasts
+// a server that goes away.
+func (c *cursorRead) waitToRetry(ctx context.Context, err error) bool {
+	transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
+	return transient && c.options.Follow && retry.Sleep(ctx, time.Second) == nil
+}
+
+// take hands over a page, and marks it for the next commit.
+func (c *cursorRead) take(ctx context.Context, p page) error {
+	if c.out.warn() {
+		fmt.Fprintf(c.options.Streams.Err, "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.options.Name, c.cursor.Name, c.start)
+	}
+	for part := range slices.Chunk(p.entries, int(min(c.cursor.Batch, math.MaxInt32))) {
+		if ctx.Err() != nil {
+			break
 		}
-		if c.out.warn() {
-			fmt.Fprintf(c.options.Streams.Err, "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.options.Name, c.cursor.Name, c.start)
-		}
-		for part := range slices.Chunk(entries, int(min(c.cursor.Batch, math.MaxInt32))) {
-			if ctx.Err() != nil {
-				break
-			}
-			if err := c.handOver(ctx, part); err != nil {
-				return err
-			}
-		}
-		if ctx.Err() == nil && err == nil && c.options.Follow && atTail(c.r.Reader) {
-			c.out.checkDeletions(ctx, c.r.Position())
-		}
-		switch {
-		case ctx.Err() != nil:
-		case err == nil:
-			c.done.Store(uint64(c.r.Position()))
-		case errors.Is(err, io.EOF):
-			c.done.Store(uint64(c.r.Position()))
-			return nil
-		case errors.Is(err, wpd.ErrLogClosed):
-			c.done.Store(uint64(c.r.Position()))
-			return c.out.closed()
-		case c.cursor.SkipLost && errs.Has[*wpd.DataLossError](err):
-			if err := c.out.lost(err); err != nil {
-				return err
-			}
-			c.done.Store(uint64(c.r.Position()))
-		case c.options.Follow && errors.Is(err, wpd.ErrUnavailable):
-			if err := c.out.unavailable(ctx, err); err != nil {
-				return err
-			}
-		default:
+		if err := c.handOver(ctx, part); err != nil {
 			return err
 		}
 	}
-	return context.Cause(ctx)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if p.loss != nil {
+		if err := c.out.lost(p.loss); err != nil {
+			return err
+		}
+	}
+	if p.next != 0 {
+		c.done.Store(uint64(p.next))
+	}
+	return nil
+}
+
+// matches returns the next entries that match, which may be none. While the filter has a new warning that later
+// entries may withdraw, it reads on, so that the cursor does not move yet.
+func (c *cursorRead) matches(ctx context.Context) ([]wpd.Entry, error) {
+	for {
+		entries, err := c.r.NextBatch(ctx)
+		c.out.warnings = c.r.Warnings()
+		mayBeWithdrawn := len(entries) == 0 && !c.atTail() && len(c.out.unwarned()) > 0
+		if err != nil || !mayBeWithdrawn {
+			return entries, err
+		}
+	}
 }
 
 // group returns the entries that are there without waiting at the tail. The error comes after them.
 func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
 	if c.options.Where != "" { // Next would wait for a match
-		entries, err = c.r.NextBatch(ctx)
-		c.out.counts, c.out.warnings = c.r.Counts(), c.r.Warnings()
-		return entries, err
+		return c.matches(ctx)
 	}
 	defer func() { c.gathering = false }()
 	rest := ctx
@@ -200,7 +198,7 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 		c.gathering = true
 		entries = append(entries, e)
 		size += len(e.Data)
-		if atTail(c.r.Reader) {
+		if c.atTail() {
 			break
 		}
 	}
@@ -234,15 +232,6 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 	return nil
 }
 
-// causeIfDone replaces an error with the cause of ctx if that is done. The client reports a
-// cancelled call as unavailable, which would give an interrupt the exit code of an outage.
-func causeIfDone(ctx context.Context, err error) error {
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
-}
-
 // runCommand runs the command of --exec to its end, also after an interrupt: a success must be committed.
 func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 	c.warnOfNewlines(entries)
@@ -269,7 +258,6 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.options.Name, c.cursor.Name, to))
 	}
 	c.out.count += uint64(len(entries))
-	c.out.away = false
 	return nil
 }
 

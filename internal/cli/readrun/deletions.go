@@ -14,7 +14,7 @@ import (
 
 // deletionCheck tells whether tombstones have expired before a read got to them. It asks about the
 // log only if the read has passed LSNs without an entry, so other logs pay nothing. It is for
-// a bucket's topics and for nodes of earlier releases. Other nodes tell the reader, which is exact.
+// nodes of earlier releases. Other nodes tell the reader, which is exact.
 type deletionCheck struct {
 	info func(context.Context) (wpd.LogInfo, error)
 
@@ -23,22 +23,12 @@ type deletionCheck struct {
 	began   time.Time
 	seen    uint64 // entries before from
 	resumes bool   // the user may have the entries before from
-
-	hasFirst bool // a read of the bucket includes the entry at the log's first LSN
 }
 
 // missed reports whether a deletion may be missing from that part, which ends now.
 func (c deletionCheck) missed(info wpd.LogInfo) bool {
 	overtaken := info.Cleaning.Time.After(c.began) && time.Since(c.began) > jsonlines.AsEntered(info.Config.Compaction).TombstoneAge
 	return c.from <= info.Cleaning.DroppedTombstone && (overtaken || c.resumes && c.from > 1)
-}
-
-// missedSince reports whether a read of the bucket that resumes at a time may lack a deletion. c.from
-// follows the last entry before that time. A node decides the same with base.Base.ResumeAt.
-func (c deletionCheck) missedSince(t time.Time, info wpd.LogInfo) bool {
-	fromStart := c.hasFirst || !t.After(info.Created) && info.Fork.At == 0 && info.ImportSource == ""
-	holdsNothing := fromStart && info.First <= 1
-	return !holdsNothing && !t.After(info.Cleaning.Time) && max(c.from, 2) <= info.Cleaning.DroppedTombstone
 }
 
 // checkDeletions checks the read up to an LSN. All entries before it must have been written.
@@ -63,19 +53,21 @@ func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
 
 // bucketDeletions follows a read of a bucket's log by the rule of a wpd.Reader, so that both warn and fail alike.
 type bucketDeletions struct {
-	out     *readOutput
-	info    wpd.LogInfo       // when the read began
-	met     *wpd.CleaningInfo // see offline.ReadOptions.Cleaning
+	info    wpd.LogInfo // when the read began
 	tracked readopts.Deletions
-	start   deletionCheck // of a read from a time
-	byTime  bool          // that start is not checked yet
+
+	// Of a read from a time.
+	since    time.Time
+	byTime   bool // that start is not checked yet
+	hasFirst bool // the read includes the entry at the log's first LSN
 }
 
-func newBucketDeletions(out *readOutput, info wpd.LogInfo, met *wpd.CleaningInfo) *bucketDeletions {
-	d := &bucketDeletions{out: out, info: info, met: met, start: deletionCheck{from: info.First}}
-	switch out.options.From.Kind {
+func newBucketDeletions(info wpd.LogInfo, from cmdline.Place) bucketDeletions {
+	d := bucketDeletions{info: info}
+	switch from.Kind {
 	case cmdline.PlaceLSN:
 	case cmdline.PlaceTime:
+		d.since = from.Time
 		d.byTime = true
 		d.tracked.Missed = info.Cleaning.DroppedTombstone // missedSince decides on these
 	default:
@@ -84,18 +76,23 @@ func newBucketDeletions(out *readOutput, info wpd.LogInfo, met *wpd.CleaningInfo
 	return d
 }
 
-// check is called before the entries from an LSN on are written, and at the end. An error ends the read.
-func (d *bucketDeletions) check(next wpd.LSN) error {
-	at := max(next, d.start.from)
-	missed := d.byTime && d.start.missedSince(d.out.options.From.Time, d.info)
+// check is called before the entries from an LSN on are passed on, and at the end. met is the cleaned part that
+// the read has entered. The result is nil unless more tombstones than before may be missed.
+func (d *bucketDeletions) check(at wpd.LSN, met *wpd.CleaningInfo) *wpd.MissedDeletionsError {
+	missed := d.byTime && d.missedSince(at)
 	d.byTime = false
-	risen := d.tracked.Observe(at, api.CleanedPart{To: d.met.To, DroppedTombstone: d.met.DroppedTombstone})
+	risen := d.tracked.Observe(at, api.CleanedPart{To: met.To, DroppedTombstone: met.DroppedTombstone})
 	if !missed && !risen {
 		return nil
 	}
-	if d.out.options.Strict {
-		return &wpd.MissedDeletionsError{LSN: at, Tombstone: d.tracked.Missed}
-	}
-	d.out.missedDeletions(d.tracked.Missed)
-	return nil
+	return &wpd.MissedDeletionsError{LSN: at, Tombstone: d.tracked.Missed}
+}
+
+// missedSince reports whether a read that resumes at a time may lack a deletion. start follows the
+// last entry before that time. A node decides the same with base.Base.ResumeAt.
+func (d *bucketDeletions) missedSince(start wpd.LSN) bool {
+	info := &d.info
+	fromStart := d.hasFirst || !d.since.After(info.Created) && info.Fork.At == 0 && info.ImportSource == ""
+	holdsNothing := fromStart && info.First <= 1
+	return !holdsNothing && !d.since.After(info.Cleaning.Time) && max(start, 2) <= info.Cleaning.DroppedTombstone
 }

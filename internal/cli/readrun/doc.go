@@ -1,8 +1,10 @@
 // Package readrun is the engine of wpd read and wpd tail, for logs and for topics. It writes the
 // entries, and says how to go on after an error.
 //
-// There are four ways to read: FromLog, FromCursor, FromBucket and FromTopic. All write through a
-// readOutput (output.go), which also checks whether the result is complete: for a read that ends in
-// the cleaned part (bound.go), for expired tombstones (deletions.go), and for open transactions
-// (strict.go).
+// Every read passes the pages of a source to a readOutput (source.go). There are three sources: a log
+// at a node (log.go), a topic at a node (topic.go), and partitions in a bucket, where a log is a topic
+// with one partition (bucket.go). A cursor adds a commit step to the first (cursor.go).
+//
+// A read also checks whether its result is complete: for an end in the cleaned part (bound.go), for
+// expired tombstones (deletions.go), and for open transactions (strict.go).
 package readrun

@@ -31,70 +31,106 @@ func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Opti
 	}
 	out.takeValuesFrom(ctx, log)
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
-	began := time.Now()
-	r, err := log.Reader(ctx, s.From.Position(), s.readerOptions(out)...)
-	if err != nil {
+	l := &nodeLog{out: out, log: log, began: time.Now()}
+	if l.reader, err = log.Reader(ctx, s.From.Position(), s.readerOptions(out)...); err != nil {
 		return err
 	}
-	defer r.Close() //nolint:errcheck // nothing was written
+	defer l.reader.Close() //nolint:errcheck // nothing was written
 	defer out.progress.Clear()
-	out.deletions = deletionCheck{info: log.Info, from: r.Position(), began: time.Now(), resumes: s.From.Kind == cmdline.PlaceLSN}
-	from := r.Position()
-	err = s.copy(ctx, r, out)
-	if err == nil {
-		err = out.checkBound(ctx, log, r, from, began)
-	}
-	if err == nil && !s.Follow {
-		defer out.noteTransaction(ctx, log, r.Position())
-	}
-	next = r.Position()
-	return out.end(s.Name, next, err)
+	l.begin(s.From.Kind == cmdline.PlaceLSN)
+	err = out.run(ctx, l)
+	next = l.reader.Position()
+	return err
 }
 
-// atTail reports whether a reader has returned all entries that it knows of.
-func atTail(r *wpd.Reader) bool {
-	tail, _ := r.Tail()
-	return r.Position() >= tail
+// nodeLog is the source of a log at a node.
+type nodeLog struct {
+	out    *readOutput
+	log    *wpd.Log
+	reader *wpd.Reader
+
+	start wpd.LSN
+	began time.Time // a later cleaning has overtaken the read
+
+	stopsAtLoss bool
 }
 
-// copy writes all that a reader gives. It outlasts a server that goes away
-// only if it follows.
-func (s *Options) copy(ctx context.Context, r *wpd.Reader, out *readOutput) error {
+// begin takes the start of the reader. resumes says that the user may have the entries before it.
+func (l *nodeLog) begin(resumes bool) {
+	l.start = l.reader.Position()
+	l.out.deletions = deletionCheck{info: l.log.Info, from: l.start, began: time.Now(), resumes: resumes}
+}
+
+// atTail reports whether the reader has returned all entries that it knows of.
+func (l *nodeLog) atTail() bool {
+	tail, _ := l.reader.Tail()
+	return l.reader.Position() >= tail
+}
+
+func (l *nodeLog) read(ctx context.Context, take func(page) error) error {
+	return causeIfDone(ctx, l.readWith(ctx, l.reader.NextBatch, take))
+}
+
+// readWith is read with a function that gets the reader's next entries, and the error that comes after them.
+// It outlasts a server that goes away only if the read follows.
+func (l *nodeLog) readWith(ctx context.Context, fetch func(context.Context) ([]wpd.Entry, error), take func(page) error) error {
+	out, follow := l.out, l.out.options.Follow
 	for {
-		entries, err := r.NextBatch(ctx)
-		out.counts, out.warnings = r.Counts(), r.Warnings()
-		if s.Follow && atTail(r) {
-			out.warn()
+		entries, err := fetch(ctx)
+		out.counts, out.warnings = l.reader.Counts(), l.reader.Warnings()
+		p := page{entries: entries, caughtUp: follow && l.atTail(), mayWait: follow}
+		ended := errors.Is(err, io.EOF)
+		closed := errors.Is(err, wpd.ErrLogClosed)
+		if !l.stopsAtLoss && errs.Has[*wpd.DataLossError](err) {
+			p.loss = err
 		}
-		if err == nil {
-			if err = out.write(entries); err == nil && s.Follow {
-				err = out.w.Flush()
-			}
+		if err == nil || ended || closed || p.loss != nil {
+			p.next = l.reader.Position()
 		}
-		caughtUp := err == nil && s.Follow && atTail(r)
-		if caughtUp || errors.Is(err, io.EOF) {
-			out.checkDeletions(ctx, r.Position())
+		if err := take(p); err != nil {
+			return err
+		}
+		if ended || err == nil && p.caughtUp {
+			out.checkDeletions(ctx, p.next)
 		}
 		switch {
 		case err == nil:
-		case out.values.failed != 0 && ctx.Err() == nil:
-			return err
-		case errors.Is(err, io.EOF):
+			out.away = false
+		case p.loss != nil:
+		case ended:
 			return nil
-		case errors.Is(err, wpd.ErrLogClosed):
+		case closed:
 			return out.closed()
-		case errs.Has[*wpd.DataLossError](err):
-			if err := out.lost(err); err != nil {
-				return err
-			}
-		case s.Follow && errors.Is(err, wpd.ErrUnavailable) && ctx.Err() == nil:
+		case follow && errors.Is(err, wpd.ErrUnavailable) && ctx.Err() == nil:
 			if err := out.unavailable(ctx, err); err != nil {
 				return err
 			}
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
 		default:
 			return err
 		}
 	}
+}
+
+func (l *nodeLog) checkEnd(ctx context.Context) error {
+	err := l.checkBound(ctx)
+	if err == nil && !l.out.options.Follow {
+		l.noteTransactionLast(ctx)
+	}
+	return err
+}
+
+// noteTransactionLast makes the read end with a note if an open transaction holds it back.
+func (l *nodeLog) noteTransactionLast(ctx context.Context) {
+	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, l.reader.Position()) }
+}
+
+func (l *nodeLog) stopped(err error) error { return l.out.stoppedInLog(l.reader.Position(), err) }
+
+// causeIfDone replaces an error with the cause of ctx if that is done. The client reports a
+// cancelled call as unavailable, which would give an interrupt the exit code of an outage.
+func causeIfDone(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
 }

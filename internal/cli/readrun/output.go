@@ -2,6 +2,7 @@ package readrun
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,10 @@ type readOutput struct {
 	w        *bufio.Writer
 	entries  *entryformat.Writer
 	progress *output.Progress
-	noun     func(uint64) string // a number of entries or records, in words
+
+	subject string       // what is read, such as "log orders"
+	isTopic bool         // entries are written as records, and messages name offsets
+	record  bytes.Buffer // reused to encode each record
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
@@ -32,6 +36,7 @@ type readOutput struct {
 	tracked    readopts.Deletions // by the reader
 	held       bool               // the reader has ended at an open transaction
 	incomplete error              // why a read with --strict fails at its end
+	lastNote   func()             // says what comes after the summary; may be nil
 
 	values largeValues
 
@@ -54,11 +59,20 @@ func newReadOutput(s *Options) *readOutput {
 		w:        w,
 		entries:  entries,
 		progress: s.NewProgress(),
-		noun:     output.Entries,
+		subject:  "log " + s.Name,
 		byTime:   s.From.Kind == cmdline.PlaceTime,
 	}
 }
 
+// noun returns a number of entries or records, in words.
+func (o *readOutput) noun(n uint64) string {
+	if o.isTopic {
+		return output.Records(n)
+	}
+	return output.Entries(n)
+}
+
+// write writes entries of a log.
 func (o *readOutput) write(entries []wpd.Entry) error {
 	for _, e := range entries {
 		if _, large := e.LargeValue(); large {
@@ -73,7 +87,6 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 		o.bytes += int64(len(e.Data))
 		o.count++
 	}
-	o.away = false
 	o.sayProgress()
 	return nil
 }
@@ -125,14 +138,9 @@ func (o *readOutput) unavailable(ctx context.Context, err error) error {
 	}
 }
 
-// end writes what is left, and returns the error that the command ends with:
-// err, or that entries are lost. next is the LSN that would have come next.
-func (o *readOutput) end(log string, next wpd.LSN, err error) error {
-	return o.conclude("log "+log, err, func(err error) error { return o.stopped(next, err) })
-}
-
-// conclude is end for a log or a topic. stopped tells how far the read got.
-func (o *readOutput) conclude(what string, err error, stopped func(error) error) error {
+// conclude writes what is left, and returns the error that the command ends with:
+// err, or that entries are lost. stopped tells how far the read got.
+func (o *readOutput) conclude(err error, stopped func(error) error) error {
 	o.progress.Clear()
 	flushErr := o.w.Flush()
 	if s := o.options; s.CountOnly && (err == nil || s.Follow) { // a follower has no other end
@@ -153,7 +161,7 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 	case err != nil:
 		return stopped(err)
 	case o.losses > 0:
-		why := fmt.Sprintf("%s: %s could not be read", what, output.Plural(o.losses, "range"))
+		why := fmt.Sprintf("%s: %s could not be read", o.subject, output.Plural(o.losses, "range"))
 		if o.options.CountOnly {
 			why += ", and the count includes any large value that has lost a part there"
 		}
@@ -162,8 +170,8 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 	return o.incomplete
 }
 
-// stopped tells how far a read got that err ended, and adds advice that can work.
-func (o *readOutput) stopped(next wpd.LSN, err error) error {
+// stoppedInLog is source.stopped for a log. next is the LSN that would have come next.
+func (o *readOutput) stoppedInLog(next wpd.LSN, err error) error {
 	said := o.done()
 	if o.values.failed != 0 {
 		fmt.Fprintln(o.streams.Err, said)

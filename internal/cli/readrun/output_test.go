@@ -15,11 +15,14 @@ import (
 func TestReadThatPrintedIsDoneInPart(t *testing.T) {
 	for _, cause := range []error{context.DeadlineExceeded, wpd.ErrUnavailable, wpd.ErrClosed} {
 		out := newReadOutput(&Options{Format: "lines", Streams: output.Streams{Out: io.Discard, Err: io.Discard}})
-		code, _ := exit.Classify(out.end("a", 1, cause))
+		end := func(next wpd.LSN) error {
+			return out.conclude(cause, func(err error) error { return out.stoppedInLog(next, err) })
+		}
+		code, _ := exit.Classify(end(1))
 		require.Equal(t, exit.Unavailable, code)
 
 		require.NoError(t, out.write([]wpd.Entry{{LSN: 1}}))
-		err := out.end("a", 2, cause)
+		err := end(2)
 		code, try := exit.Classify(err)
 		require.Equal(t, exit.Unknown, code)
 		require.ErrorIs(t, err, exit.ErrPartial)

@@ -62,9 +62,9 @@ func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
 }
 
 // warnOfUnconfirmedTails warns if the read has ended at the last uploaded record of a partition.
-func (o *topicOutput) warnOfUnconfirmedTails() {
+func (t *nodeTopic) warnOfUnconfirmedTails() {
 	var partitions []int
-	for _, p := range o.reader.Progress() {
+	for _, p := range t.reader.Progress() {
 		if p.TailUnconfirmed && p.Next >= p.End {
 			partitions = append(partitions, p.Partition)
 		}
@@ -76,12 +76,12 @@ func (o *topicOutput) warnOfUnconfirmedTails() {
 	if len(partitions) > 1 {
 		which += fmt.Sprintf(" and %d more", len(partitions)-1)
 	}
-	fmt.Fprintf(o.streams.Err, "warning: %v that are only in journals: no writer answers for %s; wpd status says why\n", errUnconfirmedTail, which)
-	o.failIfStrict(errUnconfirmedTail)
+	fmt.Fprintf(t.out.streams.Err, "warning: %v that are only in journals: no writer answers for %s; wpd status says why\n", errUnconfirmedTail, which)
+	t.out.failIfStrict(errUnconfirmedTail)
 }
 
-// missedInPartition is for topicio.Query.MissedDeletions.
-func (o *topicOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
+// missedInPartition reports expired tombstones in a topic. An error ends the read.
+func (o *readOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
 	err := fmt.Errorf("%w: %v", errMissedDeletions, topicio.InPartition(partition, expiredInPartition(tombstone)))
 	if o.options.Strict {
 		return err
