@@ -166,3 +166,26 @@ func TestEmptyBoundsAreRefused(t *testing.T) {
 		w.Fails(exit.Usage, "cursor", "set", "t", "c", "")
 	})
 }
+
+// The records after the end that the bucket had at the start are more than a partition's buffer holds.
+func TestCleaningMovesTheEndOfABucketTopic(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--partitions", "2", "--compact", "--compact-dirty-ratio", "0")
+		w.OK("gc", "run", "--wait") // its checkpoint tells the bucket of the partitions
+		const keys = 64
+		value := clitest.InputFile(t, strings.Repeat("x", 64<<10)+"\n")
+		appendKeys := func(from int) {
+			for key := from; key < keys; key++ {
+				w.OK("append", "t~0", "--key", fmt.Sprint(key), value)
+			}
+		}
+		appendKeys(0)
+		resume := make(chan struct{})
+		r := startStalled(w.Offline(), clitest.TopicReadArgs("--strict"), resume)
+		appendKeys(24)
+		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 40 entries")
+		close(resume)
+		require.Equal(t, exit.Done, <-r.code, "%s", &r.stderr)
+		require.Equal(t, keys, r.lines)
+	})
+}

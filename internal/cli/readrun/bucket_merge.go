@@ -81,7 +81,9 @@ func (p *bufferedPartition) fill(ctx context.Context) error {
 			p.items = append(p.items, *item)
 			return nil
 		}
-		if size >= p.bytes {
+		// A cleaning can move the end of a running scan, but no new scan can begin past the end that the log had.
+		canResume := item.LSN < p.partition.Log.End
+		if size >= p.bytes && canResume {
 			return errBufferFull
 		}
 		record, n := copyRecord(&item.Entry)
