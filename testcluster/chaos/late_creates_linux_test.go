@@ -1,59 +1,50 @@
 package chaos
 
 import (
-	"bytes"
 	"cmp"
-	"context"
-	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
 // heldMost is how many creates a proxy holds back. A load that waits for their
 // acknowledgements may have no more to send.
 const heldMost = 2
 
-// createTakes makes the store one with latency: fragments are fewer and larger.
-const createTakes = 20 * time.Millisecond
+// requestTakes makes the store one with latency: fragments are fewer and larger.
+const requestTakes = 20 * time.Millisecond
 
 // TestWeatherStore holds creates of a writer back in a proxy in front of the
 // store, and lets them land after the take-over, the last one first.
 func TestWeatherStore(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
-	store := clitest.NewS3(t)
-	for _, kv := range append(store.Env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") { // it has none
-		key, value, _ := strings.Cut(kv, "=")
-		t.Setenv(key, value)
-	}
+	store := newMemoryStore(t)
 	proxies := make(map[int]*storeProxy) // by the node behind it
 	cl := newCluster(t, 3, func(cl *cluster) {
-		cl.bucket, cl.more = store.BucketURL(), []string{"--window", strconv.Itoa(heldMost)}
+		cl.bucket, cl.more = store.url, []string{"--window", strconv.Itoa(heldMost)}
 		cl.seen = func(i int) string {
-			p := newStoreProxy(t, store)
-			proxies[i] = p
-			return strings.ReplaceAll(cl.bucket, store.URL, p.URL)
+			p, url := store.addWay()
+			proxies[i] = newStoreProxy(p, store)
+			return url
 		}
 	})
 	cl.runScenario(t, "late creates of one that was killed", map[string]int{"late create": heldMost, "kill": 1}, func(sc *scenario) {
 		log := sc.log("a")
 		writer := sc.writer(log)
-		proxies[writer].holdAndWait(sc, log)
+		held := proxies[writer].holdAndWait(sc, log)
 		sc.kill(writer)
 		sc.fault("kill", 1)
 		sc.awaitOther(log, writer)
 		sc.ackedTo(log, someEntries)
-		proxies[writer].release(sc)
+		proxies[writer].release(sc, held)
 		sc.start(writer)
 		sc.whole()
 		sc.ackedTo(log, someEntries)
@@ -61,11 +52,11 @@ func TestWeatherStore(t *testing.T) {
 	cl.runScenario(t, "late creates of one that was stopped", map[string]int{"late create": heldMost, "stop": 1}, func(sc *scenario) {
 		log := sc.log("a")
 		writer := sc.writer(log)
-		proxies[writer].holdAndWait(sc, log)
+		held := proxies[writer].holdAndWait(sc, log)
 		sc.pause(writer)
 		sc.awaitOther(log, writer)
 		sc.ackedTo(log, someEntries)
-		proxies[writer].release(sc)
+		proxies[writer].release(sc, held)
 		sc.resume(writer)
 		sc.fault("stop", 1)
 		sc.ackedTo(log, someEntries)
@@ -77,114 +68,83 @@ func TestWeatherStore(t *testing.T) {
 // fragments back, which land when they are released, whatever has become of the
 // node meanwhile.
 type storeProxy struct {
-	*httptest.Server
-	store *clitest.S3
-
-	mu   sync.Mutex
-	left int // how many more creates are held back
-	held []*heldCreate
+	*tamper.Proxy
+	store   *chaosStore
+	holding atomic.Bool
+	// newest is the last fragment that was sent before the hold. Only later ones are held: an earlier
+	// one is a hedge, whose first request lands anyway. The proxy's lock guards it.
+	newest string
 }
 
-// heldCreate is one that is held back.
+// heldCreate is a create that is held back, with all its repetitions.
 type heldCreate struct {
-	key     string
-	request *http.Request
-	landed  chan struct{} // closed once there is an answer
-	answer  *httptest.ResponseRecorder
+	path string // set before the rule's first hit
+	rule *tamper.Rule
 }
 
-func newStoreProxy(t *testing.T, store *clitest.S3) *storeProxy {
-	p := &storeProxy{store: store}
-	p.Server = httptest.NewServer(p)
-	t.Cleanup(func() {
-		p.CloseClientConnections()
-		p.Close()
-	})
+const chainsPath = "/wpd/chains/"
+
+func newStoreProxy(way *tamper.Proxy, store *chaosStore) *storeProxy {
+	p := &storeProxy{Proxy: way, store: store}
+	p.SetLine(tamper.Line{Latency: requestTakes})
+	p.Add(tamper.Fault{Kind: tamper.Create, Key: chainsPath, Match: func(r *http.Request) bool {
+		if !p.holding.Load() {
+			p.newest = max(p.newest, r.URL.Path)
+		}
+		return false
+	}})
 	return p
 }
 
-// ServeHTTP implements http.Handler.
-func (p *storeProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := p.hold(r)
-	if h == nil {
-		if r.Method == http.MethodPut {
-			late := time.NewTimer(createTakes)
-			defer late.Stop()
-			<-late.C
+// holdOne holds the first new fragment that no earlier rule has taken.
+func (p *storeProxy) holdOne() *heldCreate {
+	h := new(heldCreate)
+	h.rule = p.Add(tamper.Fault{Do: tamper.Late, Kind: tamper.Create, Key: chainsPath, Match: func(r *http.Request) bool {
+		if h.path == "" && r.URL.Path > p.newest {
+			h.path = r.URL.Path
 		}
-		p.store.ServeHTTP(w, r)
-		return
-	}
-	select {
-	case <-h.landed:
-	case <-r.Context().Done(): // the node is gone, but its create stays held
-		return
-	}
-	w.WriteHeader(h.answer.Code)
-	_, _ = w.Write(h.answer.Body.Bytes()) // the node may be gone
-}
-
-// hold takes a request in that is to be held back; nil: it is not.
-func (p *storeProxy) hold(r *http.Request) *heldCreate {
-	if r.Method != http.MethodPut || !strings.HasPrefix(r.URL.Path, "/wpd/chains/") {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, h := range p.held {
-		if h.key == r.URL.Path {
-			return h // it comes again
-		}
-	}
-	if p.left == 0 {
-		return nil
-	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		return nil // it was cut off
-	}
-	p.left--
-	h := &heldCreate{key: r.URL.Path, request: r.Clone(context.WithoutCancel(r.Context())), landed: make(chan struct{})}
-	h.request.Body = io.NopCloser(bytes.NewReader(body))
-	p.held = append(p.held, h)
+		return h.path == r.URL.Path
+	}})
 	return h
 }
 
 // holdAndWait holds the next creates back, and waits until they are there. It
 // goes on appending to a log meanwhile: what the load has sent may be waiting for
 // the first of them.
-func (p *storeProxy) holdAndWait(sc *scenario, log string) {
+func (p *storeProxy) holdAndWait(sc *scenario, log string) (held []*heldCreate) {
 	sc.Helper()
 	drop := sc.drip(log)
-	p.mu.Lock()
-	p.left = heldMost
-	p.mu.Unlock()
+	for range heldMost {
+		held = append(held, p.holdOne())
+	}
+	p.holding.Store(true)
 	sc.await("creates to be held back", func() bool {
 		drop()
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return len(p.held) == heldMost
+		return !slices.ContainsFunc(held, func(h *heldCreate) bool { return h.rule.Count().Hits == 0 })
 	})
+	return held
 }
 
 // release lets the creates land, the last one first. The take-over has put its
 // seal where the first would be; those beyond find their places free, and count
 // for nothing.
-func (p *storeProxy) release(sc *scenario) {
+func (p *storeProxy) release(sc *scenario, held []*heldCreate) {
 	sc.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	slices.SortFunc(p.held, func(a, b *heldCreate) int { return cmp.Compare(a.key, b.key) })
-	for i, h := range slices.Backward(p.held) {
-		h.answer = httptest.NewRecorder()
-		p.store.ServeHTTP(h.answer, h.request)
-		want := http.StatusOK
-		if i == 0 {
-			want = http.StatusPreconditionFailed
+	slices.SortFunc(held, func(a, b *heldCreate) int { return cmp.Compare(a.path, b.path) })
+	first := held[0]
+	seal, err := http.Head("http://" + p.store.addr + first.path)
+	require.NoError(sc, err)
+	require.NoError(sc, seal.Body.Close())
+	require.Equal(sc, http.StatusOK, seal.StatusCode, "the seal at %s", first.path)
+	for i, h := range slices.Backward(held) {
+		h.rule.Remove()
+		h.rule.Release()
+		stored := 1
+		if h == first {
+			stored = 0
 		}
-		require.Equal(sc, want, h.answer.Code, "create %d of those held back, %s", i, h.key)
-		close(h.landed)
+		require.Equal(sc, stored, h.rule.Count().Applied, "create %d of those held back, %s", i, h.path)
 	}
-	sc.fault("late create", len(p.held))
-	p.held = nil
+	p.holding.Store(false)
+	sc.fault("late create", len(held))
 }
