@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 func exportReport(w *clitest.World, args ...string) (r export.Report) {
@@ -190,27 +191,23 @@ func TestExportFollowsEncryptedBucket(t *testing.T) {
 	})
 }
 
-// TestExportKilledOnS3 kills an export whose upload hangs, so it leaves a claim without a file.
+// TestExportKilledOnS3 kills an export whose upload hangs, and lands only after its death.
 func TestExportKilledOnS3(t *testing.T) {
 	testlevel.FullOnly(t, "it sets variables of the environment, and so runs alone")
 	s3 := clitest.NewS3(t)
-	for _, variable := range s3.Env() {
-		name, value, _ := strings.Cut(variable, "=")
-		t.Setenv(name, value)
-	}
+	fakes3.Setenv(t)
 	w := &clitest.World{T: t, Flags: []string{"--bucket", s3.BucketURL() + "&prefix=wal/", "--data-dir", t.TempDir()}}
 	w.AppendNumbers("orders", 1, 5)
 	require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", s3.BucketURL()+"&prefix=wal/out/"), "the cluster's own bucket")
 
 	to := s3.BucketURL() + "&prefix=lake/"
-	release := s3.Hang("lake/day=")
-	defer release()
+	upload := s3.Hang("lake/day=")
 	p := w.Start("export", "orders", "--to", to)
-	s3.WaitHanging(t, 1)
+	clitest.WaitHanging(t, upload)
 	p.Signal(os.Kill)
 	code, _ := p.End()
 	require.Equal(t, -1, code)
-	s3.Hang("nothing/") // the killed upload may still arrive, as on a real store
+	upload.Release() // the killed upload may still arrive, as on a real store
 
 	w.AppendNumbers("orders", 6, 2)
 	require.EqualValues(t, 8, exportReport(w, "orders", "--to", to).Tail)

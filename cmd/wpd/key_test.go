@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,6 +25,7 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // keyWorld is a server with a key store, and the flags that reach its parts.
@@ -249,7 +249,7 @@ func TestServeRefusesKeySettings(t *testing.T) {
 }
 
 func TestDoctorWarnsOfKeyVersions(t *testing.T) {
-	s3 := clitest.NewS3(t)
+	s3 := fakes3.New()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("versioning") {
 			fmt.Fprint(w, `<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>`)
@@ -258,18 +258,11 @@ func TestDoctorWarnsOfKeyVersions(t *testing.T) {
 		s3.ServeHTTP(w, r)
 	}))
 	defer server.Close()
-	for _, v := range s3.Env() {
-		name, value, _ := strings.Cut(v, "=")
-		t.Setenv(name, value)
-	}
-	keyStore, err := url.Parse(s3.BucketURL())
-	require.NoError(t, err)
-	q := keyStore.Query()
-	q.Set("endpoint", server.URL)
-	keyStore.RawQuery = q.Encode()
-	w := &clitest.World{T: t, Flags: []string{"--quick", "--speed=false", "--rounds", "1", "--key-store", keyStore.String()}}
+	fakes3.Setenv(t)
+	keyStore := fakes3.URL(server.Listener.Addr().String(), "wpd")
+	w := &clitest.World{T: t, Flags: []string{"--quick", "--speed=false", "--rounds", "1", "--key-store", keyStore}}
 	require.Regexp(t, `warning: the key store .* keeps deleted objects: versioning is enabled`, w.OK("doctor", "--bucket", "mem://"))
-	require.Contains(t, w.Fails(exit.Usage, "doctor", "--bucket", keyStore.String()), "overlap")
+	require.Contains(t, w.Fails(exit.Usage, "doctor", "--bucket", keyStore), "overlap")
 }
 
 func TestDevNeedsNoKeys(t *testing.T) {

@@ -238,7 +238,7 @@ func TestServeInsecure(t *testing.T) {
 func TestServeBucketRefuses(t *testing.T) {
 	t.Parallel()
 	bucket := clitest.NewS3(t)
-	bucket.Refuse.Store(true)
+	bucket.Refuse()
 	s := clitest.ServeBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir()+"/n")
 	s.Fails(exit.Unavailable, "can't be used", "the credentials")
 	require.NotContains(t, s.Said(), "hunter2")
@@ -261,8 +261,8 @@ func TestServeSecondSignal(t *testing.T) {
 		a.run(ctx)
 	}()
 	require.Eventually(t, func() bool { return a.count() > 10 }, clitest.ServeWait, time.Millisecond)
-	release := bucket.Hang("chains/")
-	bucket.WaitHanging(t, 1)
+	creates := bucket.Hang("chains/")
+	clitest.WaitHanging(t, creates)
 	s.Signal(syscall.SIGTERM)
 	s.WaitSaid("stopping")
 	select {
@@ -273,7 +273,7 @@ func TestServeSecondSignal(t *testing.T) {
 	s.Signal(syscall.SIGTERM)
 	require.Equal(t, -1, s.End(), "by the signal")
 	require.Equal(t, syscall.SIGTERM, s.Cmd.ProcessState.Sys().(syscall.WaitStatus).Signal())
-	release()
+	creates.Release()
 	cancel()
 	<-done
 
@@ -299,12 +299,12 @@ func TestServeGivesUp(t *testing.T) {
 	t.Parallel()
 	bucket := clitest.NewS3(t)
 	s := clitest.ServeBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir(), "--close-timeout", "500ms").WaitReady()
-	bucket.Hang("chains/")
+	creates := bucket.Hang("chains/")
 	a := newAppender(t, s.GRPC, "log")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go a.run(ctx)
-	bucket.WaitHanging(t, 1)
+	clitest.WaitHanging(t, creates)
 	s.Signal(syscall.SIGTERM)
 	s.Fails(exit.Unavailable, "stop in good order", "start it again")
 }

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // waitWatcher is a stderr that notices the warning about a long wait.
@@ -29,11 +29,8 @@ func (w *waitWatcher) Write(p []byte) (int, error) {
 // TestLongWaitIsShown has the store throttle until the command has said so. The first command runs a node in
 // its process, and the second opens the bucket itself.
 func TestLongWaitIsShown(t *testing.T) {
-	store := clitest.NewS3(t)
-	for _, kv := range append(store.Env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") {
-		key, value, _ := strings.Cut(kv, "=")
-		t.Setenv(key, value)
-	}
+	store := fakes3.New()
+	fakes3.Setenv(t)
 	var stderr waitWatcher
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if stderr.warning.Load() == nil {
@@ -43,7 +40,7 @@ func TestLongWaitIsShown(t *testing.T) {
 		store.ServeHTTP(w, r)
 	}))
 	defer proxy.Close()
-	bucket := strings.ReplaceAll(store.BucketURL(), store.URL, proxy.URL)
+	bucket := fakes3.URL(proxy.Listener.Addr().String(), "wpd")
 	for _, args := range [][]string{{"log", "create", "a", "--data-dir", t.TempDir()}, {"verify"}} {
 		stderr.warning.Store(nil)
 		require.Equal(t, exit.Done, clitest.RunTo(append(args, "--bucket", bucket), io.Discard, &stderr), args)

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // benchJSON runs a benchmark, in memory where it can be, and returns its
@@ -79,11 +80,8 @@ var keysOfBench = regexp.MustCompile(`^\{"case":"\w+","size":\d+,"logs":\d+,"ent
 // TestBenchBucketRefuses: a benchmark does not wait for a bucket that does not let it in.
 func TestBenchBucketRefuses(t *testing.T) {
 	bucket := clitest.NewS3(t)
-	bucket.Refuse.Store(true)
-	for _, kv := range bucket.Env() {
-		name, value, _ := strings.Cut(kv, "=")
-		t.Setenv(name, value)
-	}
+	bucket.Refuse()
+	fakes3.Setenv(t)
 	code, _, stderr := clitest.Run("bench", "append", "--bytes", "1MiB", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir())
 	require.Equal(t, exit.Unavailable, code, stderr)
 	require.Contains(t, stderr, exit.CheckAccess)

@@ -1,7 +1,7 @@
-// Package fakeexpress is a directory bucket of S3 Express One Zone in memory, for tests through AWS's SDK.
+// Package fakeexpress makes a directory bucket of S3 Express One Zone out of [fakes3], for tests through AWS's SDK.
 //
-// It follows AWS's documentation, and was not compared with the service. It verifies signatures and
-// sessions, lists in a random order, and refuses what a directory bucket lacks. Where the documentation
+// It follows AWS's documentation, and was not compared with the service. In front of the store, it verifies signatures
+// and sessions, shuffles listings, and refuses what a directory bucket lacks. Where the documentation
 // names no error code, the code is a guess, so a client must not depend on it.
 package fakeexpress
 
@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"encoding/xml"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -19,6 +18,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 const (
@@ -40,13 +41,13 @@ type Options struct {
 type Server struct {
 	opts     Options
 	endpoint string
+	store    *fakes3.Server
 
 	mu        sync.Mutex
 	accessKey string
 	sessions  map[string]session // by token
-	objects   map[string]object
-	writing   map[string]bool     // the keys with a conditional PUT in flight
-	listings  map[string][]string // the keys that are left, by continuation token
+	writing   map[string]bool    // the keys with a conditional PUT in flight
+	listings  map[string]page    // the objects that are left, by continuation token
 	intercept func(http.ResponseWriter, *http.Request) bool
 	inactive  bool
 	created   int // sessions
@@ -57,9 +58,8 @@ type Server struct {
 func New(opts Options) *Server {
 	opts.PageKeys = cmp.Or(opts.PageKeys, 1000)
 	return &Server{
-		opts: opts, endpoint: "http://127.0.0.1:1", accessKey: AccessKey,
-		sessions: make(map[string]session), objects: make(map[string]object),
-		writing: make(map[string]bool), listings: make(map[string][]string),
+		opts: opts, endpoint: "http://127.0.0.1:1", accessKey: AccessKey, store: fakes3.New(),
+		sessions: make(map[string]session), writing: make(map[string]bool), listings: make(map[string]page),
 	}
 }
 
@@ -105,13 +105,6 @@ func (s *Server) SetInactive(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inactive = on
-}
-
-// Keys returns the keys of all objects, sorted.
-func (s *Server) Keys() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.objects))
 }
 
 // Refusals describes the requests that were refused as malformed, unsupported or unauthorized.
@@ -179,10 +172,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) *failure {
 		return unsupported("this call")
 	case r.Method == http.MethodPut:
 		return s.put(w, r, key)
-	case r.Method == http.MethodGet || r.Method == http.MethodHead:
-		return s.get(w, r, key)
-	case r.Method == http.MethodDelete:
-		s.delete(w, key)
+	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodDelete:
+		s.store.ServeHTTP(w, r)
 		return nil
 	}
 	return unsupported("this call")

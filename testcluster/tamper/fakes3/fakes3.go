@@ -3,6 +3,9 @@
 // for tests that need a store behind HTTP where no real one is installed. It
 // checks no signatures, and any bucket that is named exists.
 // This package is not for applications, and stays importable only for compatibility.
+//
+// It is the only stand-in for S3, and whatever else a test needs wraps it. [Unsafe] gets conditions wrong,
+// package tamper adds faults, and internal/dev/fakeexpress makes it a directory bucket.
 package fakes3
 
 import (
@@ -80,14 +83,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPut:
 		s.put(w, r, name)
 	case r.Method == http.MethodGet || r.Method == http.MethodHead:
-		o, ok := s.get(name)
-		if !ok {
-			fail(w, http.StatusNotFound, "NoSuchKey")
-			return
-		}
-		w.Header().Set("Content-Type", "application/octet-stream")
-		w.Header().Set("ETag", `"x"`)
-		http.ServeContent(w, r, "", o.at, bytes.NewReader(o.body))
+		s.read(w, r, name)
 	case r.Method == http.MethodDelete:
 		s.mu.Lock()
 		delete(s.objects, name)
@@ -98,13 +94,29 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func (s *Server) read(w http.ResponseWriter, r *http.Request, name string) {
+	o, ok := s.get(name)
+	if !ok {
+		fail(w, http.StatusNotFound, "NoSuchKey")
+		return
+	}
+	// ServeContent would send no error code, and would accept any range of an empty object.
+	var from int
+	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err == nil && from >= len(o.body) {
+		fail(w, http.StatusRequestedRangeNotSatisfiable, "InvalidRange")
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("ETag", `"x"`)
+	http.ServeContent(w, r, "", o.at, bytes.NewReader(o.body))
+}
+
 // put stores an object whose bytes have all come.
 func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 	var received bytes.Buffer
 	received.Grow(int(min(max(r.ContentLength, 0), growMax)) + bytes.MinRead)
 	_, err := received.ReadFrom(r.Body)
 	body := received.Bytes()
-	checksum := r.Header.Get(checksumHeader)
 	switch {
 	case err != nil:
 		fail(w, http.StatusBadRequest, "IncompleteBody")
@@ -112,7 +124,7 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 	case strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked"), r.Header.Get("X-Amz-Copy-Source") != "", r.URL.Query().Has("uploadId"):
 		fail(w, http.StatusNotImplemented, "NotImplemented")
 		return
-	case checksum != "" && checksum != crc32c(body):
+	case !checksumsMatch(r.Header, body):
 		fail(w, http.StatusBadRequest, "BadDigest")
 		return
 	}
@@ -123,22 +135,35 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 		return
 	}
 	s.objects[name] = object{body, time.Now().UTC()}
-	if checksum != "" {
-		w.Header().Set(checksumHeader, checksum)
+	for header := range checksums {
+		if sent := r.Header.Get(header); sent != "" {
+			w.Header().Set(header, sent)
+		}
 	}
 	w.Header().Set("ETag", `"stored"`)
+	w.Header().Set("Content-Length", "0") // also where a test calls the handler without a server
 	w.WriteHeader(http.StatusOK)
 }
 
-const (
-	checksumHeader = "X-Amz-Checksum-Crc32c"
-	// growMax bounds the memory that a request gets before its bytes have come.
-	growMax = 16 << 20
-)
+// growMax bounds the memory that a request gets before its bytes have come.
+const growMax = 16 << 20
 
-func crc32c(body []byte) string {
-	sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
-	return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum))
+// checksums holds the polynomial of each checksum, by its header.
+var checksums = map[string]uint32{"X-Amz-Checksum-Crc32": crc32.IEEE, "X-Amz-Checksum-Crc32c": crc32.Castagnoli}
+
+// checksumsMatch reports whether the body has each checksum that its request names.
+func checksumsMatch(h http.Header, body []byte) bool {
+	for header, polynomial := range checksums {
+		sent := h.Get(header)
+		if sent == "" {
+			continue
+		}
+		sum := binary.BigEndian.AppendUint32(nil, crc32.Checksum(body, crc32.MakeTable(polynomial)))
+		if sent != base64.StdEncoding.EncodeToString(sum) {
+			return false
+		}
+	}
+	return true
 }
 
 // listing is the answer of ListObjectsV2.
