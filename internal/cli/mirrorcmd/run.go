@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/metricsserver"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -78,14 +78,14 @@ func (f *copyFlags) withMirror(cmd *cobra.Command, run func(context.Context, *mi
 	defer cancel()
 	for warned := false; ; warned = true {
 		err := connect.WithClientAndAdmin(cmd, work)
-		waits := c.Follow && target.Bucket == "" && errors.Is(err, wpd.ErrUnavailable)
+		waits := c.Follow && target.Bucket == "" && retries.Outage.Retries(err)
 		if connected || !waits {
 			return err
 		}
 		if !warned {
 			c.Logger.Warn("cannot reach wpd; trying again", "err", err)
 		}
-		ended := retry.Sleep(waiting, time.Second)
+		ended := retries.Outage.Sleep(waiting, 0)
 		switch {
 		case cmd.Context().Err() != nil: // a signal is how a follower ends
 			return nil

@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 const (
@@ -114,26 +115,26 @@ func (c *cursorRead) run(ctx context.Context) error {
 	return cmp.Or(err, failed)
 }
 
-// commit commits what was handed over.
+// commit commits what was handed over. Only a follower outlasts a server that goes away.
 func (c *cursorRead) commit(ctx context.Context) error {
 	c.commits.Lock()
 	defer c.commits.Unlock()
-	for next := wpd.LSN(c.done.Load()); next > c.committed; {
-		err := c.r.CommitTo(ctx, next)
-		if err == nil {
-			c.committed = next
-		} else if !c.waitToRetry(ctx, err) {
-			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.cursor.Name, next, err)
-		}
+	next := wpd.LSN(c.done.Load())
+	if next <= c.committed {
+		return nil
 	}
+	try := func() error { return c.r.CommitTo(ctx, next) }
+	var err error
+	if c.options.Follow {
+		err = retries.FollowerCommit.Call(ctx, try)
+	} else {
+		err = try()
+	}
+	if err != nil {
+		return fmt.Errorf("commit cursor %s at LSN %d: %w", c.cursor.Name, next, err)
+	}
+	c.committed = next
 	return nil
-}
-
-// waitToRetry reports whether a commit that has failed is sent again, and pauses if so. Only a follower outlasts
-// a server that goes away.
-func (c *cursorRead) waitToRetry(ctx context.Context, err error) bool {
-	transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
-	return transient && c.options.Follow && retry.Sleep(ctx, time.Second) == nil
 }
 
 // take hands over a page, and marks it for the next commit.

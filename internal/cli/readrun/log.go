@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // FromLog writes the entries of a log, from a server or from a node in this process. At the
@@ -101,7 +102,7 @@ func (l *nodeLog) readWith(ctx context.Context, fetch func(context.Context) ([]w
 			return nil
 		case closed:
 			return out.closed()
-		case follow && errors.Is(err, wpd.ErrUnavailable) && ctx.Err() == nil:
+		case follow && retries.Outage.Retries(err) && ctx.Err() == nil:
 			if err := out.unavailable(ctx, err); err != nil {
 				return err
 			}

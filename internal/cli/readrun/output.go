@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
 // readOutput is where the entries go that wpd read reads, and what it has to
@@ -130,12 +131,7 @@ func (o *readOutput) unavailable(ctx context.Context, err error) error {
 		fmt.Fprintf(o.streams.Err, "%s: %v; trying on\n", o.streams.Command, err)
 	}
 	o.away = true
-	select {
-	case <-time.After(time.Second):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return retries.Outage.Sleep(ctx, 0)
 }
 
 // conclude writes what is left, and returns the error that the command ends with:

@@ -2,7 +2,6 @@ package readrun
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -13,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -58,7 +58,7 @@ func (o *readOutput) takeValuesFrom(ctx context.Context, log *wpd.Log) {
 func (o *readOutput) outlastOutage(ctx context.Context, f func() error) error {
 	for {
 		err := f()
-		if !o.options.Follow || !errors.Is(err, wpd.ErrUnavailable) {
+		if !o.options.Follow || !retries.Outage.Retries(err) {
 			return err
 		}
 		if err := o.unavailable(ctx, err); err != nil {
