@@ -36,6 +36,21 @@ func TestHoldersCoverEachIntactEntryOnce(t *testing.T) {
 	})
 }
 
+func TestHoldersDoNotOverlap(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.Append(w.log, 1, 20)
+		w.Append(w.log, 1, 20)
+		w.Flush()
+		w.Seal()
+		w.batches, _, _ = w.Read(w.log)
+		w.CompactAll()
+		w.damageEntry(w.Mem, w.packKey(), 6)
+		found, err := copies.Holders(t.Context(), w.Store, cluster, []copies.Entries{w.entries(1, 7)})
+		require.NoError(t, err)
+		require.Equal(t, []copies.Holder{w.holder(w.packKey(), 1, 6), w.holder(fragmentKey(5), 6, 7)}, found, "both have LSN 5")
+	})
+}
+
 func TestFindOffersOnlyIntactCopies(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.backUp()
