@@ -15,13 +15,14 @@ import (
 // metadata causes must use fsm.ChangedLogs, fsm.Select or an index.
 var logScans = map[string]string{
 	// No node serves these metadata.
-	"cluster/recover_store.go":                    "a recovery",
-	"internal/maintenance/recovery/":              "a recovery or a repair",
-	"internal/maintenance/gc/retention/paused.go": "the report of a recovery",
-	"internal/cli/inspectcmd/checkpoint.go":       "wpd inspect prints a checkpoint",
-	"internal/cli/keycmd/status.go":               "wpd key status reads a checkpoint",
-	"wal/offline/metadata.go":                     "a reader of a bucket without a node",
-	"testcluster/":                                "the checks of tests",
+	"cluster/recover_store.go":                      "a recovery",
+	"internal/maintenance/recovery/":                "a recovery or a repair",
+	"internal/maintenance/chainmeta/log_extents.go": "LogsAndTrash, whose callers must be listed too",
+	"internal/maintenance/gc/retention/paused.go":   "the report of a recovery",
+	"internal/cli/inspectcmd/checkpoint.go":         "wpd inspect prints a checkpoint",
+	"internal/cli/keycmd/status.go":                 "wpd key status reads a checkpoint",
+	"wal/offline/metadata.go":                       "a reader of a bucket without a node",
+	"testcluster/":                                  "the checks of tests",
 
 	// A backup has its own copy of the metadata.
 	"fsm/encryption.go":                           "the report of a backup or a recovery names the logs of each key",
@@ -36,6 +37,8 @@ var logScans = map[string]string{
 	"internal/service/preview/other_keys.go": "the preview of an erasure",
 }
 
+var scanCalls = []string{`.Logs("")`, "fsm.ScanLogs(", "LogsAndTrash("}
+
 func TestScansOfAllLogs(t *testing.T) {
 	r := newRepository(t, os.DirFS(root))
 	listed := slices.Sorted(maps.Keys(logScans))
@@ -44,7 +47,8 @@ func TestScansOfAllLogs(t *testing.T) {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}
-		if text := r.read(name); !strings.Contains(text, `.Logs("")`) && !strings.Contains(text, "fsm.ScanLogs(") {
+		text := r.read(name)
+		if !slices.ContainsFunc(scanCalls, func(call string) bool { return strings.Contains(text, call) }) {
 			continue
 		}
 		i := slices.IndexFunc(listed, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
