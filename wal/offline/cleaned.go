@@ -23,21 +23,13 @@ func (l *Log) uncleaned() fragment.LSN {
 
 // baseOf returns a reader of a log's base. Its errors include checkpoint.ErrStale.
 func (b *Bucket) baseOf(l *Log) *base.Base {
-	return &base.Base{Base: *l.Base, Open: func(ctx context.Context, from, to fragment.LSN) (base.Pieces, error) {
-		entries := func(yield func(Entry, error) bool) {
-			r := &reading{ctx: ctx, bucket: b, log: cmp.Or(b.logByID(l.Base.Log), &Log{}), next: from, to: to, left: 1<<64 - 1, yield: yield}
-			if err := r.run(ReadOptions{To: to}); err != nil {
-				r.fail(err)
-			}
-		}
-		return base.Pull(entries, func(e Entry) (fragment.LSN, []byte) { return e.LSN, e.Data }), nil
-	}}
+	return b.reader(l).Base(l.Base)
 }
 
-// cleaned continues the read through the log's base.
-func (r *reading) cleaned(o ReadOptions) error {
+// enterCleaned prepares a read that goes on in the log's cleaned part.
+func (r *reading) enterCleaned(ctx context.Context, o ReadOptions) error {
 	l := r.log
-	if r.over() && r.last == 0 {
+	if r.next >= r.to && r.last == 0 {
 		return nil
 	}
 	if part := l.Import.CleanedWith(l.Base, l.First).Before(l.End); o.Cleaning != nil && r.next < part.To {
@@ -46,35 +38,14 @@ func (r *reading) cleaned(o ReadOptions) error {
 	if !l.Base.Holds(r.next) {
 		return nil
 	}
-	b := r.bucket.baseOf(l)
-	if dense := uint64(l.End - b.To); r.last > dense {
-		from, err := b.Last(r.ctx, r.last-dense)
+	if dense := uint64(l.End - l.Base.To); r.last > dense {
+		from, err := r.bucket.baseOf(l).Last(ctx, r.last-dense)
 		if err != nil {
 			return err
 		}
 		r.next, r.last = max(from, l.First), 0
 	}
-	r.to = visibility.EndAfterCleaning(r.to, b.To, o.To)
-	blocks, err := b.Read(r.ctx, l.ID, r.next)
-	if err != nil {
-		return err
-	}
-	defer blocks.Close()
-	for r.next < b.To && !r.over() {
-		part, err := visibility.Cleaned(r.ctx, blocks, r.next)
-		if err != nil {
-			return err
-		}
-		if part.Lost != nil {
-			r.lose(part.From, part.To, part.Lost.Object, part.Lost.Err)
-			continue
-		}
-		_, err = r.batch(part.Batch)
-		r.next = part.To
-		if err != nil {
-			return err
-		}
-	}
+	r.to = visibility.EndAfterCleaning(r.to, l.Base.To, o.To)
 	return nil
 }
 

@@ -2,8 +2,6 @@ package offline
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"math"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -47,75 +45,4 @@ func (b *Bucket) lastCommitted(ctx context.Context, l *Log, o ReadOptions) (Read
 		o.Last = 0
 	}
 	return o, err
-}
-
-// scout is a second read that looks ahead for markers.
-type scout struct {
-	*visibility.Lookahead
-	horizon fragment.LSN
-	step    func() (Entry, error, bool) // takes one batch or loss
-	stop    func()
-}
-
-// shows reports whether a batch's entries are to be yielded. Otherwise it has dealt with the batch.
-func (r *reading) shows(b fragment.Batch) bool {
-	if r.seen != nil {
-		r.seen.See(b, r.to)
-		r.next, r.ended = r.seen.To, !r.yield(Entry{}, nil)
-		return false
-	}
-	lsn := max(b.From(), r.next)
-	o, object, err := visibility.Decide(b, lsn, r.log.txns, r.log.Fork, func(horizon fragment.LSN) (*visibility.Lookahead, error) {
-		return r.findMarker(b.Txn(), lsn, horizon)
-	})
-	if err != nil {
-		r.halted = err
-		return false
-	}
-	switch o {
-	case visibility.Skip:
-		r.next = min(b.To(), r.to)
-	case visibility.Wait:
-		if last := r.log.places[len(r.log.places)-1]; last.missing {
-			r.lose(b.From(), b.To(), last.chain.lost, visibility.ErrMarkerLost)
-		} else {
-			r.ended = true
-		}
-	case visibility.Lost:
-		r.lose(b.From(), b.To(), object, visibility.ErrMarkerLost)
-	}
-	return o == visibility.Show
-}
-
-// findMarker moves the scout up to the marker of the transaction first, or to the horizon.
-func (r *reading) findMarker(first, lsn, horizon fragment.LSN) (*visibility.Lookahead, error) {
-	if r.scout.horizon != horizon {
-		r.closeScout()
-		ahead := &reading{ctx: r.ctx, bucket: r.bucket, log: r.log, next: lsn, to: horizon, seen: visibility.NewLookahead(lsn)}
-		r.scout = scout{Lookahead: ahead.seen, horizon: horizon}
-		r.scout.step, r.scout.stop = iter.Pull2(func(yield func(Entry, error) bool) {
-			ahead.yield = yield
-			if err := ahead.run(ReadOptions{To: horizon}); err != nil {
-				ahead.fail(err)
-			}
-		})
-	}
-	r.scout.Pass(lsn)
-	for more := true; more && r.scout.Outcome(first, lsn) == visibility.Forgotten; {
-		var err error
-		_, err, more = r.scout.step()
-		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			r.scout.Lose(loss)
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return r.scout.Lookahead, nil
-}
-
-func (r *reading) closeScout() {
-	if r.scout.stop != nil {
-		r.scout.stop()
-		r.scout = scout{}
-	}
 }

@@ -2,37 +2,17 @@ package offline
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
 
-// decrypt returns a batch of a log as its producer made it. key is the log's, as far as that is known.
-// Errors: fragment.ErrAuthentication; any other is about the key, and says nothing of the batch.
-func (b *Bucket) decrypt(ctx context.Context, d *fragment.Decrypter, stored fragment.Batch, log fragment.LogID, key fragment.KeyID) (fragment.Batch, error) {
-	key = cmp.Or(key, stored.KeyID())
-	needsKey, err := visibility.NeedsKey(stored, key)
-	if err != nil {
-		return fragment.Batch{}, err
-	}
-	if !needsKey {
-		return stored, nil
-	}
-	k, err := cmp.Or(b.opts.Keys, keys.None).Key(ctx, keys.ID(key))
-	if err != nil {
-		return fragment.Batch{}, b.keyError(log, key, err)
-	}
-	plain, err := visibility.Decrypt(d, nil, stored, log, k)
-	if errors.Is(err, keys.ErrMissing) {
-		return fragment.Batch{}, b.keyError(log, key, err)
-	}
-	return plain, err
+// keys returns what decrypts the bucket's batches.
+func (b *Bucket) keys() bucketread.Keys {
+	return bucketread.Keys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
 }
 
 func (b *Bucket) keyError(log fragment.LogID, key fragment.KeyID, cause error) error {

@@ -5,7 +5,8 @@
 // settings, trim points and extents, and the compacted cuts of each chain. What is newer
 // it finds in the chains: the start of each attachment records the log's name, its
 // configuration and the first LSN of the extent. A bucket without checkpoints is read from
-// its chains alone. Bucket.Read returns a log's entries across all extents. Verify reads
+// its chains alone. Open reads indexes and sums in place of the fragments that they cover, as far as it
+// sees no damage. Bucket.Read returns a log's entries across all extents. Verify reads
 // every object that is not garbage, and checks that the bucket is consistent and holds all
 // that the metadata know of.
 //
@@ -23,7 +24,7 @@
 //     staleness check; if that fails, the work goes on from a newer checkpoint.
 //   - Reading and verifying work while nodes write, compact and collect. They see a prefix
 //     that includes everything that was in the bucket when Open or Verify began.
-//   - Open keeps a few bytes per log and 64 fragments that are not compacted. Verify keeps
+//   - Open keeps a few bytes per log and 16 fragments that are not compacted. Verify keeps
 //     nothing per fragment: it holds the indexes that cover one object at a time.
 //
 // # Limits

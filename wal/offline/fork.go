@@ -96,22 +96,6 @@ type sharedPlace struct {
 	key fragment.KeyID
 }
 
-// shared continues the read through the log's shared extents.
-func (r *reading) shared() error {
-	to := r.to
-	defer func() { r.to = to }()
-	for _, p := range r.log.shared {
-		if r.to = min(to, p.end); r.over() {
-			continue
-		}
-		// r.to ends the read, because a limit would drop the batch that the fork point lies in.
-		if err := r.place(r.ctx, p.place, p.key, fsm.NoEnd); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // sharedEnds checks that the chains reach the ends of a fork's shared extents. Nothing else
 // shows that the newest objects of a deleted source are missing.
 func (v *verifier) sharedEnds(l *Log) {

@@ -1,6 +1,9 @@
 package offline
 
-import "github.com/wpd-io/wpd/fragment"
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
+)
 
 // LostObjects returns the keys of the missing or damaged objects whose content nothing else tells. They may have held
 // the newest entries of a log, and all of a log that the metadata do not know. A chain that is gone is named by its prefix.
@@ -22,6 +25,15 @@ func (l *Log) LostAtEnd() []string {
 		return nil
 	}
 	return p.chain.lostAfter(p.last)
+}
+
+// lostEnd returns the loss from End on; false if the log's end is known.
+func (l *Log) lostEnd() (visibility.Part, bool) {
+	if len(l.places) == 0 || !l.places[len(l.places)-1].missing {
+		return visibility.Part{}, false
+	}
+	object := l.places[len(l.places)-1].chain.lost
+	return visibility.Part{From: l.End, To: l.End + visibility.LostUnknown}.AsLost(l.ID, object, errUnknownEnd), true
 }
 
 // lostAfter returns the keys of the objects after object n whose content is unknown.

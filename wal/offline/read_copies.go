@@ -3,7 +3,6 @@ package offline
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 )
@@ -40,52 +39,5 @@ func (b *Bucket) useCopies(ctx context.Context) error {
 			p.missing = end.Unproven
 		}
 	}
-	return nil
-}
-
-// loseStored is lose, for those of a place's entries that no other object has.
-func (r *reading) loseStored(st *position, from, to fragment.LSN, key string, damage error) {
-	from, to = max(from, r.next), min(to, r.to)
-	if r.bucket.copies != nil && from < to && !r.over() {
-		r.readCopies(copies.Entries{Epoch: r.chain.epoch, Log: st.log, Attachment: st.attachment, From: from, To: to}, key, damage)
-	}
-	r.lose(from, to, key, damage)
-}
-
-// readCopies yields what other objects have of some lost entries, and the losses before each.
-func (r *reading) readCopies(lost copies.Entries, key string, damage error) {
-	if r.halted = r.bucket.checkFresh(r.ctx); r.halted != nil { // a collection is no reason for a rebuild
-		return
-	}
-	for b, err := range r.bucket.copies.Batches(r.ctx, lost) {
-		if err == nil && b.Txn() != 0 {
-			err = r.learnTransactions(lost)
-		}
-		if err != nil {
-			r.halted = err
-			return
-		}
-		r.lose(lost.From, b.From(), key, damage)
-		r.stored(b.Key, b.Batch)
-		if r.over() {
-			return
-		}
-	}
-}
-
-// learnTransactions adds what the indexes know of the log's transactions. The lost object may have been the only
-// fragment that told it.
-func (r *reading) learnTransactions(lost copies.Entries) error {
-	if lost.Log != r.log.ID || r.learnedFrom == lost.Epoch {
-		return nil
-	}
-	end, _, err := r.bucket.copies.End(r.ctx, lost.Epoch, lost.Log)
-	if err != nil {
-		return err
-	}
-	informed := *r.log
-	informed.txns = informed.txns.Merge(end.Txns)
-	r.log = &informed
-	r.learnedFrom = lost.Epoch
 	return nil
 }

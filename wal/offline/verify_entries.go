@@ -38,7 +38,7 @@ func (b *Bucket) checkEntries(ctx context.Context, x *segment.Scanned) (f entryF
 	for _, c := range x.Contents {
 		key := b.keyOf(c.Log)
 		for i, stored := range c.Batches {
-			plain, err := b.decrypt(ctx, &d, stored, c.Log, key)
+			plain, err := b.keys().Decrypt(ctx, &d, stored, c.Log, key)
 			if err == nil {
 				err = turn.TakeFor(ctx, plain)
 			}

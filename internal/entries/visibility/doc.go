@@ -1,5 +1,5 @@
-// Package visibility decides what a reader may see of a log. A node (wal/internal/reading), an offline read
-// (wal/offline) and a restore (internal/tools/restore/source) each fetch batches in their own way, and ask this
+// Package visibility decides what a reader may see of a log. A node (wal/internal/reading) and the reader without a
+// node (internal/maintenance/bucketread) each fetch batches in their own way, and ask this
 // package what the batches mean. It makes no request itself.
 //
 // A reader takes these steps for an LSN:

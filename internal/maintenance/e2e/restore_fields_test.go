@@ -16,21 +16,21 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/logfields"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/tools/restore"
-	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
 // stored returns the state of a log, as a new backup has it.
-func (w *restoreWorld) stored(name string) *source.Log {
+func (w *restoreWorld) stored(name string) *bucketread.Log {
 	ctx := w.Context()
 	to := keepOpen{blobtest.NewMem()}
 	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{})}))
 	view := value(backup.OpenAt(ctx, blobstore.New(to, blobstore.Options{}), time.Time{}))
 	meta := value(view.Metadata(ctx))
-	run := source.Open(source.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
+	run := bucketread.Open(bucketread.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
 	defer run.Close()
 	l, ok := meta.LogByName(name)
 	require.True(w, ok, name)
@@ -129,7 +129,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 		t.Run(o.String(), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {
 				names := w.fillLogs()
-				before := map[string]*source.Log{}
+				before := map[string]*bucketread.Log{}
 				for _, name := range names {
 					before[name] = w.stored(name)
 				}

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
-	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -96,10 +96,10 @@ func (r *restore) compareCounts(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	var reads []source.Read
+	var reads []bucketread.Read
 	for p, l := range r.logs {
 		if tallies[p].have < uint64(l.End-l.Start()) {
-			reads = append(reads, source.Read{Log: l, From: l.Start(), Take: func(part source.Part) error { return tallies[p].add(ctx, part) }})
+			reads = append(reads, l.Read(l.Start(), func(part bucketread.Part) error { return tallies[p].add(ctx, part) }))
 		}
 	}
 	if err := r.run.Read(ctx, reads...); err != nil {
@@ -132,7 +132,7 @@ func (r *restore) judge(ctx context.Context, p int, t tally) error {
 }
 
 // add counts a part of the run.
-func (t *tally) add(ctx context.Context, part source.Part) error {
+func (t *tally) add(ctx context.Context, part bucketread.Part) error {
 	b := part.Batch
 	switch {
 	case part.Lost != nil:

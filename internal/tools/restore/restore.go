@@ -19,9 +19,9 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/tools/restore/source"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -72,10 +72,10 @@ type restore struct {
 	Config
 	imports logservice.Imports
 	origin  origin
-	run     *source.Run
-	logs    []*source.Log // in the backup, by partition
-	isTopic bool          // they become a topic, and not a plain log
-	targets []*wpd.Log    // in the cluster, by partition; none in a dry run of a new restore
+	run     *bucketread.Run
+	logs    []*bucketread.Log // in the backup, by partition
+	isTopic bool              // they become a topic, and not a plain log
+	targets []*wpd.Log        // in the cluster, by partition; none in a dry run of a new restore
 	report  *Report
 
 	decisions decisions
@@ -109,7 +109,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of %s: %w", view.Run(), err)
 	}
-	r.run = source.Open(source.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
+	r.run = bucketread.Open(bucketread.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
 	defer r.run.Close()
 	if err := r.plan(ctx, view.Run(), existing); err != nil {
 		return nil, err

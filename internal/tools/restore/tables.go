@@ -46,7 +46,7 @@ func (t tables) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) iter.Se
 					continue
 				}
 			}
-			if !yield(positions.Entry(e), err) || err != nil {
+			if !yield(positions.Entry{LSN: e.LSN, Data: e.Data}, err) || err != nil {
 				return
 			}
 		}

@@ -1,4 +1,4 @@
-package source
+package bucketread
 
 import (
 	"context"
@@ -175,7 +175,7 @@ func (w *world) open(l *testLog) (*Run, *Log) {
 func (w *world) read(r *Run, l *Log) (string, error) {
 	var words []string
 	next := l.Start()
-	err := r.Read(w.Context(), Read{Log: l, From: next, Take: func(part Part) error {
+	err := r.Read(w.Context(), l.Read(next, func(part Part) error {
 		require.Equal(w, []fragment.LSN{next, next + 1}, []fragment.LSN{part.From, part.To})
 		next = part.To
 		switch {
@@ -191,7 +191,7 @@ func (w *world) read(r *Run, l *Log) (string, error) {
 			words = append(words, string(e.Data))
 		}
 		return nil
-	}})
+	}))
 	return strings.Join(words, " "), err
 }
 

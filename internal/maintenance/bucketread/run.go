@@ -1,9 +1,4 @@
-// Package source reads whole logs out of one run of a backup, batch by batch, and writes nothing.
-//
-// It finds slices through the indexes, as a node does, so its requests follow the logs that it reads and not the size
-// of the backup. It reads many logs at once: the slices that they have side by side in an object cost one request.
-// Only a read that meets damage has the chain rebuilt in memory, and takes the entries from any object that has them.
-package source
+package bucketread
 
 import (
 	"cmp"
@@ -46,14 +41,14 @@ type Config struct {
 	Keys  keys.Store // for encrypted logs; may be nil
 }
 
-// Run reads the logs of one run. Safe for concurrent use.
+// Run reads the logs of one run. Its requests follow the logs that it reads, and not the size of the backup. Safe for
+// concurrent use.
 type Run struct {
+	Reader
 	cfg     Config
 	indexes *segment.Reader
 	slices  *segment.Reader // it has no cache, because each slice is read once
-	copies  *copies.Reader  // for what those two find damaged
 	chains  map[fragment.Epoch]*chain
-	memory  *semaphore.Weighted // of aheadBytes
 }
 
 // chain is the part of a chain that belongs to the run.
@@ -71,9 +66,16 @@ func Open(c Config) *Run {
 		cfg:     c,
 		indexes: segment.NewReader(c.Store, segment.NewCache(indexCacheBytes)),
 		slices:  segment.NewReader(c.Store, nil),
-		copies:  copies.NewReader(c.Store, c.Metadata.Cluster().ID, c.Metadata),
 		chains:  make(map[fragment.Epoch]*chain),
-		memory:  semaphore.NewWeighted(aheadBytes),
+	}
+	r.Reader = Reader{
+		Scan: r.scanWithin(semaphore.NewWeighted(aheadBytes)),
+		ScanAhead: func(ctx context.Context, ranges []Range, visit func(int, Part) error) error {
+			return r.scanWithin(semaphore.NewWeighted(aheadBytes))(ctx, ranges, visit)
+		},
+		Keys:   Keys{Store: c.Keys},
+		Copies: copies.NewReader(c.Store, c.Metadata.Cluster().ID, c.Metadata),
+		Check:  c.Check,
 	}
 	for meta := range c.Metadata.Chains() {
 		if !meta.Retired {
@@ -165,6 +167,20 @@ func (l *Log) Unmarked() []fragment.OpenTxn { return l.txns.AllOpen() }
 // Commit makes Read show the entries of one of the Unmarked transactions. It must precede Read.
 func (l *Log) Commit(o fragment.OpenTxn) { l.committed = append(l.committed, o.First) }
 
+// Read asks for the log's LSNs from one on, which is at least its Start. take gets parts that leave no LSN out, up to End.
+func (l *Log) Read(from fragment.LSN, take func(Part) error) Read {
+	return Read{
+		Range: Range{Log: l.ID, From: from, To: l.End}, Name: l.Name, Base: l.Base, Fork: l.Fork, Txns: l.txns,
+		Take: take,
+		TakeOpen: func(p Part) error {
+			if !slices.Contains(l.committed, p.Batch.Txn()) {
+				p.Part = p.Skipped()
+			}
+			return take(p)
+		},
+	}
+}
+
 // Describe finds where logs of the run's metadata end. The results are in the same order.
 func (r *Run) Describe(ctx context.Context, logs ...*fsm.Log) ([]*Log, error) {
 	described := make([]*Log, len(logs))
@@ -222,7 +238,7 @@ func (r *Run) endOn(ctx context.Context, e fragment.Epoch, log fragment.LogID) (
 	if err != nil || lost == "" {
 		return end, found, lost, err
 	}
-	rebuilt, known, err := r.copies.End(ctx, e, log)
+	rebuilt, known, err := r.Copies.End(ctx, e, log)
 	if err != nil || !known {
 		return end, found, lost, err
 	}

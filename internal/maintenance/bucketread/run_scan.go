@@ -1,4 +1,4 @@
-package source
+package bucketread
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -42,6 +43,54 @@ type scan struct {
 	cursors  []*cursor
 	memory   *semaphore.Weighted // of aheadBytes
 	requests chan *request       // in the order in which their pieces are passed on
+}
+
+// scanWithin returns the run's Scan, whose requests take their memory from a semaphore of aheadBytes.
+func (r *Run) scanWithin(memory *semaphore.Weighted) Scan {
+	return func(ctx context.Context, ranges []Range, visit func(int, Part) error) error {
+		cursors := make([]*cursor, len(ranges))
+		for i, x := range ranges {
+			l, found := r.cfg.Metadata.Log(x.Log)
+			if !found {
+				l = &fsm.Log{ID: x.Log} // it has no extents, so all is lost
+			}
+			cursors[i] = newCursor(l, x.From, x.To)
+		}
+		return r.scan(ctx, memory, cursors, func(p *piece) error {
+			return p.eachPart(ranges[p.read].Log, func(part Part) error { return visit(p.read, part) })
+		})
+	}
+}
+
+// eachPart splits a piece of a log into its batches and its losses.
+func (p *piece) eachPart(log fragment.LogID, visit func(Part) error) error {
+	batches, damage := p.Slice.Batches, p.Slice.Damage
+	object := p.Row.Object().Key(p.extent.Epoch)
+	for next := p.from; next < p.to; {
+		part := Part{Extent: p.extent, Object: object}
+		part.From = next
+		switch {
+		case len(batches) > 0 && batches[0].From() <= next:
+			part.Batch = batches[0]
+			part.To = min(part.Batch.To(), p.to)
+			batches = batches[1:]
+		case len(damage) > 0 && damage[0].From <= next:
+			part.To = min(damage[0].To, p.to)
+			part = part.asLost(log, damage[0].Object, damage[0].Err)
+			damage = damage[1:]
+		default:
+			part.To = p.to
+			part = part.asLost(log, object, errNoRow)
+		}
+		if part.To <= next {
+			continue
+		}
+		if err := visit(part); err != nil {
+			return err
+		}
+		next = part.To
+	}
+	return nil
 }
 
 // scan calls visit for all pieces of the cursors, from the caller's goroutine. The pieces of one log come in order.
