@@ -1,5 +1,5 @@
 // Package chainmeta turns what the metadata say of a chain into the types of package segment.
-// Those two packages do not import each other.
+// Those two packages do not import each other. It also lists the objects that a chain needs.
 package chainmeta
 
 import (
@@ -33,11 +33,7 @@ func Sealed(c *fsm.Chain) *segment.Cut {
 	if c.State != fsm.ChainSealed {
 		return nil
 	}
-	last := &segment.Cut{From: 1, To: c.Seal.At, Index: segment.Ref(c.Seal.Index)}
-	if n := len(c.Cuts); n > 0 {
-		last.From = c.Cuts[n-1].To
-	}
-	return last
+	return &segment.Cut{From: CutsEnd(c), To: c.Seal.At, Index: segment.Ref(c.Seal.Index)}
 }
 
 // Attachments lists the logs whose last extent is on a chain. Deleted logs in the trash count, so that

@@ -1,10 +1,8 @@
 package scrub
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -167,7 +165,7 @@ func (v *visit) earlier(ctx context.Context, c *fsm.Chain, from uint64) (*fragme
 // stretch returns the part of a chain from object n to the end of its segment. It returns false if no such object is
 // known.
 func (x *Scrubber) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
-	i, _ := slices.BinarySearchFunc(c.Cuts, n, func(cut fsm.Cut, n uint64) int { return cmp.Compare(cut.To, n+1) })
+	i := chainmeta.CutAt(c, n)
 	switch {
 	case i < len(c.Cuts) && c.Cuts[i].Compacted() && n == 0: // the opening is in no index
 		return stretch{from: 0, to: 1}, true

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -178,17 +179,11 @@ func (x *examination) readCut(ctx context.Context, keys ...string) (_ fsm.Cut, i
 }
 
 // knownEnd returns the fragment after the base's last cut.
-func (x *examination) knownEnd() uint64 {
-	if n := len(x.known.Cuts); n > 0 {
-		return x.known.Cuts[n-1].To
-	}
-	return 1
-}
+func (x *examination) knownEnd() uint64 { return chainmeta.CutsEnd(x.known) }
 
 // knownFrom returns the base's cuts that end after fragment n.
 func (x *examination) knownFrom(n uint64) []fsm.Cut {
-	cuts := x.known.Cuts
-	return cuts[sort.Search(len(cuts), func(i int) bool { return cuts[i].To > n }):]
+	return x.known.Cuts[chainmeta.CutAt(x.known, n):]
 }
 
 // intact reports whether the objects are all there that the base leads to for fragments [from, to).
@@ -241,10 +236,14 @@ func (x *examination) isWhole(ctx context.Context, cut fsm.Cut) (bool, error) {
 	if err != nil && !errs.Damaged(err) {
 		return false, err
 	}
-	x.whole[cut.Index] = err == nil && !slices.ContainsFunc(rows.Objects, func(o fragment.IndexObject) bool {
-		return !x.packs[o.ID] && (!o.ID.Job.IsZero() || !covers(x.fragments, o.ID.N, o.ID.N+1))
-	})
+	x.whole[cut.Index] = err == nil && !slices.ContainsFunc(chainmeta.Objects(x.epoch, chainmeta.Cut(cut), rows), x.lacks)
 	return x.whole[cut.Index], nil
+}
+
+// lacks reports whether a fragment or a pack is needed, and not listed.
+func (x *examination) lacks(o chainmeta.Object) bool {
+	listed := x.packs[o.ID] || o.ID.Job.IsZero() && covers(x.fragments, o.ID.N, o.ID.N+1)
+	return !listed && !o.Optional
 }
 
 // indexesFrom returns the plain indexes that begin at a fragment.

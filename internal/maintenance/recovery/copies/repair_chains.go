@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -87,41 +86,35 @@ func (r *Repair) addChain(ctx context.Context, s *fsm.State, e fragment.Epoch) (
 
 // addObjects takes the lost objects that the backup has under the same keys.
 func (c *chainRepair) addObjects(ctx context.Context) error {
-	e := c.meta.Epoch
-	markers := []string{fragment.ChainKey(e, 0)}
-	if c.meta.State == fsm.ChainSealed {
-		markers = append(markers, fragment.ChainKey(e, c.meta.Seal.At))
+	markers := []string{chainmeta.Opening(c.meta, 0).Key()}
+	seal, sealed := chainmeta.Seal(c.meta)
+	if sealed {
+		markers = append(markers, seal.Key())
 	}
 	if _, err := c.takeLost(ctx, markers); err != nil || c.meta.Retired {
 		return err
 	}
-	cuts := chainmeta.Cuts(c.meta.Cuts)
-	if c.meta.State == fsm.ChainSealed {
-		cuts = append(cuts, *chainmeta.Sealed(c.meta))
-	}
 	seenParts := make(map[string]bool)
-	end := uint64(1)
-	for _, cut := range cuts {
+	for _, cut := range chainmeta.AllCuts(c.meta) {
 		if err := c.addCut(ctx, cut, seenParts); err != nil {
 			return err
 		}
-		end = cut.To
 	}
-	if c.meta.State == fsm.ChainSealed {
+	if sealed {
 		return nil
 	}
-	return c.addTail(ctx, end)
+	return c.addTail(ctx)
 }
 
-// addTail takes what the backup has of an unsealed chain from an object on. Nothing else may show that the bucket had it.
-func (c *chainRepair) addTail(ctx context.Context, from uint64) error {
+// addTail takes what the backup has behind the cuts of an unsealed chain. Nothing else may show that the bucket had it.
+func (c *chainRepair) addTail(ctx context.Context) error {
 	e, view := c.meta.Epoch, c.backup.view
-	keys, err := list(ctx, view, fragment.ChainPrefix(e), fragment.ChainKey(e, from-1))
+	keys, err := list(ctx, view, fragment.ChainPrefix(e), fragment.ChainKey(e, chainmeta.CutsEnd(c.meta)-1))
 	if err != nil {
 		return err
 	}
-	for n := from; n < view.Tails()[e]; n++ {
-		keys = append(keys, fragment.ChainKey(e, n))
+	for _, o := range chainmeta.Tail(c.meta, view.Tails()[e]) {
+		keys = append(keys, o.Key())
 	}
 	slices.Sort(keys)
 	left, err := c.takeLost(ctx, slices.Compact(keys))
@@ -135,32 +128,25 @@ func (c *chainRepair) addCut(ctx context.Context, cut segment.Cut, seenParts map
 	if err != nil {
 		return err
 	}
-	keys := make(map[string]bool)
-	switch {
-	case !cut.Compacted():
-		for n := cut.From; n < cut.To; n++ {
-			keys[fragment.ChainKey(e, n)] = true
-		}
-	case x == nil:
+	if x == nil && cut.Compacted() {
 		c.indexLost = true
 		return nil
-	default:
-		for _, o := range x.Objects {
-			keys[o.ID.Key(e)] = true
+	}
+	var keys []string
+	for _, o := range chainmeta.Objects(e, cut, cmp.Or(x, &fragment.Index{})) {
+		if !o.Optional {
+			keys = append(keys, o.Key())
 		}
 	}
-	left, err := c.takeLost(ctx, slices.Sorted(maps.Keys(keys)))
+	slices.Sort(keys)
+	left, err := c.takeLost(ctx, keys)
 	if err != nil || x == nil {
 		c.unknownLost = c.unknownLost || len(left) > 0
 		return err
 	}
-	for _, l := range x.Logs {
-		for _, row := range l.Rows {
-			_, objectLost := slices.BinarySearch(left, row.Object().Key(e))
-			// The seal's index keeps its rows when its range is compacted.
-			if ofCut := cut.Compacted() || row.N >= cut.From; ofCut && (row.Lost || objectLost) {
-				c.lose(l.Log, l.Attachment, row)
-			}
+	for row := range chainmeta.Rows(cut, x) {
+		if _, objectLost := slices.BinarySearch(left, row.Object().Key(e)); row.Lost || objectLost {
+			c.lose(row)
 		}
 	}
 	return nil
@@ -196,10 +182,10 @@ func (c *chainRepair) addIndex(ctx context.Context, ref indexstore.Ref, seenPart
 }
 
 // lose notes the entries of a row that any log still needs.
-func (c *chainRepair) lose(log fragment.LogID, a fragment.Attachment, row fragment.Row) {
-	for _, needed := range fsm.Union(c.state.Uses(log, a)) {
+func (c *chainRepair) lose(row chainmeta.Row) {
+	for _, needed := range fsm.Union(c.state.Uses(row.Log, row.Attachment)) {
 		if from, to := max(needed.From, row.First), min(needed.To, row.End()); from < to {
-			c.lost = append(c.lost, Entries{Epoch: c.meta.Epoch, Log: log, Attachment: a, From: from, To: to})
+			c.lost = append(c.lost, Entries{Epoch: c.meta.Epoch, Log: row.Log, Attachment: row.Attachment, From: from, To: to})
 		}
 	}
 }
