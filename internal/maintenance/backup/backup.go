@@ -28,6 +28,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
@@ -115,7 +116,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	c.ofCluster = true
 	c.intact = &objectSet{}
 	report, err := c.runWithRoom(ctx)
-	if lost, ok := errors.AsType[lostSuccessor](err); ok {
+	if lost, ok := errors.AsType[lostReplacement](err); ok {
 		c.Logger.Warn("the whole copy is read again, because an object in it is damaged or missing", "object", string(lost))
 		c.Recheck = true
 		report, err = c.runWithRoom(ctx)
@@ -150,7 +151,7 @@ func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
 	return report, err
 }
 
-// runOnce writes nothing before it has admitted the target. It returns a lostSuccessor if it has committed, and the
+// runOnce writes nothing before it has admitted the target. It returns a lostReplacement if it has committed, and the
 // copy must be mended before anything is deleted.
 func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	report := &Report{Began: c.now()}
@@ -448,7 +449,7 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 }
 
 // sweepAt deletes what is dead in one of the target's checkpoints. Unless the run rechecks, it looks only at
-// what has changed since the previous run's sweep. Errors: lostSuccessor, and then nothing is deleted.
+// what has changed since the previous run's sweep. Errors: lostReplacement, and then nothing is deleted.
 func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
 	var point *fsm.State
 	if p.previous != nil && checkpoint.Of(p.previous.state) == id {
@@ -460,20 +461,21 @@ func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
 	if err != nil {
 		return err
 	}
-	if !p.Recheck { // which has read all that the cluster keeps
-		check := successorCheck{store: p.Target, since: swept, at: point, now: p.state, marked: p.suspect, committed: true}
-		switch lost, err := check.firstLoss(ctx); {
-		case err != nil:
-			return err
-		case lost != "":
-			return lostSuccessor(lost)
-		}
-	}
 	var collector collect.Collector
 	if p.previous != nil && swept != nil && swept.AppliedIndex() == p.previous.Swept {
 		collector.Resume(swept)
 	}
-	deleted, err := collector.SweepChanges(ctx, upTo(p.Target, point), point, func(context.Context) error { return nil })
+	older := upTo(p.Target, point)
+	if !p.Recheck { // which has read all that the cluster keeps
+		review := collect.Review{Store: p.Target, State: point, Since: swept, Latest: p.state, Waiver: waiver{now: p.state, marked: p.suspect, committed: true}}
+		switch lost, err := review.FirstLoss(ctx, p.Target, collector.Changes(ctx, older, point)); {
+		case err != nil:
+			return err
+		case lost != "":
+			return lostReplacement(lost)
+		}
+	}
+	deleted, err := collector.SweepChanges(ctx, older, point, func(context.Context) error { return nil })
 	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
 	if err != nil {
 		return err
@@ -486,7 +488,7 @@ func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
 func upTo(target Target, s *fsm.State) collect.Store {
 	backup := &contents{Index: s.AppliedIndex(), HighestEpoch: uint64(s.HighestEpoch()), Tails: make(map[uint64]uint64)}
 	for c := range s.Unsealed() {
-		backup.Tails[uint64(c.Epoch)] = cutsEnd(c)
+		backup.Tails[uint64(c.Epoch)] = chainmeta.CutsEnd(c)
 	}
 	return olderObjects{target, &record{Incarnation: s.Cluster().Incarnation, State: stateComplete, Backup: backup}}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -126,19 +127,15 @@ func (c *runChecker) checkChain(ctx context.Context, chain *fsm.Chain, tail uint
 	if chain.Retired {
 		return nil
 	}
-	var rest []object
-	if max(cutsEnd(chain), chain.Seal.At, tail) > 1 {
-		rest = append(rest, object{epoch: chain.Epoch, kinds: []fragment.Kind{fragment.KindOpening}})
+	rest := []chainmeta.Object{chainmeta.Opening(chain, tail)}
+	if seal, sealed := chainmeta.Seal(chain); sealed {
+		rest = append(rest, seal)
 	}
-	if chain.State == fsm.ChainSealed {
-		rest = append(rest, object{epoch: chain.Epoch, id: fragment.ObjectID{N: chain.Seal.At}, kinds: []fragment.Kind{fragment.KindSeal}})
-	}
-	for n := cutsEnd(chain); n < tail; n++ {
-		o := dataObject(chain.Epoch, fragment.ObjectID{N: n}, nil)
-		o.size = bytesAtOnce / tailReadsAtOnce // no index tells it
+	for _, o := range chainmeta.Tail(chain, tail) {
+		o.Size = bytesAtOnce / tailReadsAtOnce
 		rest = append(rest, o)
 	}
-	for _, cut := range cutsOf(chain) {
+	for _, cut := range chainmeta.AllCuts(chain) {
 		if err := c.checkCut(ctx, chain.Epoch, cut); err != nil {
 			return err
 		}
@@ -178,11 +175,12 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment
 			}
 		}
 	}
-	return c.checkObjects(ctx, objectsOf(e, cut, x))
+	return c.checkObjects(ctx, chainmeta.Objects(e, cut, x))
 }
 
-func (c *runChecker) checkObjects(ctx context.Context, objects []object) error {
-	for _, o := range objects {
+func (c *runChecker) checkObjects(ctx context.Context, objects []chainmeta.Object) error {
+	for _, needed := range objects {
+		o := objectOf(needed)
 		if o.optional || c.objects.has(o) {
 			continue
 		}

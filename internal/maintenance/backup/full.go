@@ -170,11 +170,22 @@ func (c *Config) findLeftovers(ctx context.Context, last *record, now *fsm.State
 	if err != nil {
 		return nil, err
 	}
-	check := successorCheck{store: c.Source, since: copied, at: now, now: now}
-	if f.damaged, err = check.firstLoss(ctx); err != nil || f.damaged != "" {
+	review := collect.Review{Store: c.Source, State: now, Since: copied, Latest: now, Waiver: waiver{now: now}, LostRows: true}
+	if f.damaged, err = review.FirstLoss(ctx, c.Target, asGarbage(dead)); err != nil || f.damaged != "" {
 		return nil, err
 	}
 	return dead, nil
+}
+
+// asGarbage yields keys as collect.Garbage does.
+func asGarbage(keys []string) iter.Seq2[collect.Object, error] {
+	return func(yield func(collect.Object, error) bool) {
+		for _, key := range keys {
+			if !yield(collect.Object{Key: key}, nil) {
+				return
+			}
+		}
+	}
 }
 
 // deleteLeftovers returns the newest record afterwards. Another run may need those objects, so a record must keep it
@@ -330,11 +341,14 @@ func (c *Config) lastWholeRun(ctx context.Context, last *record, runs []runKey, 
 		if err != nil {
 			return 0, nil, err
 		}
-		check := successorCheck{store: c.Target, at: at, now: now, marked: marked, everything: foundDamage}
-		if check.since, err = c.sweptState(ctx, at); err != nil {
+		review := collect.Review{
+			Store: c.Target, State: at, Latest: now,
+			Waiver: waiver{now: now, marked: marked}, LostRows: true, Everything: foundDamage,
+		}
+		if review.Since, err = c.sweptState(ctx, at); err != nil {
 			return 0, nil, err
 		}
-		lost, err := check.firstLoss(ctx)
+		lost, err := review.FirstLoss(ctx, c.Target, collect.Garbage(ctx, upTo(c.Target, at), at))
 		if err != nil || lost == "" {
 			return i, at, err
 		}

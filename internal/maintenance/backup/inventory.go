@@ -8,6 +8,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -33,7 +35,7 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 	}
 	var afterObject, afterPack, afterIndex, beforeIndex string
 	if was := p.previous.chain(c.Epoch); was != nil {
-		end := cutsEnd(was)
+		end := chainmeta.CutsEnd(was)
 		if was.State == fsm.ChainSealed {
 			end = was.Seal.At + 1
 		}
@@ -41,12 +43,12 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 			v.runs = [][2]uint64{{0, end}}
 			afterObject = fragment.ChainKey(c.Epoch, end-1)
 		}
-		v.firstJob = firstJobAfter(p.previous.state, was)
+		v.firstJob = collect.FirstJobAfter(p.previous.state, was)
 		afterPack = fragment.PackKey(c.Epoch, v.firstJob, 0)
 		beforeIndex = indexstore.PartsPrefix(c.Epoch, 0)
 		afterIndex = beforeIndex
 		// With a history, the indexes before these are those of many runs.
-		for _, cut := range cutsOf(c) {
+		for _, cut := range chainmeta.AllCuts(c) {
 			if key := cut.Index.Key; key != "" && !cut.Compacted() {
 				afterIndex = min(afterIndex, key[:len(key)-1])
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -59,26 +60,15 @@ func keptRanges(s *fsm.State, e fragment.Epoch, rows ...row) (kept []Range, acce
 	return kept, accepted
 }
 
-// lostRowsOf returns the rows of a cut that stand for lost entries. x is its index.
-func lostRowsOf(cut segment.Cut, x *fragment.Index) (lost []row) {
-	for _, l := range x.Logs {
-		for _, r := range l.Rows {
-			// The seal's index keeps its rows when its range is compacted.
-			if r.Lost && (cut.Compacted() || r.N >= cut.From) {
-				lost = append(lost, row{l.Log, l.Attachment, r})
-			}
-		}
-	}
-	return lost
-}
-
 // checkRows reports the lost rows of a cut, and notes which LSNs have a row. x is its index, which is empty if it is lost.
 func (p *pass) checkRows(e fragment.Epoch, cut segment.Cut, x *fragment.Index) {
 	if x.To == 0 {
 		p.unindexed[e] = true
 	}
-	for _, r := range lostRowsOf(cut, x) {
-		p.reportLost(r.Object().Key(e), e, r)
+	for r := range chainmeta.Rows(cut, x) {
+		if r.Lost {
+			p.reportLost(r.Object().Key(e), e, rowOf(r))
+		}
 	}
 	if p.previous != nil {
 		return

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -98,7 +99,7 @@ func (p *pass) run(ctx context.Context) (err error) {
 	p.sizes = make(map[uint64][]uint64)
 	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
 	for c := range p.state.Chains() {
-		p.ofCuts += uint64(len(cutsOf(c)))
+		p.ofCuts += uint64(len(chainmeta.AllCuts(c)))
 	}
 	p.workers, ctx = errgroup.WithContext(ctx)
 	p.workers.SetLimit(requestsAtOnce + 1)

@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -55,7 +56,7 @@ func continues(was, is *fsm.Chain) bool {
 	if was.State == fsm.ChainSealed {
 		return is.State == fsm.ChainSealed && is.Seal.At == was.Seal.At
 	}
-	return max(cutsEnd(is), is.Seal.At) >= cutsEnd(was)
+	return max(chainmeta.CutsEnd(is), is.Seal.At) >= chainmeta.CutsEnd(was)
 }
 
 func refuseRollback(e fragment.Epoch) error {

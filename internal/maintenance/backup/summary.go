@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -43,7 +44,7 @@ type summary struct {
 	Sample    uint32    `json:"sample"`           // see sampleOf
 	// Ends has how far the cuts reach, for each extent whose end the metadata lack or whose chain is not sealed.
 	Ends endList `json:"ends"`
-	// Sizes has, by epoch, the bytes of the entries in each of cutsOf. A sealed chain that it lacks may have no Ends either.
+	// Sizes has, by epoch, the bytes of the entries in each of chainmeta.AllCuts. A sealed chain that it lacks may have no Ends either.
 	Sizes map[uint64][]uint64 `json:"sizes,omitempty"`
 }
 
@@ -156,13 +157,13 @@ func (p *previous) chain(e fragment.Epoch) *fsm.Chain {
 
 // describes reports whether the summary has what the indexes of one of its chains say.
 func (p *previous) describes(was *fsm.Chain) bool {
-	return was.State != fsm.ChainSealed || len(p.Sizes[uint64(was.Epoch)]) == len(cutsOf(was))
+	return was.State != fsm.ChainSealed || len(p.Sizes[uint64(was.Epoch)]) == len(chainmeta.AllCuts(was))
 }
 
 // copySizes sets the sizes of those cuts that the previous backup has in its chain was.
 func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain) {
 	known := make(map[segment.Cut]uint64)
-	for i, cut := range cutsOf(was) {
+	for i, cut := range chainmeta.AllCuts(was) {
 		if before := p.Sizes[uint64(was.Epoch)]; i < len(before) {
 			known[cut] = before[i]
 		}

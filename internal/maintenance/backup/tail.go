@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -30,7 +31,7 @@ func (p *pass) copyTail(ctx context.Context, c *fsm.Chain) error {
 	if err != nil {
 		return err
 	}
-	n := cutsEnd(c)
+	n := chainmeta.CutsEnd(c)
 	defer func() { p.tails[uint64(c.Epoch)] = n }()
 	last, durable := p.reaches[c.Epoch].last, p.reaches[c.Epoch].durable
 	defer p.readAhead(ctx, have.fragmentKeys(n, last))()
@@ -97,7 +98,7 @@ func (c *Config) findReaches(ctx context.Context, s *fsm.State) error {
 // been durable. A hole up to that one is a lost fragment, not the end.
 func reachOf(ctx context.Context, source segment.Store, c *fsm.Chain) (last, durable uint64, err error) {
 	prefix := fragment.ChainPrefix(c.Epoch)
-	for key, err := range source.List(ctx, prefix, fragment.ChainKey(c.Epoch, cutsEnd(c)-1)) {
+	for key, err := range source.List(ctx, prefix, fragment.ChainKey(c.Epoch, chainmeta.CutsEnd(c)-1)) {
 		if err != nil {
 			return 0, 0, errs.Object("list", prefix, err)
 		}
@@ -155,7 +156,7 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 	if err != nil || next.directory == nil {
 		return nil, err
 	}
-	x, err := segment.ReadIndex(ctx, p.Source, segment.Chain{Cluster: p.state.Cluster().ID, Epoch: c.Epoch}, cutsOf(c))
+	x, err := segment.ReadIndex(ctx, p.Source, segment.Chain{Cluster: p.state.Cluster().ID, Epoch: c.Epoch}, chainmeta.AllCuts(c))
 	if errs.Damaged(err) {
 		return nil, nil // it is reported with its cut
 	} else if err != nil {

@@ -22,6 +22,15 @@ func (w *World) Log(c fsm.LogConfig) fragment.LogID {
 	return id
 }
 
+// BaseLog is Log for the internal log that is to hold a base of another.
+func (w *World) BaseLog(of fragment.LogID) fragment.LogID {
+	c := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}
+	id := w.prepare(fsm.NewCreateInternalLog(fsm.BaseName(of, uint64(len(w.batches))), c, 1)).Log.ID
+	w.prepare(fsm.NewAttach(id, Epoch, 1, 0, false))
+	w.batches[id] = nil
+	return id
+}
+
 // Logs is Log for n logs without settings. It leaves the check of the state to the next other command.
 func (w *World) Logs(n int) (logs []fragment.LogID) {
 	c := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}

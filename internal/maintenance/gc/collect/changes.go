@@ -3,6 +3,7 @@ package collect
 import (
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"sync"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // replacedMax bounds the replaced indexes of a chain that a sweep holds. With more, it lists the whole chain.
@@ -51,6 +53,15 @@ func markOf(c *fsm.Chain) chainMark {
 func jobOf(c fsm.Cut) (fragment.Job, bool) {
 	_, id, err := fragment.ParsePackKey(c.Index.Key)
 	return id.Job, err == nil
+}
+
+// Changes yields the objects of chains that SweepChanges would delete, as Garbage does.
+func (c *Collector) Changes(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[Object, error] {
+	f := c.finder(store, s)
+	if c.listsAll(s) {
+		return f.garbage(ctx, f.searchFrom(&search{}, math.MaxInt))
+	}
+	return f.garbage(ctx, f.changes())
 }
 
 // changes is the plan for what has died since the collector's point.

@@ -12,12 +12,12 @@ import (
 	"iter"
 	"math"
 	"path"
-	"sort"
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -233,7 +233,7 @@ func (f *finder) chainObject(ctx context.Context, key string) (Reason, error) {
 	case c.Retired:
 		return Retired, nil
 	}
-	i := cutAt(c, n)
+	i := chainmeta.CutAt(c, n)
 	if i == len(c.Cuts) || !c.Cuts[i].Compacted() {
 		return "", nil
 	}
@@ -244,11 +244,6 @@ func (f *finder) chainObject(ctx context.Context, key string) (Reason, error) {
 		return "", err
 	}
 	return Compacted, nil
-}
-
-// cutAt returns the place of the cut that holds object n, or the number of cuts.
-func cutAt(c *fsm.Chain, n uint64) int {
-	return sort.Search(len(c.Cuts), func(i int) bool { return c.Cuts[i].To > n })
 }
 
 // index judges the index of a cut, a merge or a seal. One that the metadata do not name may
@@ -269,7 +264,7 @@ func (f *finder) index(ctx context.Context, key string) (Reason, error) {
 		return "", nil
 	}
 	first := min(from, to-1) // a seal's index may have an empty range, and goes with the cut before it
-	for i := cutAt(c, first); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
+	for i := chainmeta.CutAt(c, first); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
 		if c.Cuts[i].To >= to {
 			return Unreferenced, nil
 		}

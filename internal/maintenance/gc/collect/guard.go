@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -49,11 +50,30 @@ func (e *KeptError) Error() string {
 
 func (e *KeptError) Unwrap() error { return e.Err }
 
-// check is the work of a Guard during one sweep. Safe for concurrent use. nil lets every object go.
+// lostError is the error of a read that has found a replacement damaged or missing.
+type lostError struct {
+	key string
+	error
+}
+
+func (e *lostError) Unwrap() error { return e.error }
+
+// blame adds an object's key to an error that says it is damaged or missing. It returns any other error as it is.
+func blame(key string, err error) error {
+	if errs.Damaged(err) {
+		return &lostError{key, err}
+	}
+	return err
+}
+
+// check is the work of a Guard during one sweep or Review. Safe for concurrent use. nil lets every object go.
 type check struct {
 	*Guard
 	store segment.Store
 	state *fsm.State
+	// latest shows the metadata that say which entries are needed, and which losses are accepted.
+	latest func(func(*fsm.State))
+	review *Review // nil in a sweep
 	// since returns the first compaction of a chain whose originals may still be there.
 	since func(fragment.Epoch) fragment.Job
 	bases *baseCheck
@@ -76,7 +96,7 @@ func (c *Collector) newCheck(store segment.Store, s *fsm.State) *check {
 		return nil
 	}
 	k := &check{
-		Guard: c.Guard, store: store, state: s, since: sinceEver,
+		Guard: c.Guard, store: store, state: s, latest: c.Guard.View, since: sinceEver,
 		chains: semaphore.NewWeighted(chainsAtOnce), large: semaphore.NewWeighted(1), reads: semaphore.NewWeighted(fragment.ObjectBytesMax),
 		outcomes: make(map[any]*outcome), kept: make(map[fragment.Epoch]error), unfinished: make(map[fragment.Epoch]fragment.Job),
 	}
@@ -156,7 +176,7 @@ func (k *check) wantedBytes() int64 {
 	if k == nil || len(k.bases.all) == 0 {
 		return fragment.HeadLen
 	}
-	return peekBytes
+	return checked.PeekBytes
 }
 
 // allows reports whether a dead object may be deleted.

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 )
 
@@ -18,8 +19,6 @@ import (
 // each dead object decides which bases are read.
 
 const (
-	// peekBytes covers the head of any object, and the directory of a small one.
-	peekBytes  = 16 << 10
 	rowsAtOnce = 1024
 	// A large base is read again only after a second for each rereadBytesPerSec, so that a trickle of garbage
 	// does not have it read in every sweep.
@@ -31,16 +30,20 @@ const (
 // baseCheck is the part of a check that reads bases.
 type baseCheck struct {
 	k        *check
-	all      []*fsm.Log                    // one user of each base
-	bySource map[fragment.LogID][]*fsm.Log // the same, by the logs whose entries the base may have
-	seen     map[fragment.LogID]seenBase   // is Collector.seenBases
+	all      []*fsm.Log                      // one user of each base
+	bySource map[fragment.LogID][]*fsm.Log   // the same, by the logs whose entries the base may have
+	starts   map[fragment.LogID]fragment.LSN // by base: see startOf
+	seen     map[fragment.LogID]seenBase     // is Collector.seenBases
 
 	mu     sync.Mutex
 	intact map[fragment.LogID]time.Time // is Collector.intactBases
 }
 
 func (c *Collector) newBaseCheck(k *check) *baseCheck {
-	b := &baseCheck{k: k, bySource: make(map[fragment.LogID][]*fsm.Log), intact: make(map[fragment.LogID]time.Time)}
+	b := &baseCheck{
+		k: k, bySource: make(map[fragment.LogID][]*fsm.Log),
+		starts: make(map[fragment.LogID]fragment.LSN), intact: make(map[fragment.LogID]time.Time),
+	}
 	if k.Rows == nil {
 		return b
 	}
@@ -48,6 +51,7 @@ func (c *Collector) newBaseCheck(k *check) *baseCheck {
 		for stored := range m.Logs(fsm.BasePrefix) {
 			if user := userOf(m, stored.ID); user != nil {
 				b.all = append(b.all, user)
+				b.starts[stored.ID] = startOf(m, stored.ID)
 			}
 		}
 	})
@@ -83,6 +87,20 @@ func userOf(m *fsm.State, base fragment.LogID) *fsm.Log {
 	return user
 }
 
+// startOf returns the first LSN that any user of a base needs. Forks and the trash share a base, and each has its own trim point.
+func startOf(m *fsm.State, base fragment.LogID) fragment.LSN {
+	start := fsm.NoEnd
+	for user := range m.BaseUsers(base) {
+		start = min(start, user.Base.Start)
+	}
+	for item, partition := range m.TrashSharing(base) {
+		if b := item.Logs[partition].Base; b.ID() == base {
+			start = min(start, b.Start)
+		}
+	}
+	return start
+}
+
 // sourcesOf returns the logs that have stored a log's entries.
 func sourcesOf(l *fsm.Log) []fragment.LogID {
 	ids := []fragment.LogID{l.ID}
@@ -100,6 +118,11 @@ func (b *baseCheck) check(ctx context.Context, key string, start []byte) error {
 		return nil
 	}
 	d, err := b.readDirectory(ctx, key, start)
+	return b.checkDirectory(ctx, d, err)
+}
+
+// checkDirectory is check for the result of a read of the dead object's directory.
+func (b *baseCheck) checkDirectory(ctx context.Context, d *fragment.Directory, err error) error {
 	if errs.Damaged(err) { // its batches may still be intact
 		return b.checkSuccessors(ctx, func(*fsm.Log) bool { return true })
 	}
@@ -108,7 +131,7 @@ func (b *baseCheck) check(ctx context.Context, key string, start []byte) error {
 	}
 	for _, s := range d.Slices {
 		for _, user := range b.bySource[s.Log] {
-			if s.First < user.Base.To && s.End() > user.Base.Start {
+			if s.First < user.Base.To && s.End() > b.starts[user.Base.Log] {
 				if err := b.checkLog(ctx, user); err != nil {
 					return err
 				}
@@ -171,6 +194,12 @@ func (b *baseCheck) lastRead(base fragment.LogID) time.Time {
 	return b.intact[base]
 }
 
+func (b *baseCheck) allRead() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.intact) == len(b.all)
+}
+
 // checkLog reads the base of a log or, if a cleaning has replaced that, the next one.
 func (b *baseCheck) checkLog(ctx context.Context, user *fsm.Log) error {
 	for attempt := 1; ; attempt++ {
@@ -229,34 +258,34 @@ func (b *baseCheck) checkBase(ctx context.Context, base *fragment.Base) error {
 // checkRows reads some slices of a base's log, and returns the LSN after them.
 func (b *baseCheck) checkRows(ctx context.Context, log fragment.LogID, from fragment.LSN) (next fragment.LSN, _ error) {
 	rows, err := b.k.Rows(ctx, log, from, rowsAtOnce)
-	if err != nil {
-		return 0, err
-	}
+	var l *fsm.Log
+	b.k.View(func(m *fsm.State) { l, _ = m.Log(log) })
 	var x fsm.Extent
 	var found, anyAccepted bool
-	b.k.View(func(m *fsm.State) {
-		if l, ok := m.Log(log); ok {
-			x, found = l.ExtentAt(from) // all rows have the same attachment
-			anyAccepted = len(fsm.AcceptedLosses(m, l)) > 0
-		}
-	})
+	if l != nil {
+		x, found = l.ExtentAt(from) // all rows have the same attachment
+		b.k.latest(func(m *fsm.State) { anyAccepted = len(fsm.AcceptedLosses(m, l)) > 0 })
+	}
+	if err != nil {
+		return 0, blame(fragment.IndexPrefix(x.Epoch), err)
+	}
 	if len(rows) == 0 && anyAccepted { // the log ends with that loss
 		return fsm.NoEnd, nil
 	}
 	if len(rows) == 0 || !found {
-		return 0, lostPieces(log, from)
+		return 0, blame(fragment.ChainPrefix(x.Epoch), lostPieces(log, from))
 	}
 	var all []slice
-	for i, row := range rows {
-		s := slice{epoch: x.Epoch, log: log, attachment: x.Attachment, Row: &rows[i]}
+	for _, row := range rows {
+		s := slice{x.Epoch, chainmeta.Row{Log: log, Attachment: x.Attachment, Row: row}}
 		if !row.Lost {
 			all = append(all, s)
 			continue
 		}
-		var accepted bool
-		b.k.View(func(m *fsm.State) { accepted = s.accepted(m) })
-		if !accepted {
-			return 0, lostPieces(log, row.First)
+		var givenUp bool
+		b.k.latest(func(m *fsm.State) { givenUp = b.k.givenUp(m, s) })
+		if !givenUp {
+			return 0, blame(s.key(), lostPieces(log, row.First))
 		}
 	}
 	return rows[len(rows)-1].End(), b.k.checkSlices(ctx, all)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -12,7 +13,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment"
 )
 
 const (
@@ -46,13 +50,13 @@ func (k *check) checkPacks(ctx context.Context, at place) error {
 func (k *check) checkCuts(ctx context.Context, chain *fsm.Chain, at place) error {
 	cuts := chain.Cuts
 	if at.job.IsZero() {
-		i := cutAt(chain, at.n)
+		i := chainmeta.CutAt(chain, at.n)
 		cuts = cuts[i:min(i+1, len(cuts))]
 	}
 	since := k.since(chain.Epoch)
-	for _, cut := range cuts {
-		job, compacted := jobOf(cut)
-		if !compacted || job.Compare(since) < 0 || job.Compare(at.job) <= 0 {
+	for _, c := range cuts {
+		cut := chainmeta.Cut(c)
+		if job, _ := jobOf(c); !compactedSince(cut, since) || job.Compare(at.job) <= 0 {
 			continue
 		}
 		if err := k.once(cut.Index, func() error { return k.checkCut(ctx, chain.Epoch, cut, since) }); err != nil {
@@ -62,12 +66,24 @@ func (k *check) checkCuts(ctx context.Context, chain *fsm.Chain, at place) error
 	return nil
 }
 
-// checkCut reads the index of a compacted cut, and its packs from the job since on.
-func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut fsm.Cut, since fragment.Job) error {
+// compactedSince reports whether the compaction since, or a later one, has made a cut.
+func compactedSince(cut segment.Cut, since fragment.Job) bool {
+	_, id, err := fragment.ParsePackKey(cut.Index.Key)
+	return err == nil && id.Job.Compare(since) >= 0
+}
+
+// checkCut reads the index of a cut, and its packs from the job since on.
+func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut, since fragment.Job) error {
 	if err := k.chains.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer k.chains.Release(1)
+	unread := func(err error) error {
+		if errs.Damaged(err) && k.review != nil && k.review.Waiver.WaivesIndex(e, cut.Index.Key) {
+			return nil
+		}
+		return blame(cut.Index.Key, err)
+	}
 	var opened indexstore.Index
 	open := func() (err error) {
 		opened, err = indexstore.Open(ctx, k.store, indexstore.Ref(cut.Index))
@@ -76,7 +92,7 @@ func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut fsm.Cut, sin
 	small := cut.Index.Size <= upcomingBytesMax
 	if small {
 		if err := open(); err != nil {
-			return err
+			return unread(err)
 		}
 	}
 	if opened.Whole == nil { // it is large, or has parts
@@ -87,64 +103,71 @@ func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut fsm.Cut, sin
 	}
 	if !small {
 		if err := open(); err != nil {
-			return err
+			return unread(err)
 		}
 	}
 	x, err := opened.ReadRows(ctx, k.store)
 	if err != nil {
-		return err
+		return unread(err)
 	}
-	var all []slice
-	for _, l := range x.Logs {
-		var needed fsm.Ranges
-		k.View(func(m *fsm.State) { needed = fsm.Union(m.Uses(l.Log, l.Attachment)) })
-		for i, row := range l.Rows {
-			isNewPack := !row.Lost && !row.Job.IsZero() && row.Job.Compare(since) >= 0
-			if isNewPack && needed.Count(row.First, row.End()) > 0 {
-				all = append(all, slice{epoch: e, log: l.Log, attachment: l.Attachment, Row: &l.Rows[i]})
-			}
+	return k.checkSlices(ctx, k.slicesToRead(e, cut, x, since))
+}
+
+// slicesToRead returns the needed slices of a cut that are in packs from the job since on, or that a review includes.
+func (k *check) slicesToRead(e fragment.Epoch, cut segment.Cut, x *fragment.Index, since fragment.Job) (all []slice) {
+	needs := make(map[fragment.Attachment]fsm.Ranges)
+	for row := range chainmeta.Rows(cut, x) {
+		inNewPack := !row.Lost && !row.Job.IsZero() && row.Job.Compare(since) >= 0
+		if !inNewPack && !k.review.includes(row.Row) {
+			continue
+		}
+		needed, known := needs[row.Attachment]
+		if !known {
+			k.latest(func(m *fsm.State) { needed = fsm.Union(m.Uses(row.Log, row.Attachment)) })
+			needs[row.Attachment] = needed
+		}
+		if needed.Count(row.First, row.End()) > 0 {
+			all = append(all, slice{e, row})
 		}
 	}
-	return k.checkSlices(ctx, all)
+	return all
 }
 
-// slice is a row of an index, with what it takes to read it.
+// slice is a row of an index, with its chain.
 type slice struct {
-	epoch      fragment.Epoch
-	log        fragment.LogID
-	attachment fragment.Attachment
-	*fragment.Row
+	epoch fragment.Epoch
+	chainmeta.Row
 }
 
-func (s slice) accepted(m *fsm.State) bool {
-	return fsm.EntryLossAccepted(m, s.epoch, fsm.LostEntries{Attachment: s.attachment, From: s.First, To: s.End()})
+func (s slice) key() string { return s.Object().Key(s.epoch) }
+
+// givenUp reports whether it no longer matters if a slice is lost.
+func (k *check) givenUp(m *fsm.State, s slice) bool {
+	entries := fsm.LostEntries{Attachment: s.Attachment, From: s.First, To: s.End()}
+	return fsm.EntryLossAccepted(m, s.epoch, entries) || k.review != nil && k.review.Waiver.WaivesRow(s.epoch, s.Row)
 }
 
-// checkSlices reads slices from the bucket, the oldest objects first. It leaves out those whose loss is accepted.
+// checkSlices reads slices from the bucket, the oldest objects first. It leaves out those that are given up.
 func (k *check) checkSlices(ctx context.Context, all []slice) error {
 	byObject := make(map[string][]slice)
 	for _, s := range all {
-		key := s.Object().Key(s.epoch)
-		byObject[key] = append(byObject[key], s)
+		byObject[s.key()] = append(byObject[s.key()], s)
 	}
 	g, reading := errgroup.WithContext(ctx)
 	g.SetLimit(readsAtOnce)
 	for _, key := range slices.Sorted(maps.Keys(byObject)) {
 		var wanted []slice
-		k.View(func(m *fsm.State) {
+		k.latest(func(m *fsm.State) {
 			if !fsm.ObjectLossAccepted(m, key) {
-				wanted = slices.DeleteFunc(byObject[key], func(s slice) bool { return s.accepted(m) })
+				wanted = slices.DeleteFunc(byObject[key], func(s slice) bool { return k.givenUp(m, s) })
 			}
 		})
 		if len(wanted) == 0 || reading.Err() != nil {
 			continue
 		}
 		g.Go(func() error {
-			err := k.checkObject(reading, key, wanted)
-			if errors.Is(err, fragment.ErrCorrupt) { // the bytes may have been damaged only in transit
-				err = k.checkObject(reading, key, wanted)
-			}
-			return err
+			_, err := checked.Twice(func() (struct{}, error) { return struct{}{}, k.checkObject(reading, key, wanted) })
+			return blame(key, err)
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -157,6 +180,9 @@ func (k *check) checkSlices(ctx context.Context, all []slice) error {
 func (k *check) checkObject(ctx context.Context, key string, wanted []slice) error {
 	from, to := int64(fragment.ObjectBytesMax), int64(0)
 	for _, s := range wanted {
+		if s.Lost {
+			return fmt.Errorf("%s, with LSN %d of log %d: %w", key, s.First, s.Log, fs.ErrNotExist)
+		}
 		from = min(from, int64(s.Offset))
 		to = max(to, int64(s.Offset)+int64(s.Length))
 	}
@@ -176,7 +202,7 @@ func (k *check) checkObject(ctx context.Context, key string, wanted []slice) err
 		return &fragment.CorruptError{Object: key, Offset: size, Reason: fmt.Sprintf("it ends before byte %d, where its slices do", to)}
 	}
 	for _, s := range wanted {
-		if _, err := fragment.ReadRow(s.log, s.attachment, s.epoch, *s.Row, b[int64(s.Offset)-from:][:s.Length]); err != nil {
+		if _, err := fragment.ReadRow(s.Log, s.Attachment, s.epoch, s.Row.Row, b[int64(s.Offset)-from:][:s.Length]); err != nil {
 			return fragment.At(err, key, 0)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
@@ -31,7 +32,7 @@ func (f *finder) mayBeCommitted(c *fsm.Chain, id indexstore.PartID) bool {
 	if !id.Job.IsZero() {
 		return f.unfinished(c, id.Job)
 	}
-	i := cutAt(c, id.To-1)
+	i := chainmeta.CutAt(c, id.To-1)
 	return !c.Retired && (i == len(c.Cuts) || !c.Cuts[i].Compacted())
 }
 
@@ -57,7 +58,7 @@ func (f *finder) named(ctx context.Context, c *fsm.Chain, id indexstore.PartID) 
 		roots := indexesOf(c)
 		*p = chainParts{epoch: c.Epoch, roots: roots, read: make([]bool, len(roots)), named: make(map[indexstore.PartID]bool)}
 	}
-	for i := cutAt(c, id.To-1); i < len(p.roots) && !p.lost && !p.named[id]; i++ {
+	for i := chainmeta.CutAt(c, id.To-1); i < len(p.roots) && !p.lost && !p.named[id]; i++ {
 		if p.read[i] {
 			continue
 		}
