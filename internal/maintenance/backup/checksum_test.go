@@ -26,7 +26,7 @@ func TestNoFlippedBitChangesWhatIsRead(t *testing.T) {
 		"record_history.json":  asRecord,
 		"record_lost.json":     asRecord,
 		"run.json":             func(b []byte) (any, error) { return owner.decodeRun(runKey, b) },
-		"summary_sizes.json":   func(b []byte) (any, error) { return decodeSummary(b) },
+		"summary_sizes.json":   func(b []byte) (any, error) { return decodeSummary(summaryKey, b) },
 	} {
 		golden := readGolden(t, name)
 		want, err := decode(golden)

@@ -25,7 +25,7 @@ func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cu
 		var there []byte
 		if have.keys[key] {
 			var err error
-			if there, err = read(ctx, p.ahead.target, key); err != nil && !errs.Damaged(err) {
+			if there, err = readStoredIndex(ctx, p.ahead.target, key, ref); err != nil && !errs.Damaged(err) {
 				return nil, err
 			}
 		}
@@ -61,6 +61,16 @@ func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cu
 
 func matches(b []byte, ref segment.Ref) bool {
 	return uint64(len(b)) == ref.Size && fragment.Checksum(b) == ref.Checksum
+}
+
+// readStoredIndex reads one copy of an index or a root, and checks it against the metadata.
+func readStoredIndex(ctx context.Context, store segment.Store, key string, ref segment.Ref) ([]byte, error) {
+	return readChecked(ctx, store, key, func(key string, b []byte) error {
+		if !matches(b, ref) {
+			return &fragment.CorruptError{Object: key, Reason: "its size or checksum differs from the metadata"}
+		}
+		return nil
+	})
 }
 
 // copyParts stores the copies of a root's parts that the target lacks. root may be nil.
@@ -147,7 +157,7 @@ func (p *pass) replaceParts(ctx context.Context, e fragment.Epoch, parts []index
 // encoded again from its fragments.
 func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []segment.Cut) ([]byte, error) {
 	ref := cuts[len(cuts)-1].Index
-	if b, err := read(ctx, p.ahead.source, ref.Key); matches(b, ref) || err != nil && !errs.Damaged(err) {
+	if b, err := readStoredIndex(ctx, p.ahead.source, ref.Key, ref); !errs.Damaged(err) {
 		return b, err
 	}
 	// Collection is the likely reason, and much cheaper to rule out than a rebuild.

@@ -77,16 +77,14 @@ func (c *Config) checkCheckpoints(ctx context.Context, r *record, state *fsm.Sta
 // rebuildHistory gives a record the newest run that can be read, and KeepUnknown unless the run has a period.
 func (c *Config) rebuildHistory(ctx context.Context, r *record, runs []runKey) error {
 	for i, k := range slices.Backward(runs) {
-		b, err := read(ctx, c.Target, k.String())
-		if err == nil {
-			r.Backup, err = r.decodeRun(k.String(), b)
-		}
+		run, err := readAs(ctx, c.Target, k.String(), r.decodeRun)
 		if errs.Damaged(err) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
+		r.Backup = run
 		keep := cmp.Or(max(c.Keep, 0), KeepUnknown)
 		r.History = &history{KeepMillis: keep.Milliseconds(), Oldest: runs[0].number, Runs: uint64(i + 1)}
 		return nil

@@ -87,11 +87,11 @@ func (p *pass) isIntact(ctx context.Context, store segment.Store, key string) (b
 	if !strings.HasPrefix(key, "index/") && !strings.HasPrefix(key, fragment.PacksPrefix()) {
 		return false, nil
 	}
-	b, err := read(ctx, store, key)
-	if _, part, isPart := indexstore.ParsePartKey(key); err == nil && isPart {
-		err = part.Check(key, b)
-	} else if err == nil {
-		_, err = indexstore.Decode(key, b)
+	var err error
+	if _, part, isPart := indexstore.ParsePartKey(key); isPart {
+		_, err = readChecked(ctx, store, key, part.Check)
+	} else {
+		_, err = readAs(ctx, store, key, indexstore.Decode)
 	}
 	if errs.Damaged(err) {
 		return false, nil

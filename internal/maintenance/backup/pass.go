@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -192,16 +193,16 @@ func (p *pass) copyHistory(ctx context.Context) error {
 func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 	var there []byte
 	if listed {
-		var err error
-		if there, err = read(ctx, p.Target, key); err != nil && !errs.Damaged(err) {
+		b, valid, err := p.readJSON(ctx, p.Target, key)
+		if err != nil && !errs.Damaged(err) {
 			return err
 		}
-		if plausible(p.state.Cluster().ID, key, there) {
+		if valid {
 			return p.unmark(ctx, key)
 		}
+		there = b
 	}
-	b, err := read(ctx, p.Source, key)
-	valid := readable(p.state.Cluster().ID, key, b)
+	b, valid, err := p.readJSON(ctx, p.Source, key)
 	switch {
 	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !valid):
 		return nil // the recovery writes it again
@@ -223,6 +224,22 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 		return p.unmark(ctx, key)
 	}
 	return p.store(ctx, key, b, listed || key == fragment.ClusterKey)
+}
+
+var errInvalidJSON = errors.New("it is not the record that its key names")
+
+// readJSON reads one of the objects of copyHistory, and reports whether it is valid. Errors: the store's.
+func (p *pass) readJSON(ctx context.Context, store segment.Store, key string) (_ []byte, valid bool, _ error) {
+	b, err := readChecked(ctx, store, key, func(key string, b []byte) error {
+		if !readable(p.state.Cluster().ID, key, b) {
+			return checked.Doubt(errInvalidJSON)
+		}
+		return nil
+	})
+	if errors.Is(err, errInvalidJSON) {
+		return b, false, nil
+	}
+	return b, err == nil, err
 }
 
 // isHistory reports whether a key is that of a boot or of an earlier incarnation. Nothing can write such an object again.

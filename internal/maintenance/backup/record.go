@@ -104,11 +104,7 @@ func newestRecord(ctx context.Context, store segment.Store) (*record, error) {
 }
 
 func readRecord(ctx context.Context, store segment.Store, key string) (*record, error) {
-	b, err := read(ctx, store, key)
-	if err != nil {
-		return nil, err
-	}
-	return decodeRecord(key, b)
+	return readAs(ctx, store, key, decodeRecord)
 }
 
 func decodeRecord(key string, b []byte) (*record, error) {

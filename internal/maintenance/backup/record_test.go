@@ -49,12 +49,12 @@ func TestGoldenRecord(t *testing.T) {
 func TestGoldenSummary(t *testing.T) {
 	golden, err := os.ReadFile("testdata/summary.json")
 	require.NoError(t, err)
-	s, err := decodeSummary(golden)
+	s, err := decodeSummary(summaryKey, golden)
 	require.NoError(t, err)
 	again, err := encodeChecked(s)
 	require.NoError(t, err)
 	require.Equal(t, string(golden), string(again))
 
-	_, err = decodeSummary(golden[:len(golden)/2])
+	_, err = decodeSummary(summaryKey, golden[:len(golden)/2])
 	require.ErrorIs(t, err, fragment.ErrCorrupt)
 }

@@ -189,16 +189,12 @@ func (r *record) readRun(ctx context.Context, store segment.Store, k runKey) (*r
 	if k.number == r.Backup.key().number {
 		return run, nil
 	}
+	var err error
 	if r.History == nil {
-		var err error
 		run.Backup, err = readSparedRun(ctx, store, k)
 		return run, err
 	}
-	b, err := read(ctx, store, k.String())
-	if err != nil {
-		return nil, err
-	}
-	run.Backup, err = r.decodeRun(k.String(), b)
+	run.Backup, err = readAs(ctx, store, k.String(), r.decodeRun)
 	return run, err
 }
 

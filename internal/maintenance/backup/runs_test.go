@@ -50,7 +50,7 @@ func TestGoldenHistory(t *testing.T) {
 func TestGoldenSummaryWithSizes(t *testing.T) {
 	golden, err := os.ReadFile("testdata/summary_sizes.json")
 	require.NoError(t, err)
-	s, err := decodeSummary(golden)
+	s, err := decodeSummary(summaryKey, golden)
 	require.NoError(t, err)
 	again, err := encodeChecked(s)
 	require.NoError(t, err)

@@ -57,24 +57,17 @@ type previous struct {
 // loadPrevious returns the backup that last has committed, or nil if the run must recheck the whole copy.
 // copied are its metadata, and may be nil. It sets c.swept.
 func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.State) (*previous, error) {
-	unusable := func(err error) (*previous, error) {
-		if !errs.Damaged(err) {
-			return nil, err
-		}
+	s, err := readAs(ctx, c.Target, summaryKey, decodeSummary)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case errs.Damaged(err):
 		c.Logger.Warn("the whole copy is rechecked, because the last run's summary cannot be read", "err", err)
 		return nil, nil
+	case err != nil:
+		return nil, err
 	}
-	b, err := read(ctx, c.Target, summaryKey)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return unusable(err)
-	}
-	p := &previous{state: copied}
-	if p.summary, err = decodeSummary(b); err != nil {
-		return unusable(err)
-	}
+	p := &previous{summary: s, state: copied}
 	c.swept = max(c.swept, p.Swept)
 	if c.Recheck || last.State != stateComplete || last.lost != nil || copied == nil {
 		return nil, nil
@@ -98,23 +91,20 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 }
 
 // readSummary returns zeros if the copy's summary is damaged or missing.
-func readSummary(ctx context.Context, store segment.Store) (s summary, err error) {
-	b, err := read(ctx, store, summaryKey)
-	if err == nil {
-		s, err = decodeSummary(b)
-	}
+func readSummary(ctx context.Context, store segment.Store) (summary, error) {
+	s, err := readAs(ctx, store, summaryKey, decodeSummary)
 	if errs.Damaged(err) {
 		return summary{}, nil
 	}
 	return s, err
 }
 
-func decodeSummary(b []byte) (s summary, err error) {
-	if err := verifyChecksum(summaryKey, b); err != nil {
+func decodeSummary(key string, b []byte) (s summary, err error) {
+	if err := verifyChecksum(key, b); err != nil {
 		return s, err
 	}
 	if err := json.Unmarshal(b, &s); err != nil {
-		return s, &fragment.CorruptError{Object: summaryKey, Reason: "it is not a backup summary: " + err.Error()}
+		return s, &fragment.CorruptError{Object: key, Reason: "it is not a backup summary: " + err.Error()}
 	}
 	return s, nil
 }

@@ -167,13 +167,14 @@ func (t *Transfer) checkUnused(ctx context.Context) error {
 	}
 	t.own = make(map[string]bool)
 	for _, key := range claims {
-		b, err := read(ctx, t.Target, key)
+		claim, err := readAs(ctx, t.Target, key, func(key string, b []byte) (claim struct{ Identity string }, _ error) {
+			if err := json.Unmarshal(b, &claim); err != nil {
+				return claim, &fragment.CorruptError{Object: key, Reason: "it is not the claim of an incarnation: " + err.Error()}
+			}
+			return claim, nil
+		})
 		if err != nil {
 			return err
-		}
-		var claim struct{ Identity string }
-		if err := json.Unmarshal(b, &claim); err != nil {
-			return &fragment.CorruptError{Object: key, Reason: "it is not the claim of an incarnation: " + err.Error()}
 		}
 		// The recovery itself is the node's first boot.
 		if err := t.checkNoKey(ctx, fragment.NodePrefix(claim.Identity), fragment.BootKey(claim.Identity, 1)); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -163,10 +164,12 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 func (x *examination) readCut(ctx context.Context, keys ...string) (_ fsm.Cut, index indexstore.Index, err error) {
 	for _, key := range keys {
 		var data []byte
-		data, _, err = x.Store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
-		if err == nil {
-			index, err = indexstore.Decode(key, data)
-		}
+		index, err = checked.Twice(func() (none indexstore.Index, err error) {
+			if data, _, err = x.Store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax); err != nil {
+				return none, err
+			}
+			return indexstore.Decode(key, data)
+		})
 		if err == nil {
 			from, to, _ := index.Range()
 			return fsm.Cut{From: from, To: to, Index: fsm.Ref{Key: keys[0], Size: uint64(len(data)), Checksum: fragment.Checksum(data)}}, index, nil
