@@ -2,12 +2,15 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,9 +18,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/readrun"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // readersWorld is a server with a key store and a Kafka listener, and the directory of its backup.
@@ -179,4 +187,56 @@ func TestReadersWithoutANodeAgree(t *testing.T) {
 			require.Equal(t, want, entriesRead(w.World, "restored"), "restore")
 		})
 	}
+}
+
+// countedStore counts the requests to a bucket.
+type countedStore struct {
+	*blobstore.Bucket
+	requests atomic.Int64
+}
+
+func (s *countedStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	s.requests.Add(1)
+	return s.Bucket.ReadRange(ctx, key, offset, length)
+}
+
+func (s *countedStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	s.requests.Add(1)
+	return s.Bucket.List(ctx, prefix, after)
+}
+
+func TestReadOfABucketRequestsLittleMoreThanItPrints(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, server *clitest.World) {
+		w := readersWorld{TopicWorld: clitest.TopicWorld{World: server}}
+		w.HoldJobs()
+		w.create("busy", 50)
+		w.create("quiet", 1)
+		w.fill("busy", 50)
+		time.Sleep(time.Second)
+		since := time.Now()
+		w.OK("append", "busy", clitest.InputFile(t, "last\n"))
+		require.NoError(t, w.Node.Close()) // it seals the chain
+		bucket, err := blobstore.Open(t.Context(), w.Bucket, blobstore.Options{})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, bucket.Close()) })
+
+		for log, c := range map[string]struct {
+			from cmdline.Place
+			want string
+		}{
+			"quiet": {want: "quiet-0\n"},
+			"busy":  {from: cmdline.Place{Kind: cmdline.PlaceTime, Time: since}, want: "last\n"},
+		} {
+			store := &countedStore{Bucket: bucket}
+			b, err := offline.Open(t.Context(), store, offline.Options{})
+			require.NoError(t, err)
+			l, err := b.Find(log)
+			require.NoError(t, err)
+			var out bytes.Buffer
+			o := &readrun.Options{From: c.from, Format: "lines", Streams: output.Streams{Out: &out, Err: t.Output()}}
+			require.NoError(t, readrun.FromBucket(t.Context(), b, l, o))
+			require.Equal(t, c.want, out.String())
+			require.Less(t, store.requests.Load(), int64(50), log)
+		}
+	})
 }

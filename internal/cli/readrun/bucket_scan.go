@@ -64,7 +64,24 @@ func (p *partitionScan) locate(ctx context.Context) error {
 	err := leaveChunksOutOfLast(ctx, p.bucket, p.Log, &p.rest)
 	p.lowest = max(p.rest.From, p.Log.First)
 	p.start = p.lowest
+	if err == nil && p.From.Kind == cmdline.PlaceTime {
+		err = p.skipOlder(ctx)
+	}
 	return p.describe(err)
+}
+
+// skipOlder moves the start of a read from a time past most of the entries before that time.
+func (p *partitionScan) skipOlder(ctx context.Context) error {
+	start, err := p.bucket.SeekTime(ctx, p.Log, p.From.Time)
+	if err != nil {
+		return err
+	}
+	inRange := p.rest.To == 0 || start < p.rest.To
+	if start > p.Log.First && inRange { // otherwise the read follows a trim that overtakes it
+		p.rest.From = start
+		p.start = start
+	}
+	return nil
 }
 
 // describe adds the partition to an error, which may be nil.
