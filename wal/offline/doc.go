@@ -5,8 +5,10 @@
 // settings, trim points and extents, and the compacted cuts of each chain. What is newer
 // it finds in the chains: the start of each attachment records the log's name, its
 // configuration and the first LSN of the extent. A bucket without checkpoints is read from
-// its chains alone. Open reads indexes and sums in place of the fragments that they cover, as far as it
-// sees no damage. Bucket.Read returns a log's entries across all extents. Verify reads
+// its chains alone. Open reads indexes and sums in place of the fragments that they cover,
+// as far as it sees no damage.
+//
+// Bucket.Read returns a log's entries across all extents. Verify reads
 // every object that is not garbage, and checks that the bucket is consistent and holds all
 // that the metadata know of.
 //
