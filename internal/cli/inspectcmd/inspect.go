@@ -19,10 +19,10 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
-	"github.com/wpd-io/wpd/segment"
 )
 
 // inspectCommand is what the flags of wpd inspect say.
@@ -247,32 +247,29 @@ func (in *inspection) decode(batches, entries bool) {
 // misplaced says whether a whole object stands under the key of another.
 func (in *inspection) misplaced() error {
 	h := in.x.Head
-	wrong := &segment.MisplacedError{Object: in.Object, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
-	isIndex := h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot
-	var from, to uint64
+	name := checked.Parse(fragment.ClusterID{}, in.key)
+	var from uint64
 	var compacted bool
-	if isIndex {
+	if h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot {
 		x, err := in.storedIndex()
 		if err != nil {
 			return err
 		}
 		in.root = x.Root
-		from, to, compacted = x.Range()
+		from, _, compacted = x.Range()
 	}
-	if e, n, err := fragment.ParseChainKey(in.key); err == nil {
-		if isIndex || h.Kind == fragment.KindPack || h.Epoch != e || h.N != n {
-			return wrong
-		}
-	} else if e, id, err := fragment.ParsePackKey(in.key); err == nil {
-		isCompactedIndex := id.N == 0 && compacted
-		otherPack := h.Job() != id.Job || h.N != id.N
-		if h.Epoch != e || otherPack && !isCompactedIndex {
-			return wrong
-		}
-	} else if strings.HasPrefix(in.key, "index/") {
-		if !isIndex || fragment.IndexKey(h.Epoch, from, to, fragment.Checksum(in.bytes)) != in.key {
-			return wrong
-		}
+	fits := name.CheckHead(*h) == nil
+	switch name.Class {
+	case checked.ChainObject, checked.Pack:
+	case checked.Index:
+		fits = fits && from == name.From && fragment.Checksum(in.bytes) == name.Sum
+	case checked.CompactedIndex:
+		fits = fits && compacted
+	default:
+		fits = !strings.HasPrefix(in.key, "index/") // any other key may be the name of a local file
+	}
+	if !fits {
+		return &checked.MisplacedError{Object: in.Object, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
 	}
 	return nil
 }

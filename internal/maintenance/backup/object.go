@@ -243,16 +243,16 @@ func (p *pass) keepGap(ctx context.Context, l loaded) error {
 	if !l.replace && !p.suspect[l.key()] {
 		return p.store(ctx, l.key(), l.bytes, false)
 	}
-	there, err := read(ctx, p.Target, l.key())
+	there, err := checked.Read(ctx, p.Target, checked.At(p.state.Cluster().ID, l.epoch, l.id), checked.Whole)
 	switch {
-	case err != nil && !errs.Damaged(err):
+	case checked.VerdictOf(err) == checked.Unanswered:
 		return err
-	case bytes.Equal(there, l.bytes):
+	case bytes.Equal(there.Data, l.bytes):
 		return p.unmark(ctx, l.key())
-	case len(there) > 0 && !accepted:
+	case len(there.Data) > 0 && !accepted:
 		return nil
 	}
-	if f, err := fragment.Decode(there); forJournals && err == nil && f.Head.Kind == fragment.KindFragment {
+	if forJournals && err == nil && there.Head.Kind == fragment.KindFragment {
 		p.Logger.Warn("the copy keeps a fragment that the cluster has lost together with its journals", "object", l.key())
 		return nil
 	}

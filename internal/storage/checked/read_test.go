@@ -141,3 +141,13 @@ func TestNewerObjectAndFailingStoreAreNoDamage(t *testing.T) {
 	require.Equal(t, Unanswered, VerdictOf(err))
 	require.Equal(t, 1, failing.Hits())
 }
+
+func TestDoubtedErrorIsReadAgainAndReturnedAsItWas(t *testing.T) {
+	reads := 0
+	_, err := Twice(func() (int, error) {
+		reads++
+		return reads, Doubt(blobtest.ErrFault)
+	})
+	require.Equal(t, 2, reads)
+	require.Equal(t, blobtest.ErrFault, err)
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -147,11 +148,12 @@ func (s *Service) StoredAt(ctx context.Context, l *Log, lsn fragment.LSN) (t fra
 			return err
 		}
 		chain, n := at.view.Chain, rows[0].N
-		b, _, err := s.meta.Store.ReadRange(ctx, fragment.ChainKey(chain.Epoch, n), 0, headReadBytes)
+		name := checked.At(chain.Cluster, chain.Epoch, fragment.ObjectID{N: n})
+		b, _, err := s.meta.Store.ReadRange(ctx, name.Key, 0, headReadBytes)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return chains.StoreError(err, "read the time of LSN %d of log %q", lsn, l.name)
 		}
-		if h, err := fragment.DecodeHead(b); err == nil && h.Kind == fragment.KindFragment && h.Cluster == chain.Cluster && h.Epoch == chain.Epoch && h.N == n {
+		if h, err := fragment.DecodeHead(b); err == nil && h.Kind == fragment.KindFragment && name.CheckHead(h) == nil {
 			t = h.Time
 		}
 		return nil
