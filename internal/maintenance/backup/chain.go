@@ -29,8 +29,8 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	if err != nil {
 		return err
 	}
-	opening := objectOf(chainmeta.Opening(c, p.tails[uint64(c.Epoch)]))
-	if err := p.need(ctx, have, opening); err != nil {
+	opening := chainmeta.Opening(c, p.tails[uint64(c.Epoch)])
+	if err := p.need(ctx, have, opening, false); err != nil {
 		return err
 	}
 	missing := slices.DeleteFunc(slices.Clone(cuts), func(cut segment.Cut) bool { return copied[cut] })
@@ -49,7 +49,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	}
 	// If the source lost the end of the chain before it was sealed, an earlier tail has taken the seal's key.
 	if last := p.begun.Backup; have.has(seal.ID) && (last == nil || !last.sealed(c.Epoch)) {
-		l, err := p.load(ctx, p.Target, dataObject(c.Epoch, seal.ID, nil))
+		l, err := p.load(ctx, p.Target, chainmeta.Data(c.Epoch, seal.ID))
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 			return refuse("the target has a fragment at %s, which the cluster's bucket has lost and replaced with a seal; keep the target"+elsewhere, seal.Key())
 		}
 	}
-	return p.need(ctx, have, objectOf(seal))
+	return p.need(ctx, have, seal, false)
 }
 
 // copyCut copies the index of the last of cuts, and the objects that the cut keeps. It returns the size of their entries.
@@ -82,27 +82,15 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	if p.ofCluster {
 		p.checkRows(have.epoch, cut, x)
 	}
-	for _, needed := range chainmeta.Objects(have.epoch, cut, x) {
-		o := objectOf(needed)
-		hasSlices := slices.ContainsFunc(o.rows, func(r row) bool { return !r.Lost })
-		o.mayBeGap = p.ofCluster && !unsealed && !cut.Compacted() && x.To > 0 && !hasSlices
-		if err := p.need(ctx, have, o); err != nil {
+	for _, o := range chainmeta.Objects(have.epoch, cut, x) {
+		hasSlices := slices.ContainsFunc(o.Rows, func(r chainmeta.Row) bool { return !r.Lost })
+		mayBeGap := p.ofCluster && !unsealed && !cut.Compacted() && x.To > 0 && !hasSlices
+		if err := p.need(ctx, have, o, mayBeGap); err != nil {
 			return 0, err
 		}
-		for _, r := range o.rows {
+		for _, r := range o.Rows {
 			size += uint64(r.Length)
 		}
 	}
 	return size, nil
 }
-
-// objectOf prepares an object of a chain's inventory for a copy or a check.
-func objectOf(o chainmeta.Object) object {
-	rows := slices.Grow([]row(nil), len(o.Rows))
-	for _, r := range o.Rows {
-		rows = append(rows, rowOf(r))
-	}
-	return object{epoch: o.Epoch, id: o.ID, kinds: o.Kinds, rows: rows, size: o.Size, optional: o.Optional}
-}
-
-func rowOf(r chainmeta.Row) row { return row{r.Log, r.Attachment, r.Row} }

@@ -179,16 +179,15 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment
 }
 
 func (c *runChecker) checkObjects(ctx context.Context, objects []chainmeta.Object) error {
-	for _, needed := range objects {
-		o := objectOf(needed)
-		if o.optional || c.objects.has(o) {
+	for _, o := range objects {
+		if o.Optional || c.objects.has(o) {
 			continue
 		}
 		c.objects.add(o)
 		if c.onlyNotes {
 			continue
 		}
-		weight := int64(min(o.size, bytesAtOnce))
+		weight := int64(min(o.Size, bytesAtOnce))
 		if err := c.memory.Acquire(ctx, weight); err != nil {
 			return context.Cause(ctx)
 		}
@@ -204,7 +203,7 @@ func (c *runChecker) checkObjects(ctx context.Context, objects []chainmeta.Objec
 				}
 			}
 			if err := errors.Join(err, l.damage); err != nil {
-				return c.report(ctx, o.key(), err)
+				return c.report(ctx, o.Key(), err)
 			}
 			return nil
 		})

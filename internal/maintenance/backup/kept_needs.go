@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -102,13 +103,13 @@ func EntriesOf(e fragment.Epoch, log fragment.LogID, a fragment.Attachment, r fr
 
 // isUnneeded reports whether an index has rows for an object, and neither this run nor one of the target's history
 // needs any of them. As for verification, the loss of such an object is no damage.
-func (p *pass) isUnneeded(ctx context.Context, o object) (bool, error) {
+func (p *pass) isUnneeded(ctx context.Context, o chainmeta.Object) (bool, error) {
 	var entries []LostEntries
-	for _, r := range o.rows {
+	for _, r := range o.Rows {
 		if r.Lost {
 			return false, nil
 		}
-		entries = append(entries, EntriesOf(o.epoch, r.log, r.attachment, r.Row))
+		entries = append(entries, EntriesOf(o.Epoch, r.Log, r.Attachment, r.Row))
 	}
 	if len(entries) == 0 || needsAny(p.state, entries) {
 		return false, nil
@@ -120,6 +121,6 @@ func (p *pass) isUnneeded(ctx context.Context, o object) (bool, error) {
 	if err := p.checkFresh(ctx); err != nil {
 		return false, err
 	}
-	_, needed, err := p.keptNeeds.find(ctx, p.Target, o.key(), entries)
+	_, needed, err := p.keptNeeds.find(ctx, p.Target, o.Key(), entries)
 	return err == nil && !needed, err
 }

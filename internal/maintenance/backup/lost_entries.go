@@ -32,11 +32,11 @@ var errOpenAll = errors.New("all cuts must be opened")
 
 // usesOf returns who needs the entries of a row's attachment. A row may reach beyond its extent, and neither readers
 // nor verification count those LSNs.
-func usesOf(s *fsm.State, r row) []fsm.Use {
-	uses := trash.Uses(s, r.log, r.attachment)
+func usesOf(s *fsm.State, r chainmeta.Row) []fsm.Use {
+	uses := trash.Uses(s, r.Log, r.Attachment)
 	for i, u := range uses {
-		if u.Log.ID == r.log {
-			uses[i].Range = trash.WithinExtent(u, r.attachment)
+		if u.Log.ID == r.Log {
+			uses[i].Range = trash.WithinExtent(u, r.Attachment)
 		}
 	}
 	return slices.DeleteFunc(uses, func(u fsm.Use) bool { return u.From >= u.To })
@@ -44,10 +44,10 @@ func usesOf(s *fsm.State, r row) []fsm.Use {
 
 // keptRanges returns the parts of some rows of a chain that a log, a fork or the trash needs, without those whose loss is
 // accepted. accepted says that there are such parts.
-func keptRanges(s *fsm.State, e fragment.Epoch, rows ...row) (kept []Range, accepted bool) {
+func keptRanges(s *fsm.State, e fragment.Epoch, rows ...chainmeta.Row) (kept []Range, accepted bool) {
 	for _, r := range rows {
 		for _, u := range usesOf(s, r) {
-			x := fsm.LostEntries{Attachment: r.attachment, From: max(r.First, u.From), To: min(r.End(), u.To)}
+			x := fsm.LostEntries{Attachment: r.Attachment, From: max(r.First, u.From), To: min(r.End(), u.To)}
 			switch {
 			case x.From >= x.To:
 			case fsm.EntryLossAccepted(s, e, x):
@@ -67,7 +67,7 @@ func (p *pass) checkRows(e fragment.Epoch, cut segment.Cut, x *fragment.Index) {
 	}
 	for r := range chainmeta.Rows(cut, x) {
 		if r.Lost {
-			p.reportLost(r.Object().Key(e), e, rowOf(r))
+			p.reportLost(r.Object().Key(e), e, r)
 		}
 	}
 	if p.previous != nil {
@@ -86,7 +86,7 @@ func (p *pass) checkRows(e fragment.Epoch, cut segment.Cut, x *fragment.Index) {
 	}
 }
 
-func (p *pass) reportLost(key string, e fragment.Epoch, r row) {
+func (p *pass) reportLost(key string, e fragment.Epoch, r chainmeta.Row) {
 	if kept, _ := keptRanges(p.state, e, r); len(kept) > 0 {
 		p.addDamage(Damage{Object: key, Reason: reasonSkipped, Ranges: kept})
 		p.noteLost(e, r)
@@ -101,12 +101,12 @@ type LostEntries struct {
 }
 
 // noteLost adds the parts of some rows that are needed to p.lost, unless their loss is accepted.
-func (p *pass) noteLost(e fragment.Epoch, rows ...row) {
+func (p *pass) noteLost(e fragment.Epoch, rows ...chainmeta.Row) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range rows {
 		for _, needed := range fsm.Union(usesOf(p.state, r)) {
-			x := LostEntries{e, r.log, fsm.LostEntries{Attachment: r.attachment, From: max(r.First, needed.From), To: min(r.End(), needed.To)}}
+			x := LostEntries{e, r.Log, fsm.LostEntries{Attachment: r.Attachment, From: max(r.First, needed.From), To: min(r.End(), needed.To)}}
 			isNew := len(p.lost) < damagedKept && !slices.Contains(p.lost, x)
 			if x.From < x.To && isNew && !fsm.EntryLossAccepted(p.state, e, x.LostEntries) {
 				p.lost = append(p.lost, x)
@@ -209,7 +209,7 @@ func (p *pass) checkHoles() error {
 		next := s.From
 		for _, r := range append(covered, fsm.Range{From: s.To, To: s.To}) {
 			if end := min(r.From, s.To); next < end {
-				p.reportLost(fragment.ChainPrefix(s.epoch), s.epoch, row{s.log, a, fragment.Row{First: next, Count: uint64(end - next)}})
+				p.reportLost(fragment.ChainPrefix(s.epoch), s.epoch, chainmeta.Row{Log: s.log, Attachment: a, Row: fragment.Row{First: next, Count: uint64(end - next)}})
 			}
 			next = max(next, r.To)
 		}
@@ -234,7 +234,7 @@ func (p *pass) checkNewSeals() error {
 		if reached >= s.To {
 			continue
 		}
-		if kept, _ := keptRanges(p.state, s.epoch, row{s.log, a, fragment.Row{First: reached, Count: uint64(s.To - reached)}}); len(kept) > 0 {
+		if kept, _ := keptRanges(p.state, s.epoch, chainmeta.Row{Log: s.log, Attachment: a, Row: fragment.Row{First: reached, Count: uint64(s.To - reached)}}); len(kept) > 0 {
 			return errOpenAll
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -74,13 +75,13 @@ func (p *pass) someRepaired(ctx context.Context) (bool, error) {
 
 // isIntact checks an object of a chain as far as that is possible without its index. It is false for a gap, and any other key.
 func (p *pass) isIntact(ctx context.Context, store segment.Store, key string) (bool, error) {
-	var o object
+	var o chainmeta.Object
 	if e, n, err := fragment.ParseChainKey(key); err == nil {
-		o = object{epoch: e, id: fragment.ObjectID{N: n}, kinds: []fragment.Kind{fragment.KindOpening, fragment.KindFragment, fragment.KindSeal}}
+		o = chainmeta.Object{Epoch: e, ID: fragment.ObjectID{N: n}, Kinds: []fragment.Kind{fragment.KindOpening, fragment.KindFragment, fragment.KindSeal}}
 	} else if e, id, err := fragment.ParsePackKey(key); err == nil && id.N > 0 {
-		o = dataObject(e, id, nil)
+		o = chainmeta.Data(e, id)
 	}
-	if o.kinds != nil {
+	if o.Kinds != nil {
 		l, err := p.load(ctx, store, o)
 		return err == nil && l.damage == nil, err
 	}

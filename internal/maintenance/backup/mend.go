@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
@@ -32,12 +33,12 @@ type objectGroup struct {
 	n     uint64
 }
 
-func (o object) place() (objectGroup, uint64) {
-	return objectGroup{o.epoch, o.id.Job, o.id.N / 64}, 1 << (o.id.N % 64)
+func placeOf(o chainmeta.Object) (objectGroup, uint64) {
+	return objectGroup{o.Epoch, o.ID.Job, o.ID.N / 64}, 1 << (o.ID.N % 64)
 }
 
-func (s *objectSet) add(o object) {
-	group, bit := o.place()
+func (s *objectSet) add(o chainmeta.Object) {
+	group, bit := placeOf(o)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.groups == nil {
@@ -46,8 +47,8 @@ func (s *objectSet) add(o object) {
 	s.groups[group] |= bit
 }
 
-func (s *objectSet) has(o object) bool {
-	group, bit := o.place()
+func (s *objectSet) has(o chainmeta.Object) bool {
+	group, bit := placeOf(o)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.groups[group]&bit != 0
@@ -122,12 +123,12 @@ func (p *pass) mendIndex(ctx context.Context, e fragment.Epoch, ref segment.Ref)
 }
 
 // mendObject replaces an object of an older run that is damaged or missing, and reports whether it could.
-func (p *pass) mendObject(ctx context.Context, o object) (bool, error) {
+func (p *pass) mendObject(ctx context.Context, o chainmeta.Object) (bool, error) {
 	l, err := p.load(ctx, p.Source, o)
 	if err != nil || l.damage != nil || l.head.Kind == fragment.KindGap {
 		return false, err
 	}
-	return true, p.store(ctx, o.key(), l.bytes, true)
+	return true, p.store(ctx, o.Key(), l.bytes, true)
 }
 
 // mendOlderRuns mends the runs that stay beside the new one, and marks the objects that are intact nowhere. So
@@ -270,9 +271,4 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 func plausible(cluster fragment.ClusterID, key string, b []byte) bool {
 	_, err := checked.Parse(cluster, key).Check(b)
 	return err == nil
-}
-
-// readable is plausible.
-func readable(cluster fragment.ClusterID, key string, b []byte) bool {
-	return plausible(cluster, key, b)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -18,36 +19,9 @@ import (
 // fenceEvery is after how many stored objects a run checks that no later one has begun.
 const fenceEvery = 256
 
-// object is an opening, fragment, gap, seal or pack, as the metadata and its index describe it.
-type object struct {
-	epoch    fragment.Epoch
-	id       fragment.ObjectID
-	kinds    []fragment.Kind // what it may be
-	rows     []row
-	size     int  // about, in bytes
-	optional bool // the source need not have it intact
-	mayBeGap bool // the source may have a gap in its place, whatever the target has
-}
-
-type row struct {
-	log        fragment.LogID
-	attachment fragment.Attachment
-	fragment.Row
-}
-
-func dataObject(e fragment.Epoch, id fragment.ObjectID, rows []row) object {
-	kinds := []fragment.Kind{fragment.KindFragment, fragment.KindGap}
-	if !id.Job.IsZero() {
-		kinds = []fragment.Kind{fragment.KindPack}
-	}
-	return object{epoch: e, id: id, kinds: kinds, rows: rows}
-}
-
-func (o object) key() string { return o.id.Key(o.epoch) }
-
 // loaded is an object as it was read.
 type loaded struct {
-	object
+	chainmeta.Object
 	bytes     []byte              // nil: it is missing
 	head      fragment.Head       // zero if the object is not what its key says
 	directory *fragment.Directory // nil if it cannot be decoded
@@ -80,15 +54,16 @@ func readChecked(ctx context.Context, store segment.Store, key string, check fun
 	return readAs(ctx, store, key, func(key string, b []byte) ([]byte, error) { return b, check(key, b) })
 }
 
-// need has a worker copy an object, unless the target holds it.
-func (p *pass) need(ctx context.Context, have *inventory, o object) error {
-	listed := have.has(o.id)
+// need has a worker copy an object, unless the target holds it. mayBeGap says that the source may have a gap in its
+// place, whatever the target has.
+func (p *pass) need(ctx context.Context, have *inventory, o chainmeta.Object, mayBeGap bool) error {
+	listed := have.has(o.ID)
 	trusted := listed && (!p.Recheck || p.intact.has(o))
-	if trusted && !o.mayBeGap {
+	if trusted && !mayBeGap {
 		return nil
 	}
-	return p.spawn(ctx, o.size, func() error {
-		if o.mayBeGap && (listed || p.suspect[o.key()]) {
+	return p.spawn(ctx, o.Size, func() error {
+		if mayBeGap && (listed || p.suspect[o.Key()]) {
 			switch l, err := p.load(ctx, p.Source, o); {
 			case err != nil:
 				return err
@@ -99,12 +74,12 @@ func (p *pass) need(ctx context.Context, have *inventory, o object) error {
 				return nil
 			}
 		}
-		return p.copyObject(ctx, o, listed || p.suspect[o.key()])
+		return p.copyObject(ctx, o, listed || p.suspect[o.Key()])
 	})
 }
 
 // copyObject copies an object from the source. If the target may have a version, it reads that first.
-func (p *pass) copyObject(ctx context.Context, o object, mayBeThere bool) (err error) {
+func (p *pass) copyObject(ctx context.Context, o chainmeta.Object, mayBeThere bool) (err error) {
 	var there loaded
 	if mayBeThere {
 		if there, err = p.load(ctx, p.Target, o); err != nil {
@@ -112,7 +87,7 @@ func (p *pass) copyObject(ctx context.Context, o object, mayBeThere bool) (err e
 		}
 		if there.damage == nil {
 			p.noteIntact(o)
-			return p.unmark(ctx, o.key())
+			return p.unmark(ctx, o.Key())
 		}
 	}
 	l, err := p.load(ctx, p.Source, o)
@@ -120,8 +95,8 @@ func (p *pass) copyObject(ctx context.Context, o object, mayBeThere bool) (err e
 		return err
 	}
 	l.replace = mayBeThere
-	if mayBeThere && l.damage != nil && !o.optional && p.hasAllOf(l, there) {
-		if err := p.Target.Delete(ctx, o.key()); err != nil {
+	if mayBeThere && l.damage != nil && !o.Optional && p.hasAllOf(l, there) {
+		if err := p.Target.Delete(ctx, o.Key()); err != nil {
 			return err
 		}
 	}
@@ -133,28 +108,28 @@ func (p *pass) hasAllOf(l, other loaded) bool {
 	if len(l.bytes) == 0 || bytes.Equal(l.bytes, other.bytes) {
 		return false
 	}
-	onlyOtherHas := func(r row) bool { return other.checkRow(r) == nil && l.checkRow(r) != nil }
+	onlyOtherHas := func(r chainmeta.Row) bool { return other.checkRow(r) == nil && l.checkRow(r) != nil }
 	// A damaged slice may have intact batches, which only an operator can give up.
-	return len(other.bytes) == 0 || fsm.ObjectLossAccepted(p.state, l.key()) && !slices.ContainsFunc(l.rows, onlyOtherHas)
+	return len(other.bytes) == 0 || fsm.ObjectLossAccepted(p.state, l.Key()) && !slices.ContainsFunc(l.Rows, onlyOtherHas)
 }
 
 // noteIntact keeps a later pass from reading an object again.
-func (p *pass) noteIntact(o object) {
+func (p *pass) noteIntact(o chainmeta.Object) {
 	if p.Recheck {
 		p.intact.add(o)
 	}
 }
 
-func (p *pass) load(ctx context.Context, store segment.Store, o object) (loaded, error) {
+func (p *pass) load(ctx context.Context, store segment.Store, o chainmeta.Object) (loaded, error) {
 	return load(ctx, store, p.state.Cluster().ID, o)
 }
 
 // load reads an object, and checks it against its key and the rows of its index. Damage is not an error.
-func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o object) (loaded, error) {
-	name := checked.At(cluster, o.epoch, o.id)
-	name.Kinds = o.kinds
+func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, o chainmeta.Object) (loaded, error) {
+	name := checked.At(cluster, o.Epoch, o.ID)
+	name.Kinds = o.Kinds
 	found, err := checked.Read(ctx, store, name, checked.Whole)
-	l := loaded{object: o, bytes: found.Data, directory: found.Directory}
+	l := loaded{Object: o, bytes: found.Data, directory: found.Directory}
 	if checked.VerdictOf(err) != checked.Misplaced {
 		l.head = found.Head
 	}
@@ -170,7 +145,7 @@ func load(ctx context.Context, store segment.Store, cluster fragment.ClusterID, 
 
 // checkRows verifies that the object holds the slices that its index lists.
 func (l *loaded) checkRows() error {
-	for _, r := range l.rows {
+	for _, r := range l.Rows {
 		if r.Lost {
 			continue
 		}
@@ -181,9 +156,9 @@ func (l *loaded) checkRows() error {
 	return nil
 }
 
-func (l *loaded) checkRow(r row) error {
+func (l *loaded) checkRow(r chainmeta.Row) error {
 	rest := l.bytes[min(int(r.Offset), len(l.bytes)):]
-	_, err := fragment.ReadRow(r.log, r.attachment, l.epoch, r.Row, rest[:min(int(r.Length), len(rest))])
+	_, err := fragment.ReadRow(r.Log, r.Attachment, l.Epoch, r.Row, rest[:min(int(r.Length), len(rest))])
 	return err
 }
 
@@ -199,64 +174,64 @@ func (p *pass) keep(ctx context.Context, l loaded) error {
 	case l.damage == nil && l.head.Kind == fragment.KindGap:
 		return p.keepGap(ctx, l)
 	case l.damage == nil:
-		if err := p.store(ctx, l.key(), l.bytes, l.replace || p.suspect[l.key()]); err != nil {
+		if err := p.store(ctx, l.Key(), l.bytes, l.replace || p.suspect[l.Key()]); err != nil {
 			return err
 		}
-		p.noteIntact(l.object)
+		p.noteIntact(l.Object)
 		return nil
-	case l.optional:
+	case l.Optional:
 		return nil
 	}
-	rows := l.rows
+	rows := l.Rows
 	if rows == nil && l.directory != nil {
 		for _, s := range l.directory.Slices {
-			rows = append(rows, row{s.Log, s.Attachment, fragment.Row{
+			rows = append(rows, chainmeta.Row{Log: s.Log, Attachment: s.Attachment, Row: fragment.Row{
 				Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.End() - s.First), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
 			}})
 		}
 	}
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return l.checkRow(r) == nil })
-	affected, someAccepted := keptRanges(p.state, l.epoch, rows...)
+	rows = slices.DeleteFunc(slices.Clone(rows), func(r chainmeta.Row) bool { return l.checkRow(r) == nil })
+	affected, someAccepted := keptRanges(p.state, l.Epoch, rows...)
 	if someAccepted && len(affected) == 0 {
-		return p.keepRemains(ctx, l.key(), l.bytes)
+		return p.keepRemains(ctx, l.Key(), l.bytes)
 	}
-	switch unneeded, err := p.isUnneeded(ctx, l.object); {
+	switch unneeded, err := p.isUnneeded(ctx, l.Object); {
 	case err != nil:
 		return err
 	case unneeded:
-		return p.keepRemains(ctx, l.key(), l.bytes)
+		return p.keepRemains(ctx, l.Key(), l.bytes)
 	}
-	p.noteLost(l.epoch, rows...)
-	return p.salvage(ctx, l.key(), l.bytes, l.damage, affected)
+	p.noteLost(l.Epoch, rows...)
+	return p.salvage(ctx, l.Key(), l.bytes, l.damage, affected)
 }
 
 // keepGap reports a gap, and stores it. It takes the place of the lost fragment only when that loss is accepted.
 // An accepted loss of journals does not give up a fragment that was in the bucket.
 func (p *pass) keepGap(ctx context.Context, l loaded) error {
-	affected, someAccepted := keptRanges(p.state, l.epoch, l.rows...)
-	chain, known := p.state.Chain(l.epoch)
-	forJournals := known && chain.LossAccepted && l.id.N+1 == chain.Seal.At
-	accepted := len(affected) == 0 && (someAccepted || forJournals || fsm.ObjectLossAccepted(p.state, l.key()))
-	if p.ofCluster && !accepted && !l.optional {
-		p.addDamage(Damage{Object: l.key(), Reason: reasonGap, Ranges: append([]Range{}, affected...)})
+	affected, someAccepted := keptRanges(p.state, l.Epoch, l.Rows...)
+	chain, known := p.state.Chain(l.Epoch)
+	forJournals := known && chain.LossAccepted && l.ID.N+1 == chain.Seal.At
+	accepted := len(affected) == 0 && (someAccepted || forJournals || fsm.ObjectLossAccepted(p.state, l.Key()))
+	if p.ofCluster && !accepted && !l.Optional {
+		p.addDamage(Damage{Object: l.Key(), Reason: reasonGap, Ranges: append([]Range{}, affected...)})
 	}
-	if !l.replace && !p.suspect[l.key()] {
-		return p.store(ctx, l.key(), l.bytes, false)
+	if !l.replace && !p.suspect[l.Key()] {
+		return p.store(ctx, l.Key(), l.bytes, false)
 	}
-	there, err := checked.Read(ctx, p.Target, checked.At(p.state.Cluster().ID, l.epoch, l.id), checked.Whole)
+	there, err := checked.Read(ctx, p.Target, checked.At(p.state.Cluster().ID, l.Epoch, l.ID), checked.Whole)
 	switch {
 	case checked.VerdictOf(err) == checked.Unanswered:
 		return err
 	case bytes.Equal(there.Data, l.bytes):
-		return p.unmark(ctx, l.key())
+		return p.unmark(ctx, l.Key())
 	case len(there.Data) > 0 && !accepted:
 		return nil
 	}
 	if forJournals && err == nil && there.Head.Kind == fragment.KindFragment {
-		p.Logger.Warn("the copy keeps a fragment that the cluster has lost together with its journals", "object", l.key())
+		p.Logger.Warn("the copy keeps a fragment that the cluster has lost together with its journals", "object", l.Key())
 		return nil
 	}
-	return p.store(ctx, l.key(), l.bytes, true)
+	return p.store(ctx, l.Key(), l.bytes, true)
 }
 
 // salvage reports an object of the source as damaged, unless collection explains it or its loss is accepted.

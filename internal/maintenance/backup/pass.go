@@ -231,7 +231,7 @@ var errInvalidJSON = errors.New("it is not the record that its key names")
 // readJSON reads one of the objects of copyHistory, and reports whether it is valid. Errors: the store's.
 func (p *pass) readJSON(ctx context.Context, store segment.Store, key string) (_ []byte, valid bool, _ error) {
 	b, err := readChecked(ctx, store, key, func(key string, b []byte) error {
-		if !readable(p.state.Cluster().ID, key, b) {
+		if !plausible(p.state.Cluster().ID, key, b) {
 			return checked.Doubt(errInvalidJSON)
 		}
 		return nil

@@ -37,7 +37,7 @@ func (w waiver) WaivesRow(e fragment.Epoch, r chainmeta.Row) bool {
 		return true
 	}
 	// A base counts although no log keeps it any more, because its entries live on in the next one.
-	kept, accepted := keptRanges(w.now, e, rowOf(r))
+	kept, accepted := keptRanges(w.now, e, r)
 	return len(kept) == 0 && (accepted || marked || r.Lost)
 }
 

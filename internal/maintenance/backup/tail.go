@@ -39,8 +39,8 @@ func (p *pass) copyTail(ctx context.Context, c *fsm.Chain) error {
 		batch := make([]loaded, min(last-n+1, tailReadsAtOnce))
 		g, reading := errgroup.WithContext(ctx)
 		for i := range batch {
-			o := dataObject(c.Epoch, fragment.ObjectID{N: n + uint64(i)}, nil)
-			o.kinds = append(o.kinds, fragment.KindSeal)
+			o := chainmeta.Data(c.Epoch, fragment.ObjectID{N: n + uint64(i)})
+			o.Kinds = append(o.Kinds, fragment.KindSeal)
 			g.Go(func() (err error) {
 				batch[i], err = p.loadTail(reading, have, o)
 				return err
@@ -54,7 +54,7 @@ func (p *pass) copyTail(ctx context.Context, c *fsm.Chain) error {
 				return nil
 			}
 			if l.directory == nil {
-				if l.rows, err = p.lostRows(ctx, c, n); err != nil {
+				if l.Rows, err = p.lostRows(ctx, c, n); err != nil {
 					return err
 				}
 			}
@@ -125,8 +125,8 @@ func reachOf(ctx context.Context, source segment.Store, c *fsm.Chain) (last, dur
 }
 
 // loadTail reads an object from the target if that has it, and otherwise from the source.
-func (p *pass) loadTail(ctx context.Context, have *inventory, o object) (loaded, error) {
-	listed := have.has(o.id) || p.suspect[o.key()]
+func (p *pass) loadTail(ctx context.Context, have *inventory, o chainmeta.Object) (loaded, error) {
+	listed := have.has(o.ID) || p.suspect[o.Key()]
 	if listed {
 		l, err := p.load(ctx, p.ahead.target, o)
 		if l.stored = true; err != nil || l.damage == nil {
@@ -148,11 +148,11 @@ func (p *pass) postdates(d *fragment.Directory) bool {
 
 // lostRows returns what the unreadable fragment n of a tail held, as far as its neighbours
 // tell: the next fragment repeats where its slices ended.
-func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row, err error) {
+func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []chainmeta.Row, err error) {
 	if err := p.checkFresh(ctx); err != nil {
 		return nil, err
 	}
-	next, err := p.load(ctx, p.Source, dataObject(c.Epoch, fragment.ObjectID{N: n + 1}, nil))
+	next, err := p.load(ctx, p.Source, chainmeta.Data(c.Epoch, fragment.ObjectID{N: n + 1}))
 	if err != nil || next.directory == nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 			}
 		}
 		if first < e.LSN {
-			rows = append(rows, row{e.Log, e.Attachment, fragment.Row{First: first, Count: uint64(e.LSN - first), Lost: true}})
+			rows = append(rows, chainmeta.Row{Log: e.Log, Attachment: e.Attachment, Row: fragment.Row{First: first, Count: uint64(e.LSN - first), Lost: true}})
 		}
 	}
 	return rows, nil
@@ -195,8 +195,8 @@ func (p *pass) takeTail(ctx context.Context, l loaded) error {
 		}
 	}
 	if l.stored && l.head.Kind != fragment.KindGap {
-		p.noteIntact(l.object)
-		return p.unmark(ctx, l.key())
+		p.noteIntact(l.Object)
+		return p.unmark(ctx, l.Key())
 	}
 	l.replace = l.replace || l.stored
 	return p.spawn(ctx, len(l.bytes), func() error { return p.keep(ctx, l) })
