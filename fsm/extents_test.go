@@ -142,14 +142,15 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
-		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/recovery.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
-		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals.go",
+		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/look.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
+		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals_plan.go",
 		"internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
 		// It only names the field.
 		"internal/dev/logfields/logfields.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
-		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
+		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
+		"wal/offline/scan.go", "wal/offline/seek.go", "wal/offline/skim.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field
 	module := os.DirFS("..")

@@ -105,7 +105,8 @@ func TestChanges(t *testing.T) {
 			require.Equal(t, "b=old d=old f=old", contents(t, below))
 
 			for _, last := range strings.Fields(c.all) { // the runtime panics if a listing goes on after a break
-				for key := range s.List(t.Context(), "", "") {
+				for key, err := range s.List(t.Context(), "", "") {
+					require.NoError(t, err)
 					if key == last {
 						break
 					}
