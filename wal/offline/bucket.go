@@ -2,9 +2,7 @@ package offline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -24,7 +23,7 @@ import (
 type Bucket struct {
 	store   segment.Store
 	cluster fragment.ClusterID // zero if the bucket does not say
-	// clusterErr is the error of reading cluster.json: nil, fs.ErrNotExist, or a *jsonError.
+	// clusterErr is the error of reading cluster.json: nil, fs.ErrNotExist, or a *checked.RecordError.
 	clusterErr error
 	opts       Options
 	noSpans    bool // only bases will be read, so a survey need not record other spans
@@ -115,7 +114,7 @@ func (b *Bucket) Cluster() string {
 
 func (b *Bucket) open(ctx context.Context) error {
 	b.cluster, b.clusterErr = findCluster(ctx, b.store)
-	if _, damaged := errors.AsType[*jsonError](b.clusterErr); b.clusterErr != nil && !damaged && !errors.Is(b.clusterErr, fs.ErrNotExist) {
+	if checked.VerdictOf(b.clusterErr) == checked.Unanswered {
 		return b.clusterErr
 	}
 	for again := overtakenTries; ; {

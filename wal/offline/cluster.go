@@ -12,9 +12,6 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// jsonError says that one of the cluster's JSON objects is damaged.
-type jsonError = checked.RecordError
-
 // findCluster returns the cluster that the bucket belongs to. cluster.json has no checksum, so a digit of its id may
 // have changed unnoticed. It is therefore compared with the headers of chain objects, which have checksums.
 func findCluster(ctx context.Context, store segment.Store) (fragment.ClusterID, error) {

@@ -82,12 +82,9 @@ func (c *Config) probe(ctx context.Context, last *record) error {
 	return c.checkOutside(ctx)
 }
 
-// owner returns the cluster that a bucket belongs to; "" if there is none.
-func owner(ctx context.Context, store segment.Store) (string, error) { return ownerOf(ctx, store, "") }
-
-// ownerOf returns the cluster that a bucket belongs to; "" if there is none. Any other than the expected one
+// owner returns the cluster that a bucket belongs to; "" if there is none. Any other than the expected one
 // counts only after a second read.
-func ownerOf(ctx context.Context, store segment.Store, expected string) (string, error) {
+func owner(ctx context.Context, store segment.Store, expected string) (string, error) {
 	r, _, err := checked.ReadRecord(ctx, store, fragment.ClusterKey, func(r checked.ClusterRecord) error {
 		if r.Cluster != expected {
 			return &checked.RecordError{Object: fragment.ClusterKey, Reason: "it names another cluster", Misplaced: true}
@@ -104,7 +101,7 @@ func ownerOf(ctx context.Context, store segment.Store, expected string) (string,
 }
 
 func (c *Config) checkSource(ctx context.Context, mine string) error {
-	there, err := ownerOf(ctx, c.Source, mine)
+	there, err := owner(ctx, c.Source, mine)
 	if err != nil {
 		return err
 	}
@@ -119,7 +116,7 @@ func (c *Config) checkSource(ctx context.Context, mine string) error {
 }
 
 func (c *Config) checkEmpty(ctx context.Context, mine string) error {
-	switch there, err := ownerOf(ctx, c.Target, mine); {
+	switch there, err := owner(ctx, c.Target, mine); {
 	case err != nil:
 		return err
 	case there == mine:

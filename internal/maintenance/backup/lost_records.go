@@ -19,7 +19,7 @@ var ErrNoRecord = errors.New("no earlier record is intact; if the bucket is a ba
 // Its last run is lost, and the runs of its history stay.
 func (c *Config) rebuildRecord(ctx context.Context, state *fsm.State) (*record, error) {
 	r := &record{Cluster: state.Cluster().ID.String(), Incarnation: state.Cluster().Incarnation, State: stateCopying, rebuilt: true}
-	if there, err := owner(ctx, c.Target); err != nil || there != r.Cluster {
+	if there, err := owner(ctx, c.Target, r.Cluster); err != nil || there != r.Cluster {
 		return nil, err
 	}
 	var runs []runKey

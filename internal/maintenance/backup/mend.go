@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -265,10 +264,4 @@ func (c *Config) writeGuard(ctx context.Context, cluster fragment.ClusterID) err
 		}
 	}
 	return checkpoint.WriteGuard(ctx, c.Target, cluster)
-}
-
-// plausible reports whether one of the cluster's JSON objects may be intact. They have no checksum.
-func plausible(cluster fragment.ClusterID, key string, b []byte) bool {
-	_, err := checked.Parse(cluster, key).Check(b)
-	return err == nil
 }

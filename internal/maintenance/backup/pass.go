@@ -168,7 +168,7 @@ func (p *pass) copyHistory(ctx context.Context) error {
 		return err
 	})
 	g.Go(func() (err error) {
-		there, err = owner(asking, p.Target)
+		there, err = owner(asking, p.Target, p.state.Cluster().ID.String())
 		return err
 	})
 	if err := g.Wait(); err != nil {
@@ -226,20 +226,13 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 	return p.store(ctx, key, b, listed || key == fragment.ClusterKey)
 }
 
-var errInvalidJSON = errors.New("it is not the record that its key names")
-
-// readJSON reads one of the objects of copyHistory, and reports whether it is valid. Errors: the store's.
+// readJSON reads one of the objects of copyHistory, and reports whether it is valid. Errors: fs.ErrNotExist; the store's.
 func (p *pass) readJSON(ctx context.Context, store segment.Store, key string) (_ []byte, valid bool, _ error) {
-	b, err := readChecked(ctx, store, key, func(key string, b []byte) error {
-		if !plausible(p.state.Cluster().ID, key, b) {
-			return checked.Doubt(errInvalidJSON)
-		}
-		return nil
-	})
-	if errors.Is(err, errInvalidJSON) {
-		return b, false, nil
+	o, err := checked.Read(ctx, store, checked.Parse(p.state.Cluster().ID, key), checked.Whole)
+	if errs.Has[*checked.RecordError](err) {
+		return o.Data, false, nil
 	}
-	return b, err == nil, err
+	return o.Data, err == nil, err
 }
 
 // isHistory reports whether a key is that of a boot or of an earlier incarnation. Nothing can write such an object again.

@@ -138,7 +138,7 @@ func (t *Transfer) admit(ctx context.Context) error {
 }
 
 func (t *Transfer) checkEmpty(ctx context.Context) error {
-	switch there, err := owner(ctx, t.Target); {
+	switch there, err := owner(ctx, t.Target, ""); {
 	case err != nil:
 		return err
 	case there != "":

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -28,7 +29,12 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 		return nil
 	}
 	// A Finder compares the object with the chains, because it has no checksum.
-	_, err := offline.NewFinder(ctx, r.view, offline.Options{})
+	compared := &comparedClusterObject{Store: r.view}
+	_, err := offline.NewFinder(ctx, compared, offline.Options{})
+	if err == nil {
+		compared.verified = true
+		r.bucket.Store = compared
+	}
 	if !errs.Damaged(err) {
 		return nil // cluster.OpenRecovery reads it, and reports any failure
 	}
@@ -48,6 +54,36 @@ func (r *Recovery) assumeClusterObject(ctx context.Context) error {
 	assumed.PutIfAbsent(fragment.ClusterKey, r.clusterObject)
 	r.bucket.Store = assumed
 	return nil
+}
+
+// comparedClusterObject is a store that compares responses for cluster.json with the one that a Finder has verified.
+// Package cluster has nothing to compare them with, and would take an id that was damaged in transit for the cluster's.
+type comparedClusterObject struct {
+	segment.Store
+	data     []byte // the last response before verified was set
+	verified bool   // set before any concurrent use
+}
+
+var errOtherResponse = errors.New("the response differs from an earlier one")
+
+func (c *comparedClusterObject) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
+	if key != fragment.ClusterKey || offset != 0 || length != fragment.OwnBytesMax {
+		return c.Store.ReadRange(ctx, key, offset, length)
+	}
+	data, err = checked.Twice(func() (data []byte, err error) {
+		data, size, err = c.Store.ReadRange(ctx, key, offset, length)
+		if err == nil && c.verified && !slices.Equal(data, c.data) {
+			err = checked.Doubt(errOtherResponse)
+		}
+		return data, err
+	})
+	if !c.verified {
+		c.data = slices.Clone(data)
+	}
+	if errors.Is(err, errOtherResponse) { // the earlier one was damaged, in a field that a Finder ignores
+		return data, size, nil
+	}
+	return data, size, err
 }
 
 // clusterOfView returns the cluster without a look at cluster.json; zero if nothing else names it.
