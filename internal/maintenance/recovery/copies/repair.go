@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -19,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -30,14 +29,18 @@ type Repair struct {
 	progress func(objects uint64) // may be nil
 	checked  uint64
 
-	mu    sync.Mutex
-	taken map[string]bool
+	// planned links the objects that are not copied yet over the bucket.
+	planned *overlay.Store
+}
+
+func newRepair(b *Backup) *Repair {
+	return &Repair{backup: b, planned: overlay.New(b.bucket, overlay.Options{KeepBelow: true})}
 }
 
 // NewRepair returns a repair with the JSON objects that the bucket has lost, such as cluster.json. A recovery
 // needs those to find the metadata for AddChains.
 func (b *Backup) NewRepair(ctx context.Context) (*Repair, error) {
-	r := &Repair{backup: b, taken: make(map[string]bool)}
+	r := newRepair(b)
 	records := []string{fragment.ClusterKey}
 	for _, prefix := range []string{fragment.NodesPrefix(), fragment.IncarnationsPrefix(), keys.InUsePrefix} {
 		listed, err := list(ctx, b.store, prefix, "")
@@ -79,30 +82,19 @@ func (r *Repair) takeLost(ctx context.Context, keys []string) (left []string, _ 
 }
 
 func (r *Repair) take(keys ...string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	for _, key := range keys {
-		r.taken[key] = true
+		r.planned.Link(key, r.backup.store)
 	}
 }
 
 // Keys returns those of the objects that are not copied yet, in order.
-func (r *Repair) Keys() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Sorted(maps.Keys(r.taken))
-}
-
-func (r *Repair) takes(key string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.taken[key]
-}
+func (r *Repair) Keys() []string { return r.planned.OwnKeys("", "") }
 
 // Run copies the objects into the bucket, in place of damaged ones, and reads them back. The backup keeps them, so
 // another repair completes an interrupted one. progress may be nil; its calls do not overlap.
 func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(backup.Progress)) (backup.Progress, error) {
 	var copied backup.Progress
+	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(objectsAtOnce)
 	for _, key := range r.Keys() {
@@ -111,9 +103,11 @@ func (r *Repair) Run(ctx context.Context, bucket collect.Store, progress func(ba
 			if err != nil {
 				return err
 			}
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			delete(r.taken, key)
+			if err := r.planned.Delete(ctx, key); err != nil { // reads go to the bucket from now on
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
 			copied.Objects++
 			copied.Bytes += uint64(size)
 			if progress != nil {
@@ -192,47 +186,19 @@ func checkNoOther(ctx context.Context, bucket segment.Store, key string, data []
 	return err
 }
 
-// Create implements segment.Store.
+// Create implements segment.Store. It writes to the bucket.
 func (r *Repair) Create(ctx context.Context, key string, parts ...[]byte) error {
 	return r.backup.bucket.Create(ctx, key, parts...)
 }
 
 // ReadRange implements segment.Store.
 func (r *Repair) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	if r.takes(key) {
-		return r.backup.store.ReadRange(ctx, key, offset, length)
-	}
-	return r.backup.bucket.ReadRange(ctx, key, offset, length)
+	return r.planned.ReadRange(ctx, key, offset, length)
 }
 
 // List implements segment.Store.
 func (r *Repair) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		var own []string
-		r.mu.Lock()
-		for key := range r.taken {
-			if strings.HasPrefix(key, prefix) && key > after {
-				own = append(own, key)
-			}
-		}
-		r.mu.Unlock()
-		slices.Sort(own)
-		for key, err := range r.backup.bucket.List(ctx, prefix, after) {
-			for ; err == nil && len(own) > 0 && own[0] <= key; own = own[1:] {
-				if own[0] != key && !yield(own[0], nil) {
-					return
-				}
-			}
-			if !yield(key, err) || err != nil {
-				return
-			}
-		}
-		for _, key := range own {
-			if !yield(key, nil) {
-				return
-			}
-		}
-	}
+	return r.planned.List(ctx, prefix, after)
 }
 
 func list(ctx context.Context, store segment.Store, prefix, after string) (keys []string, _ error) {

@@ -38,7 +38,7 @@ func (r *Repair) AddChains(ctx context.Context, s *fsm.State, progress func(obje
 // MendTransfer implements backup.TransferConfig.Mend.
 func MendTransfer(ctx context.Context, run *backup.View, s *fsm.State, target backup.Target, damaged []fragment.Epoch) (backup.Mended, error) {
 	b := &Backup{store: backup.AllObjects(run), view: run, bucket: target, cluster: s.Cluster().ID}
-	r := &Repair{backup: b, taken: make(map[string]bool)}
+	r := newRepair(b)
 	var mended backup.Mended
 	for _, e := range damaged {
 		whole, err := r.addChain(ctx, s, e)
