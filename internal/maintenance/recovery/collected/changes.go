@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -38,7 +39,7 @@ func (c *Changes) ForAdoption(s *fsm.State) *fsm.State {
 	for _, retired := range c.retired {
 		x := *retired
 		x.Retired = false
-		x.Seal.Index = missingIndex(fragment.IndexKey(x.Epoch, 1, x.Seal.At, 0))
+		x.Seal.Index = reindex.MissingIndex(fragment.IndexKey(x.Epoch, 1, x.Seal.At, 0))
 		chains = append(chains, x)
 	}
 	return fsm.WithChains(s, chains)
@@ -159,6 +160,3 @@ func (c *Changes) LastAppend(x fragment.SharedExtent, end fragment.LSN) (fragmen
 	state := found.last[x.Log]
 	return state.Time, state.End == end
 }
-
-// missingIndex refers to an index that the bucket lacks.
-func missingIndex(key string) fsm.Ref { return fsm.Ref{Key: key, Size: 1} }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -36,9 +37,9 @@ type examination struct {
 	packs     map[fragment.ObjectID]bool // and compacted indexes, as number 0
 	indexes   []plainIndex               // by start, the longest first
 
-	whole   map[fsm.Ref]bool           // of the known cuts that were looked at
-	named   map[fragment.ObjectID]bool // the indexes of later jobs, and the objects that the newest of them keep
-	unnamed map[fragment.ObjectID]bool // objects of later jobs that no readable index accounts for
+	complete     map[fsm.Ref]bool           // of the known cuts that were looked at
+	referenced   map[fragment.ObjectID]bool // the indexes of later jobs, and the objects that the newest of them keep
+	unreferenced map[fragment.ObjectID]bool // objects of later jobs that no readable index accounts for
 }
 
 type plainIndex struct {
@@ -50,7 +51,7 @@ type plainIndex struct {
 func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain, error) {
 	x := &examination{
 		Request: r, epoch: e, known: &fsm.Chain{},
-		packs: make(map[fragment.ObjectID]bool), whole: make(map[fsm.Ref]bool), unnamed: make(map[fragment.ObjectID]bool),
+		packs: make(map[fragment.ObjectID]bool), complete: make(map[fsm.Ref]bool), unreferenced: make(map[fragment.ObjectID]bool),
 	}
 	if c, ok := r.Base.Chain(e); ok {
 		x.known = c
@@ -62,29 +63,17 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 	if err != nil {
 		return nil, err
 	}
-	var taken []fsm.Cut
-	var end uint64
 	found := &compactedChain{}
-	for _, cut := range slices.Backward(newest) {
-		intact, err := x.intact(ctx, cut.From, cut.To)
-		if err != nil {
-			return nil, err
-		}
-		if !intact {
-			end = max(end, cut.To)
-			found.swept = found.swept || x.isSwept(cut)
-		}
-		// Cuts are consecutive, and the base has none beyond its last.
-		if !intact || end > 0 && cut.To > x.knownEnd() {
-			taken = append(taken, cut)
-		}
+	taken, end, err := x.chooseCuts(ctx, newest, found)
+	if err != nil {
+		return nil, err
 	}
-	slices.Reverse(taken)
 	lostEnd, err := x.endOfLostCuts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if end = max(end, lostEnd); end == 0 {
+	end = max(end, lostEnd)
+	if end == 0 {
 		return nil, nil
 	}
 	if found.cuts, err = x.consecutive(ctx, taken, end); err != nil {
@@ -94,6 +83,28 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 		return nil, err
 	}
 	return found, nil
+}
+
+// chooseCuts returns those of the newest compactions that must take the place of the base's cuts, in order, and where
+// the last of them ends. It sets found.swept.
+func (x *examination) chooseCuts(ctx context.Context, newest []fsm.Cut, found *compactedChain) (taken []fsm.Cut, end uint64, _ error) {
+	for _, cut := range slices.Backward(newest) {
+		intact, err := x.intact(ctx, cut.From, cut.To)
+		if err != nil {
+			return nil, 0, err
+		}
+		if !intact {
+			end = max(end, cut.To)
+			found.swept = found.swept || x.isSwept(cut)
+		}
+		// Cuts are consecutive, and the base has none beyond its last.
+		leadsToTaken := end > 0 && cut.To > x.knownEnd()
+		if !intact || leadsToTaken {
+			taken = append(taken, cut)
+		}
+	}
+	slices.Reverse(taken)
+	return taken, end, nil
 }
 
 func (x *examination) list(ctx context.Context) error {
@@ -119,10 +130,10 @@ func (x *examination) list(ctx context.Context) error {
 	return err
 }
 
-// newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.named and x.unnamed.
+// newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.referenced and x.unreferenced.
 // A job that was never committed counts too: it has copied what its inputs had.
 func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, _ error) {
-	x.named = make(map[fragment.ObjectID]bool)
+	x.referenced = make(map[fragment.ObjectID]bool)
 	for _, id := range slices.Backward(slices.SortedFunc(maps.Keys(x.packs), fragment.ObjectID.Compare)) {
 		if id.N != 0 || !x.isLater(x.epoch, id.Job) {
 			continue
@@ -135,7 +146,7 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 		if err != nil {
 			return nil, err
 		}
-		x.named[id] = true
+		x.referenced[id] = true
 		i := sort.Search(len(newest), func(i int) bool { return newest[i].To > cut.From })
 		if i < len(newest) && newest[i].From < cut.To {
 			continue
@@ -149,12 +160,12 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 			return nil, err
 		}
 		for _, o := range rows.Objects {
-			x.named[o.ID] = true
+			x.referenced[o.ID] = true
 		}
 	}
 	for id := range x.packs {
-		if x.isLater(x.epoch, id.Job) && !x.named[id] {
-			x.unnamed[id] = true
+		if x.isLater(x.epoch, id.Job) && !x.referenced[id] {
+			x.unreferenced[id] = true
 		}
 	}
 	return newest, nil
@@ -195,7 +206,7 @@ func (x *examination) intact(ctx context.Context, from, to uint64) (bool, error)
 		if cut.From >= to {
 			break
 		}
-		if whole, err := x.isWhole(ctx, cut); !whole {
+		if complete, err := x.isComplete(ctx, cut); !complete {
 			return false, err
 		}
 	}
@@ -211,7 +222,7 @@ func (x *examination) isSwept(later fsm.Cut) bool {
 	}
 	for _, run := range x.fragments {
 		for n := max(run.From, later.From); n < min(run.To, later.To); n++ {
-			if !x.named[fragment.ObjectID{N: n}] {
+			if !x.referenced[fragment.ObjectID{N: n}] {
 				return false
 			}
 		}
@@ -227,20 +238,20 @@ func (x *examination) hasIndex(cut fsm.Cut) bool {
 	return slices.ContainsFunc(x.indexesFrom(cut.From), func(i plainIndex) bool { return i.key == cut.Index.Key })
 }
 
-// isWhole reports whether the index and the objects of a cut are there.
-func (x *examination) isWhole(ctx context.Context, cut fsm.Cut) (bool, error) {
+// isComplete reports whether the index and the objects of a cut are there.
+func (x *examination) isComplete(ctx context.Context, cut fsm.Cut) (bool, error) {
 	if !cut.Compacted() {
 		return x.hasIndex(cut) && covers(x.fragments, cut.From, cut.To), nil
 	}
-	if whole, ok := x.whole[cut.Index]; ok {
-		return whole, nil
+	if complete, ok := x.complete[cut.Index]; ok {
+		return complete, nil
 	}
 	rows, _, err := indexstore.ReadRows(ctx, x.Store, indexstore.Ref(cut.Index))
 	if err != nil && !errs.Damaged(err) {
 		return false, err
 	}
-	x.whole[cut.Index] = err == nil && !slices.ContainsFunc(chainmeta.Objects(x.epoch, chainmeta.Cut(cut), rows), x.lacks)
-	return x.whole[cut.Index], nil
+	x.complete[cut.Index] = err == nil && !slices.ContainsFunc(chainmeta.Objects(x.epoch, chainmeta.Cut(cut), rows), x.lacks)
+	return x.complete[cut.Index], nil
 }
 
 // lacks reports whether a fragment or a pack is needed, and not listed.
@@ -259,7 +270,7 @@ func (x *examination) indexesFrom(n uint64) []plainIndex {
 // endOfLostCuts returns how far a job whose index is lost may have reached: beyond the last fragment that is
 // gone. It is 0 if no such job has left an object.
 func (x *examination) endOfLostCuts(ctx context.Context) (uint64, error) {
-	if len(x.unnamed) == 0 {
+	if len(x.unreferenced) == 0 {
 		return 0, nil
 	}
 	var indexed uint64 // later fragments may have been in flight, and none was compacted
@@ -267,7 +278,8 @@ func (x *examination) endOfLostCuts(ctx context.Context) (uint64, error) {
 		indexed = max(indexed, i.to)
 	}
 	for _, run := range slices.Backward(x.fragments) {
-		if run.From <= 1 || indexed > 0 && run.From > indexed {
+		beyondIndexes := indexed > 0 && run.From > indexed
+		if run.From <= 1 || beyondIndexes {
 			continue
 		}
 		if intact, err := x.intact(ctx, run.From-1, run.From); !intact {
@@ -310,7 +322,7 @@ func (x *examination) consecutive(ctx context.Context, taken []fsm.Cut, end uint
 // is a compacted cut with an index that the bucket lacks.
 func (x *examination) filler(ctx context.Context, from, limit uint64) (fsm.Cut, error) {
 	if known := x.knownFrom(from); len(known) > 0 && known[0].From == from && known[0].To <= limit {
-		if whole, err := x.isWhole(ctx, known[0]); whole || err != nil {
+		if complete, err := x.isComplete(ctx, known[0]); complete || err != nil {
 			return known[0], err
 		}
 	}
@@ -330,7 +342,7 @@ func (x *examination) filler(ctx context.Context, from, limit uint64) (fsm.Cut, 
 		}
 	}
 	job.Index += from
-	return fsm.Cut{From: from, To: limit, Index: missingIndex(fragment.CompactedIndexKeys(x.epoch, job)[0])}, nil
+	return fsm.Cut{From: from, To: limit, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(x.epoch, job)[0])}, nil
 }
 
 // covers reports whether the objects [from, to) are all listed.

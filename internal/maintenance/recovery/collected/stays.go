@@ -109,7 +109,7 @@ func (x *examination) readDirectories(ctx context.Context, found *compactedChain
 		}
 	}
 	if found.lostIndex {
-		packs := slices.SortedFunc(maps.Keys(x.unnamed), fragment.ObjectID.Compare)
+		packs := slices.SortedFunc(maps.Keys(x.unreferenced), fragment.ObjectID.Compare)
 		ids = append(ids, slices.DeleteFunc(packs, func(id fragment.ObjectID) bool { return id.N == 0 })...)
 	}
 	next := 0

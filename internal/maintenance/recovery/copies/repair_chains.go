@@ -250,23 +250,11 @@ func (c *chainRepair) canTake(ctx context.Context, key string) (bool, error) {
 
 // neededEntries returns all that the logs, their forks and the trash need of the chain.
 func (c *chainRepair) neededEntries() (all []Entries) {
-	add := func(l *fsm.Log) {
-		extents := slices.Clone(l.Shared())
-		for _, x := range l.AllExtents() {
-			extents = append(extents, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, fsm.NoEnd)})
-		}
-		for _, x := range extents {
-			if from := max(x.First, l.First); x.Epoch == c.meta.Epoch && from < x.End {
-				all = append(all, Entries{Epoch: x.Epoch, Log: x.Log, Attachment: x.Attachment, From: from, To: x.End})
+	for l := range chainmeta.LogsAndTrash(c.state) {
+		for _, x := range entriesIn(chainmeta.StoredExtents(l), l.First, fsm.NoEnd) {
+			if x.Epoch == c.meta.Epoch {
+				all = append(all, x)
 			}
-		}
-	}
-	for l := range c.state.Logs("") {
-		add(l)
-	}
-	for item := range c.state.Trash() {
-		for _, l := range item.Logs {
-			add(l.Log)
 		}
 	}
 	return all

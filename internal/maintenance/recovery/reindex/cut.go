@@ -27,20 +27,20 @@ type draft struct {
 	partial *fragment.Index
 }
 
-// mendFirst returns a cut with an intact index that begins where todo does, and the cuts after it.
-func (r *rebuild) mendFirst(ctx context.Context, todo []segment.Cut) (cut segment.Cut, later []segment.Cut, err error) {
-	d, err := r.begin(ctx, todo)
+// rebuildFirst returns a cut with an intact index that begins where todo does, and the cuts after it.
+func (r *rebuild) rebuildFirst(ctx context.Context, todo []segment.Cut) (cut segment.Cut, later []segment.Cut, err error) {
+	d, err := r.newDraft(ctx, todo)
 	if err != nil {
 		return cut, nil, err
 	}
-	changed, err := r.mendRows(ctx, d)
+	changed, err := r.rebuildRows(ctx, d)
 	if err != nil {
 		return cut, nil, err
 	}
 	cut = todo[0]
 	root := d.old.root
-	if changed || d.rebuilt || !r.checked.hasStates(d.old) {
-		if err := r.mendStates(ctx, d); err != nil {
+	if changed || d.rebuilt || !r.indexes.hasStates(d.old) {
+		if err := r.rebuildStates(ctx, d); err != nil {
 			return cut, nil, err
 		}
 		if cut, root, err = r.write(ctx, d); err != nil {
@@ -53,8 +53,8 @@ func (r *rebuild) mendFirst(ctx context.Context, todo []segment.Cut) (cut segmen
 	return cut, d.later, nil
 }
 
-// begin returns a draft with the ends of the logs, and with the rows that an index or a replay gives.
-func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (*draft, error) {
+// newDraft returns a draft with the ends of the logs, and with the rows that an index or a replay gives.
+func (r *rebuild) newDraft(ctx context.Context, todo []segment.Cut) (*draft, error) {
 	first := todo[0]
 	old, err := r.readIndex(ctx, first)
 	if err != nil {
@@ -73,14 +73,14 @@ func (r *rebuild) begin(ctx context.Context, todo []segment.Cut) (*draft, error)
 			return d, nil
 		}
 	}
-	return r.beginWithoutRows(ctx, todo)
+	return r.draftWithoutRows(ctx, todo)
 }
 
-// beginWithoutRows is begin for a cut whose index is lost, and cannot be replayed in full. Only what follows such a cut
+// draftWithoutRows is newDraft for a cut whose index is lost, and cannot be replayed in full. Only what follows such a cut
 // tells where its logs end. So it takes in the next cuts that have lost their rows too, up to the last compacted one.
-func (r *rebuild) beginWithoutRows(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
+func (r *rebuild) draftWithoutRows(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
 	n := 1
-	for n < len(todo) && r.checked.rowsLost[todo[n]] {
+	for n < len(todo) && r.indexes.cutsWithoutRows[todo[n]] {
 		n++
 	}
 	d = &draft{rebuilt: true, oldJobs: make(map[fragment.Job]bool)}

@@ -63,7 +63,7 @@ func (r *rebuild) readFollowing(ctx context.Context, d *draft) (*following, erro
 					f.note(l.Log, l.Attachment, l.Rows[0].First)
 				}
 			}
-		} else if index, err = r.firstUnnamedAt(ctx, cut.To); err != nil { // its rows may be from before the draft
+		} else if index, err = r.firstUnreferencedAt(ctx, cut.To); err != nil { // its rows may be from before the draft
 			return nil, err
 		}
 		if index != nil {
@@ -157,15 +157,15 @@ func (r *rebuild) findEnds(ctx context.Context, d *draft) error {
 
 // endingWith returns another index that ends where a draft does, or nil.
 func (r *rebuild) endingWith(ctx context.Context, d *draft) (*fragment.Index, error) {
-	if x, err := r.firstUnnamedAt(ctx, d.index.To); x != nil || err != nil {
+	if x, err := r.firstUnreferencedAt(ctx, d.index.To); x != nil || err != nil {
 		return x, err
 	}
 	err := r.replay(ctx, d)
 	return d.replayed, err
 }
 
-func (r *rebuild) firstUnnamedAt(ctx context.Context, to uint64) (*fragment.Index, error) {
-	for x, err := range r.unnamedAt(ctx, to) {
+func (r *rebuild) firstUnreferencedAt(ctx context.Context, to uint64) (*fragment.Index, error) {
+	for x, err := range r.unreferencedAt(ctx, to) {
 		return x.index, err
 	}
 	return nil, nil

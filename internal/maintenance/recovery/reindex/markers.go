@@ -19,9 +19,9 @@ import (
 // UnknownNode is recorded as the writer of a chain if neither metadata nor objects name it.
 const UnknownNode = "unknown"
 
-// mendOpeningAndSeal replaces the first and the last object of the chain if they are lost or damaged. The keys of
+// repairOpeningAndSeal replaces the first and the last object of the chain if they are lost or damaged. The keys of
 // missing fragments stay free, so that an operator can still copy the objects there.
-func (r *rebuild) mendOpeningAndSeal(ctx context.Context) error {
+func (r *rebuild) repairOpeningAndSeal(ctx context.Context) error {
 	at := r.result.Seal.To
 	return scan(ctx, r.store, r.Chain, []fragment.ObjectID{{N: 0}, {N: at}}, segment.ScanOptions{Whole: true}, func(id fragment.ObjectID, x *segment.Scanned) error {
 		switch {

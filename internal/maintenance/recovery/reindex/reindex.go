@@ -88,7 +88,7 @@ type Result struct {
 // example with [Result.Commands]. If Run has sealed the chain, it also returns what the sealer found.
 // Errors: *fragment.VersionError; the store's.
 func Run(ctx context.Context, store Store, q Request) (Result, segment.Sealed, error) {
-	r := &rebuild{Request: q, store: store, before: &fragment.Index{}, forgot: make(map[fragment.LogID]bool)}
+	r := &rebuild{Request: q, store: store, before: &fragment.Index{}, incomplete: make(map[fragment.LogID]bool)}
 	r.Incarnation = cmp.Or(r.Incarnation, math.MaxUint64)
 	r.needs = newNeeds(q.State)
 	sealed, err := r.run(ctx)
@@ -113,15 +113,15 @@ type rebuild struct {
 	result Result
 
 	listed  Listing
-	checked *survey
+	indexes *survey
 	spares  *spares
 	atSeal  *producers // see transactionsAtSeal
 	jobs    uint64     // the highest Job.Index of Incarnation
 
-	before      *fragment.Index   // of the last cut that is done; its states may lack the producers
-	beforeParts []indexstore.Part // its state parts
-	forgot      map[fragment.LogID]bool
-	unnamed     map[uint64][]string // see unnamedAt
+	before       *fragment.Index   // of the last cut that is done; its states may lack the producers
+	beforeParts  []indexstore.Part // its state parts
+	incomplete   map[fragment.LogID]bool
+	unreferenced map[uint64][]string // see unreferencedAt
 }
 
 // run has the steps of Run, in order. It returns what the sealer found, if it had to seal the chain.
@@ -139,12 +139,12 @@ func (r *rebuild) run(ctx context.Context) (sealed segment.Sealed, err error) {
 	if r.listed, err = ListObjects(ctx, r.store, r.Chain.Epoch, r.result.Seal.To); err != nil {
 		return sealed, err
 	}
-	if err := r.mendOpeningAndSeal(ctx); err != nil {
+	if err := r.repairOpeningAndSeal(ctx); err != nil {
 		return sealed, err
 	}
 
 	// 3. Read every index, and replace a lost copy of one by the other copy.
-	if r.checked, err = r.survey(ctx, all); err != nil {
+	if r.indexes, err = r.survey(ctx, all); err != nil {
 		return sealed, err
 	}
 
@@ -152,7 +152,7 @@ func (r *rebuild) run(ctx context.Context) (sealed segment.Sealed, err error) {
 	if r.spares, err = r.findSpares(ctx); err != nil {
 		return sealed, err
 	}
-	if !r.checked.lost && len(r.spares.rows) == 0 {
+	if !r.indexes.lost && len(r.spares.rows) == 0 {
 		return sealed, nil
 	}
 
@@ -162,7 +162,7 @@ func (r *rebuild) run(ctx context.Context) (sealed segment.Sealed, err error) {
 		defer r.Turn.Unlock()
 	}
 	r.jobs = r.listed.lastJob(r.Incarnation)
-	if err := r.mendAll(ctx, all); err != nil {
+	if err := r.rebuildCuts(ctx, all); err != nil {
 		return sealed, err
 	}
 	r.result.StatesLost = r.statesLost()
@@ -171,7 +171,7 @@ func (r *rebuild) run(ctx context.Context) (sealed segment.Sealed, err error) {
 
 // statesLost returns the logs whose state the rebuild gave up, unless a later attachment or index has brought it back.
 func (r *rebuild) statesLost() (logs []fragment.LogID) {
-	for _, log := range slices.Sorted(maps.Keys(r.forgot)) {
+	for _, log := range slices.Sorted(maps.Keys(r.incomplete)) {
 		if s, _ := r.before.State(log); forgotten(s) {
 			logs = append(logs, log)
 		}
@@ -179,12 +179,12 @@ func (r *rebuild) statesLost() (logs []fragment.LogID) {
 	return logs
 }
 
-// mendAll goes through the cuts and the seal's range, which is the last of todo.
-func (r *rebuild) mendAll(ctx context.Context, todo []segment.Cut) error {
+// rebuildCuts goes through the cuts and the seal's range, which is the last of todo.
+func (r *rebuild) rebuildCuts(ctx context.Context, todo []segment.Cut) error {
 	seal := r.result.Seal
 	r.result.Cuts = nil
 	for {
-		cut, later, err := r.mendFirst(ctx, todo)
+		cut, later, err := r.rebuildFirst(ctx, todo)
 		if err != nil {
 			return fmt.Errorf("objects [%d, %d): %w", todo[0].From, todo[0].To, err)
 		}

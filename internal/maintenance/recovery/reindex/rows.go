@@ -22,8 +22,8 @@ type stayRows struct {
 	holes  fsm.Ranges     // what good lacks of wanted
 }
 
-// mendRows finds a place for the needed entries that a draft has no intact row of. It reports whether it found any.
-func (r *rebuild) mendRows(ctx context.Context, d *draft) (changed bool, err error) {
+// rebuildRows finds a place for the needed entries that a draft has no intact row of. It reports whether it found any.
+func (r *rebuild) rebuildRows(ctx context.Context, d *draft) (changed bool, err error) {
 	x := d.index
 	nothingToAdd := !d.rebuilt && len(r.spares.rows) == 0
 	if x.From >= x.To || nothingToAdd {
@@ -102,7 +102,7 @@ func (r *rebuild) useInPlace(d *draft, s *stayRows) bool {
 		next := rowsAfter(s.good, row.First)
 		overlaps := len(next) > 0 && next[0].First < row.End()
 		outside := row.First < s.bounds.From || row.End() > s.bounds.To
-		if overlaps || outside || !isWanted(s.wanted, row) || !r.staysAlive(d, s.stay, row) {
+		if overlaps || outside || !isWanted(s.wanted, row) || !r.mayReference(d, s.stay, row) {
 			continue
 		}
 		switch last := len(added) - 1; {
@@ -122,9 +122,9 @@ func isWanted(wanted fsm.Ranges, row fragment.Row) bool {
 	return i < len(wanted) && wanted[i].From < row.End()
 }
 
-// staysAlive reports whether an index may point to a spare slice. What any earlier metadata show to be dead must stay
+// mayReference reports whether an index may point to a spare slice. What any earlier metadata show to be dead must stay
 // dead, because a backup still deletes by them, and so may a node that has not stopped yet. Such a slice is copied.
-func (r *rebuild) staysAlive(d *draft, k stay, row fragment.Row) bool {
+func (r *rebuild) mayReference(d *draft, k stay, row fragment.Row) bool {
 	x := d.index
 	o := r.spares.objects[row.Object()]
 	isFragment := row.Job.IsZero()
@@ -135,7 +135,7 @@ func (r *rebuild) staysAlive(d *draft, k stay, row fragment.Row) bool {
 		return true
 	}
 	// The lost index has kept an older object that no compaction would copy, and that no other object replaces.
-	return row.Job.Compare(d.lastJob) < 0 && o.lasting && !r.spares.repeats(k, row)
+	return row.Job.Compare(d.lastJob) < 0 && o.keptAsIs && !r.spares.repeats(k, row)
 }
 
 // dropDamaged reads the objects whose entries another object has too, and moves the rows of damaged ones to bad.

@@ -25,13 +25,13 @@ type spareObject struct {
 	size     int64
 	bytes    uint32 // of all its slices
 	salvaged bool   // its directory is damaged, and each row is one batch
-	lasting  bool   // no compaction would have copied it
+	keptAsIs bool   // no compaction would have copied it
 }
 
 // A compaction keeps an object that has no dead entry, and whose size and average slice are at least these.
 const (
-	lastingBytes      = 1 << 20
-	lastingSliceBytes = 256 << 10
+	keptBytesMin      = 1 << 20
+	keptSliceBytesMin = 256 << 10
 )
 
 func newSpares() *spares {
@@ -40,21 +40,21 @@ func newSpares() *spares {
 
 // add takes those slices of an object that have needed entries.
 func (p *spares) add(id fragment.ObjectID, size int64, all []fragment.Slice, needed func(stay) fsm.Ranges) {
-	o := spareObject{size: size, lasting: true}
+	o := spareObject{size: size, keptAsIs: true}
 	used := false
 	for _, s := range all {
 		k := stay{s.Log, s.Attachment}
 		row := s.Row(id)
 		count := needed(k).Count(row.First, row.End())
 		o.bytes += s.Length
-		o.lasting = o.lasting && count == row.Count
+		o.keptAsIs = o.keptAsIs && count == row.Count
 		if count > 0 {
 			p.rows[k] = append(p.rows[k], row)
 			used = true
 		}
 	}
 	if used {
-		o.lasting = o.lasting && o.bytes >= lastingBytes && int(o.bytes)/len(all) >= lastingSliceBytes
+		o.keptAsIs = o.keptAsIs && o.bytes >= keptBytesMin && int(o.bytes)/len(all) >= keptSliceBytesMin
 		p.objects[id] = o
 	}
 }
@@ -157,7 +157,7 @@ func scan(ctx context.Context, store segment.Store, c segment.Chain, ids []fragm
 func (r *rebuild) findSpares(ctx context.Context) (*spares, error) {
 	p := newSpares()
 	var unreadable []fragment.ObjectID
-	ids := slices.DeleteFunc(r.listed.all(), func(id fragment.ObjectID) bool { return r.checked.used[id] })
+	ids := slices.DeleteFunc(r.listed.all(), func(id fragment.ObjectID) bool { return r.indexes.used[id] })
 	err := scan(ctx, r.store, r.Chain, ids, segment.ScanOptions{}, func(id fragment.ObjectID, x *segment.Scanned) error {
 		switch {
 		case x.Damage == nil:

@@ -15,20 +15,20 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// mendStates adds producers, streams and transactions to the ends in a draft. It takes those of each log from the
+// rebuildStates adds producers, streams and transactions to the ends in a draft. It takes those of each log from the
 // first source that has them: the old index, the fragments, or another index that ends with the draft or after it.
 // States merge, so those of a later index give the same when the fragments between are replayed on top of them.
-func (r *rebuild) mendStates(ctx context.Context, d *draft) error {
+func (r *rebuild) rebuildStates(ctx context.Context, d *draft) error {
 	open := make([]*fragment.LogState, len(d.index.States))
 	for i := range open {
 		open[i] = &d.index.States[i]
 	}
 	if d.old.index != nil {
-		told, err := r.producersIn(ctx, d.old)
+		known, err := r.producersIn(ctx, d.old)
 		if err != nil {
 			return err
 		}
-		open = slices.DeleteFunc(open, told.addTo)
+		open = slices.DeleteFunc(open, known.addTo)
 	}
 	if len(open) > 0 {
 		if err := r.replay(ctx, d); err != nil {
@@ -46,25 +46,25 @@ func (r *rebuild) mendStates(ctx context.Context, d *draft) error {
 		if x.index == nil || r.mayLackProducers(x.index, x.root.StateParts()) {
 			continue
 		}
-		told, err := r.producersIn(ctx, x)
+		known, err := r.producersIn(ctx, x)
 		if err != nil {
 			return err
 		}
-		if open = takeStates(open, x.index, told); len(open) == 0 {
+		if open = takeStates(open, x.index, known); len(open) == 0 {
 			return nil
 		}
 	}
-	return r.keepRest(ctx, d, open)
+	return r.salvageStates(ctx, d, open)
 }
 
 // takeStates completes states from another index, which may be nil. It returns those that it could not.
-func takeStates(open []*fragment.LogState, x *fragment.Index, told producers) []*fragment.LogState {
+func takeStates(open []*fragment.LogState, x *fragment.Index, known producers) []*fragment.LogState {
 	if x == nil {
 		return open
 	}
 	return slices.DeleteFunc(open, func(s *fragment.LogState) bool {
 		other, found := x.State(s.Log)
-		if !found || forgotten(other) || !told.addTo(s) {
+		if !found || forgotten(other) || !known.addTo(s) {
 			return false
 		}
 		s.Dropped = other.Dropped
@@ -76,8 +76,8 @@ func takeStates(open []*fragment.LogState, x *fragment.Index, told producers) []
 	})
 }
 
-// keepRest gives the states that nothing tells in full what is left of them.
-func (r *rebuild) keepRest(ctx context.Context, d *draft, open []*fragment.LogState) error {
+// salvageStates gives the states that nothing tells in full what is left of them.
+func (r *rebuild) salvageStates(ctx context.Context, d *draft, open []*fragment.LogState) error {
 	if d.replayed == nil && d.partial == nil && !d.index.Compacted {
 		if err := r.replayPartly(ctx, d); err != nil {
 			return err
@@ -119,7 +119,7 @@ func (r *rebuild) keepRest(ctx context.Context, d *draft, open []*fragment.LogSt
 			s.Txns = &fragment.TxnState{Version: s.End, Floor: s.End}
 		}
 		forget(s)
-		r.forgot[s.Log] = true
+		r.incomplete[s.Log] = true
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (r *rebuild) producersIn(ctx context.Context, x stored) (producers, error) 
 // otherIndexes yields the indexes that end with a draft but are not in use, and then those of the later cuts.
 func (r *rebuild) otherIndexes(ctx context.Context, d *draft) iter.Seq2[stored, error] {
 	return func(yield func(stored, error) bool) {
-		for x, err := range r.unnamedAt(ctx, d.index.To) {
+		for x, err := range r.unreferencedAt(ctx, d.index.To) {
 			if !yield(x, err) {
 				return
 			}
@@ -211,16 +211,16 @@ func (r *rebuild) otherIndexes(ctx context.Context, d *draft) iter.Seq2[stored, 
 	}
 }
 
-// unnamedAt yields the indexes that end with an object, other than those of the request. They were replaced by a
+// unreferencedAt yields the indexes that end with an object, other than those of the request. They were replaced by a
 // merge or a compaction, or never committed.
-func (r *rebuild) unnamedAt(ctx context.Context, to uint64) iter.Seq2[stored, error] {
+func (r *rebuild) unreferencedAt(ctx context.Context, to uint64) iter.Seq2[stored, error] {
 	return func(yield func(stored, error) bool) {
-		if err := r.listUnnamed(ctx); err != nil {
+		if err := r.listUnreferenced(ctx); err != nil {
 			yield(stored{}, err)
 			return
 		}
-		for _, key := range r.unnamed[to] {
-			x, err := r.openUnnamed(ctx, key)
+		for _, key := range r.unreferenced[to] {
+			x, err := r.openUnreferenced(ctx, key)
 			found := stored{root: x.Root}
 			if err == nil {
 				found.index, err = x.ReadRows(ctx, r.store)
@@ -232,8 +232,8 @@ func (r *rebuild) unnamedAt(ctx context.Context, to uint64) iter.Seq2[stored, er
 	}
 }
 
-func (r *rebuild) listUnnamed(ctx context.Context) error {
-	if r.unnamed != nil {
+func (r *rebuild) listUnreferenced(ctx context.Context) error {
+	if r.unreferenced != nil {
 		return nil
 	}
 	named := make(map[string]bool)
@@ -242,20 +242,20 @@ func (r *rebuild) listUnnamed(ctx context.Context) error {
 			named[key] = true
 		}
 	}
-	r.unnamed = make(map[uint64][]string)
+	r.unreferenced = make(map[uint64][]string)
 	for key, err := range r.store.List(ctx, fragment.IndexPrefix(r.Chain.Epoch), "") {
 		if err != nil {
 			return fmt.Errorf("list the indexes: %w", err)
 		}
 		if _, _, to, _, err := fragment.ParseIndexKey(key); err == nil && !named[key] {
-			r.unnamed[to] = append(r.unnamed[to], key)
+			r.unreferenced[to] = append(r.unreferenced[to], key)
 		}
 	}
 	for _, key := range r.listed.indexes {
 		if named[key] {
 			continue
 		}
-		x, err := r.openUnnamed(ctx, key)
+		x, err := r.openUnreferenced(ctx, key)
 		if errs.Damaged(err) {
 			continue
 		}
@@ -263,13 +263,13 @@ func (r *rebuild) listUnnamed(ctx context.Context) error {
 			return err
 		}
 		_, to, _ := x.Range()
-		r.unnamed[to] = append(r.unnamed[to], key)
+		r.unreferenced[to] = append(r.unreferenced[to], key)
 	}
 	return nil
 }
 
-// openUnnamed reads an index whose checksum no metadata tell, and checks that it belongs under its key.
-func (r *rebuild) openUnnamed(ctx context.Context, key string) (indexstore.Index, error) {
+// openUnreferenced reads an index whose checksum no metadata tell, and checks that it belongs under its key.
+func (r *rebuild) openUnreferenced(ctx context.Context, key string) (indexstore.Index, error) {
 	x, _, err := indexstore.OpenKey(ctx, r.store, checked.Parse(r.Chain.Cluster, key))
 	return x, err
 }

@@ -20,20 +20,20 @@ const indexesAtOnce = 4
 
 // survey is what the indexes of a chain say before any is rebuilt.
 type survey struct {
-	mu        sync.Mutex // guards all while the indexes are read
-	lost      bool       // an index or a part has no intact copy
-	seenParts map[indexstore.PartID]bool
-	lostParts map[indexstore.PartID]bool
-	used      map[fragment.ObjectID]bool // the objects that a row is in
-	givenUp   map[stay][]fsm.Range       // the lost rows
-	rowsLost  map[segment.Cut]bool
+	mu              sync.Mutex // guards all while the indexes are read
+	lost            bool       // an index or a part has no intact copy
+	seenParts       map[indexstore.PartID]bool
+	lostParts       map[indexstore.PartID]bool
+	used            map[fragment.ObjectID]bool // the objects that a row is in
+	lostRows        map[stay][]fsm.Range
+	cutsWithoutRows map[segment.Cut]bool
 }
 
 // survey reads every index and part of cuts. It replaces a lost or damaged twin by the other one.
 func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, error) {
 	s := &survey{
 		seenParts: make(map[indexstore.PartID]bool), lostParts: make(map[indexstore.PartID]bool),
-		used: make(map[fragment.ObjectID]bool), givenUp: make(map[stay][]fsm.Range), rowsLost: make(map[segment.Cut]bool),
+		used: make(map[fragment.ObjectID]bool), lostRows: make(map[stay][]fsm.Range), cutsWithoutRows: make(map[segment.Cut]bool),
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(indexesAtOnce)
@@ -43,10 +43,10 @@ func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, erro
 			if err != nil {
 				return err
 			}
-			if err := r.mendCompactedTwin(ctx, cut); err != nil {
+			if err := r.repairCompactedTwin(ctx, cut); err != nil {
 				return err
 			}
-			return r.mendParts(ctx, s, s.add(cut, x))
+			return r.repairParts(ctx, s, s.add(cut, x))
 		})
 	}
 	return s, g.Wait()
@@ -64,14 +64,14 @@ func (s *survey) add(cut segment.Cut, x stored) (parts []indexstore.PartID) {
 	}
 	if x.index == nil {
 		s.lost = true
-		s.rowsLost[cut] = true
+		s.cutsWithoutRows[cut] = true
 		return parts
 	}
 	for _, l := range x.index.Logs {
 		for _, row := range l.Rows {
 			if row.Lost {
 				k := stay{l.Log, l.Attachment}
-				s.givenUp[k] = append(s.givenUp[k], rangeOf(row))
+				s.lostRows[k] = append(s.lostRows[k], rangeOf(row))
 			} else {
 				s.used[row.Object()] = true
 			}
@@ -80,21 +80,21 @@ func (s *survey) add(cut segment.Cut, x stored) (parts []indexstore.PartID) {
 	return parts
 }
 
-func (r *rebuild) mendCompactedTwin(ctx context.Context, cut segment.Cut) error {
+func (r *rebuild) repairCompactedTwin(ctx context.Context, cut segment.Cut) error {
 	if !cut.Compacted() {
 		return nil
 	}
-	_, err := r.mendTwins(ctx, indexstore.Ref(cut.Index).Keys(), func(data []byte) bool { return refOf(cut.Index.Key, data) == cut.Index })
+	_, err := r.repairTwins(ctx, indexstore.Ref(cut.Index).Keys(), func(data []byte) bool { return refOf(cut.Index.Key, data) == cut.Index })
 	return err
 }
 
-func (r *rebuild) mendParts(ctx context.Context, s *survey, parts []indexstore.PartID) error {
+func (r *rebuild) repairParts(ctx context.Context, s *survey, parts []indexstore.PartID) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(indexesAtOnce)
 	for _, id := range parts {
 		g.Go(func() error {
 			keys := id.Keys(r.Chain.Epoch)
-			found, err := r.mendTwins(ctx, keys[:], func(data []byte) bool { return id.Check(keys[0], data) == nil })
+			found, err := r.repairTwins(ctx, keys[:], func(data []byte) bool { return id.Check(keys[0], data) == nil })
 			if !found {
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -107,8 +107,8 @@ func (r *rebuild) mendParts(ctx context.Context, s *survey, parts []indexstore.P
 	return g.Wait()
 }
 
-// mendTwins gives all keys the bytes of one that is intact. It reports false if none is.
-func (r *rebuild) mendTwins(ctx context.Context, keys []string, intact func([]byte) bool) (bool, error) {
+// repairTwins gives all keys the bytes of one that is intact. It reports false if none is.
+func (r *rebuild) repairTwins(ctx context.Context, keys []string, intact func([]byte) bool) (bool, error) {
 	var good []byte
 	var bad []string
 	for _, key := range keys {

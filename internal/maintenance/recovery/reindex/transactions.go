@@ -45,7 +45,7 @@ func (r *rebuild) unseen(id fragment.ObjectID, k stay, entries fsm.Range) bool {
 	if !id.Job.IsZero() {
 		return false
 	}
-	for _, lost := range r.checked.givenUp[k] {
+	for _, lost := range r.indexes.lostRows[k] {
 		if lost.From < entries.To && entries.From < lost.To {
 			return true
 		}
@@ -61,11 +61,11 @@ func (r *rebuild) transactionsAtSeal(ctx context.Context, log fragment.LogID) (*
 		if err != nil {
 			return nil, err
 		}
-		told, err := r.producersIn(ctx, x)
+		known, err := r.producersIn(ctx, x)
 		if err != nil {
 			return nil, err
 		}
-		r.atSeal = &told
+		r.atSeal = &known
 	}
 	s := fragment.LogState{Log: log}
 	r.atSeal.addTo(&s)

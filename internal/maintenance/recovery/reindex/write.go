@@ -70,7 +70,7 @@ func (r *rebuild) write(ctx context.Context, d *draft) (segment.Cut, *indexstore
 		}
 	}
 	for _, p := range stored.Root.Parts() {
-		delete(r.checked.lostParts, p.ID)
+		delete(r.indexes.lostParts, p.ID)
 	}
 	return segment.Cut{From: x.From, To: x.To, Index: ref}, stored.Root, nil
 }
