@@ -245,6 +245,7 @@ func TestAppendIfHasOneWinner(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
 		c := testcluster.New(t, 3, testcluster.WithStore(mem))
+		awaitJournalsOfAll(t, c, 3)
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 			name := durability.String()
 			for tail := wpd.LSN(1); tail <= 3; tail++ {
@@ -278,6 +279,30 @@ func TestAppendIfHasOneWinner(t *testing.T) {
 			require.Len(t, eventStore{T: t, client: c.Client()}.entries(name), 3)
 		}
 		requireNoProducers(t, mem)
+	})
+}
+
+// awaitJournalsOfAll creates logs until every node has acknowledged one from journals. A node does so only once it
+// knows that its peers run.
+func awaitJournalsOfAll(t *testing.T, c *testcluster.Cluster, nodes int) {
+	writers := make(map[string]bool)
+	logs := 0
+	c.Await("an acknowledgement from the journals of every node", func() bool {
+		logs++
+		name := fmt.Sprint("first-", logs)
+		client := c.Node(logs % nodes).Client()
+		a := events("first", 1, "first")
+		a.Create.Durability = wpd.DurabilityJournal
+		ack, err := client.AppendIf(t.Context(), name, a)
+		require.NoError(t, err)
+		log, err := client.Log(t.Context(), name)
+		require.NoError(t, err)
+		info, err := log.Info(t.Context())
+		require.NoError(t, err)
+		if ack.Durability == wpd.DurabilityJournal {
+			writers[info.Writer] = true
+		}
+		return len(writers) == nodes
 	})
 }
 
