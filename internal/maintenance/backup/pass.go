@@ -202,7 +202,7 @@ func (p *pass) copyJSON(ctx context.Context, key string, listed bool) error {
 		}
 		there = b
 	}
-	b, valid, err := p.readJSON(ctx, p.Source, key)
+	b, valid, err := p.readJSONToCopy(ctx, key)
 	switch {
 	case !p.ofCluster && key == fragment.ClusterKey && (errs.Damaged(err) || err == nil && !valid):
 		return nil // the recovery writes it again
@@ -233,6 +233,22 @@ func (p *pass) readJSON(ctx context.Context, store segment.Store, key string) (_
 		return o.Data, false, nil
 	}
 	return o.Data, err == nil, err
+}
+
+// readJSONToCopy is readJSON of the source. A record has no checksum, so two responses must agree before it is copied.
+func (p *pass) readJSONToCopy(ctx context.Context, key string) (b []byte, valid bool, err error) {
+	b, err = checked.Twice(func() (second []byte, err error) {
+		first, _, err := p.readJSON(ctx, p.Source, key)
+		if err != nil {
+			return first, err
+		}
+		second, valid, err = p.readJSON(ctx, p.Source, key)
+		if err == nil && !bytes.Equal(first, second) {
+			err = checked.Doubt(fmt.Errorf("read %s: the store returns other bytes each time", key))
+		}
+		return second, err
+	})
+	return b, valid && err == nil, err
 }
 
 // isHistory reports whether a key is that of a boot or of an earlier incarnation. Nothing can write such an object again.

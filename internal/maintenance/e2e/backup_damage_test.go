@@ -151,7 +151,7 @@ func TestTargetIsReadBack(t *testing.T) {
 		flipped := target.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: key, Flip: 130})
 		_, err := w.try(target)
 		require.ErrorContains(t, err, key+" has other bytes than were stored")
-		require.Equal(t, 1, flipped.Hits())
+		require.Equal(t, 2, flipped.Hits(), "one bad response is no damage, so it reads again")
 		require.Empty(t, w.target.Keys(key))
 	})
 }

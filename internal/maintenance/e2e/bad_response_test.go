@@ -215,7 +215,6 @@ func kindAt(mem *blobtest.Mem, key string) string {
 type responseWorld struct {
 	*backupWorld
 	bucket   *blobtest.Mem // as it was at the backup
-	cluster  fragment.ClusterID
 	restores int
 }
 
@@ -249,9 +248,8 @@ func inResponseWorld(t *testing.T, script func(w *responseWorld)) {
 
 		c := w.config(w.source, w.target)
 		c.Keep = time.Hour
-		report, err := backup.Run(t.Context(), c)
+		_, err = backup.Run(t.Context(), c)
 		require.NoError(t, err)
-		w.cluster = value(fragment.ParseClusterID(report.Cluster))
 		w.bucket = w.source.Clone()
 		var kinds []string
 		for _, key := range w.bucket.Keys("") {
@@ -345,13 +343,7 @@ func (w *responseWorld) firstBackup(store *flipping) (any, error) {
 	differing := []string{report}
 	for key, copied := range objects(target) {
 		original, there := store.Object(key)
-		same := !there || string(original) == copied
-		// A JSON record has no checksum, so only the fields that repeat its key and its cluster are known to be right.
-		if name := checked.Parse(w.cluster, key); name.Class.IsRecord() {
-			_, damage := name.Check([]byte(copied))
-			same = damage == nil
-		}
-		if !same {
+		if there && string(original) != copied {
 			differing = append(differing, key)
 		}
 	}
