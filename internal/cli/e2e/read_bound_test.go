@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
+	"io/fs"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/tools/export"
@@ -184,6 +186,48 @@ func TestCleaningMovesTheEndOfABucketTopic(t *testing.T) {
 		r := startStalled(w.Offline(), clitest.TopicReadArgs("--strict"), resume)
 		appendKeys(24)
 		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 40 entries")
+		close(resume)
+		require.Equal(t, exit.Done, <-r.code, "%s", &r.stderr)
+		require.Equal(t, keys, r.lines)
+	})
+}
+
+// The read has passed two replaced keys in the cleaned part when its buffer is full. The originals of the next records
+// are not deleted yet, but they do not lead to the new values of those keys.
+func TestBucketTopicStaysInTheCleanedPart(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--partitions", "2", "--compact", "--compact-dirty-ratio", "0")
+		w.OK("gc", "run", "--wait") // its checkpoint tells the bucket of the partitions
+		const keys = 64
+		value := clitest.InputFile(t, strings.Repeat("x", 64<<10)+"\n")
+		for key := range keys {
+			w.OK("append", "t~0", "--key", fmt.Sprint(key), value)
+		}
+		resume := make(chan struct{})
+		r := startStalled(w.Offline(), clitest.TopicReadArgs("--strict"), resume)
+		store, err := blobstore.Open(t.Context(), w.Bucket, blobstore.Options{})
+		require.NoError(t, err)
+		defer store.Close()
+		var originals []string
+		contents := make(map[string][]byte)
+		for key, err := range store.List(t.Context(), fragment.ChainsPrefix(), "") {
+			require.NoError(t, err)
+			contents[key], _, err = store.ReadRange(t.Context(), key, 0, fragment.ObjectBytesMax)
+			require.NoError(t, err)
+			if len(contents[key]) > 64<<10 {
+				originals = append(originals, key)
+			}
+		}
+		require.Len(t, originals, keys)
+
+		w.OK("append", "t~0", "--key", "8", value)
+		w.OK("append", "t~0", "--key", "9", value)
+		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 2 entries")
+		for _, key := range originals[12:] {
+			_, _, err := store.ReadRange(t.Context(), key, 0, 1)
+			require.ErrorIs(t, err, fs.ErrNotExist)
+			require.NoError(t, store.Create(t.Context(), key, contents[key]))
+		}
 		close(resume)
 		require.Equal(t, exit.Done, <-r.code, "%s", &r.stderr)
 		require.Equal(t, keys, r.lines)

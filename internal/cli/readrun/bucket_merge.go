@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"strings"
 
@@ -28,9 +29,15 @@ var errBufferFull = errors.New("the partition's buffer is full")
 func (b *bucketSource) merge(ctx context.Context) error {
 	share := min(bucketBufferBytes/len(b.partitions), partitionBufferBytesMax)
 	all := make([]*bufferedPartition, len(b.partitions))
-	err := topicio.Each(ctx, len(all), func(ctx context.Context, i int) error {
-		all[i] = &bufferedPartition{source: b, partition: b.partitions[i], bytesMax: share}
-		return all[i].fill(ctx)
+	for i, partition := range b.partitions {
+		all[i] = &bufferedPartition{source: b, partition: partition, bytesMax: share}
+		defer all[i].endScan()
+	}
+	err := topicio.Each(ctx, len(all), func(starting context.Context, i int) error {
+		if err := starting.Err(); err != nil {
+			return err
+		}
+		return all[i].fill(ctx) // its scan may outlast Each
 	})
 	if err != nil {
 		return err
@@ -52,6 +59,11 @@ type bufferedPartition struct {
 	items           []scanned // empty only if the partition has ended
 	more            bool      // the scan has not ended
 	bytes, bytesMax int       // the size of the buffer, and its bound
+
+	// A scan that a cleaning has overtaken is suspended when the buffer is full. It has passed keys whose new values lie
+	// beyond the log's old end, and a new scan would stop there if it still found the original records.
+	resume func() (error, bool) // nil: no scan is suspended
+	stop   func()
 }
 
 // NextTime implements topicio.Source. A report has the zero time, so it comes first.
@@ -75,26 +87,47 @@ func (p *bufferedPartition) Step(ctx context.Context) (ended bool, err error) {
 // fill scans the next items into the empty buffer.
 func (p *bufferedPartition) fill(ctx context.Context) error {
 	p.bytes = min(max(2*p.bytes, partitionBufferBytesFirst), p.bytesMax)
+	if p.resume == nil {
+		p.resume, p.stop = iter.Pull(func(yield func(error) bool) { yield(p.scan(ctx, yield)) })
+	}
+	err, _ := p.resume()
+	p.more = errors.Is(err, errBufferFull)
+	if !p.more || !p.partition.overtaken() {
+		p.endScan()
+	}
+	if p.more {
+		return nil
+	}
+	return err
+}
+
+// scan adds items to the buffer. Each time that is full, it yields errBufferFull.
+func (p *bufferedPartition) scan(ctx context.Context, yield func(error) bool) error {
 	size := 0
-	err := p.partition.scan(ctx, func(item *scanned) error {
+	return p.partition.scan(ctx, func(item *scanned) error {
 		if item.loss != nil || item.missed != nil {
 			p.items = append(p.items, *item)
 			return nil
 		}
-		// A cleaning can move the end of a running scan, but no new scan can begin past the end that the log had.
-		canResume := item.LSN < p.partition.Log.End
-		if size >= p.bytes && canResume {
-			return errBufferFull
+		if size >= p.bytes {
+			if !yield(errBufferFull) {
+				return errBufferFull
+			}
+			size = 0
 		}
 		record, n := copyRecord(&item.Entry)
 		p.items = append(p.items, scanned{Entry: record})
 		size += n
 		return nil
 	})
-	if p.more = errors.Is(err, errBufferFull); p.more {
-		return nil
+}
+
+// endScan ends the suspended scan, if there is one.
+func (p *bufferedPartition) endScan() {
+	if p.resume != nil {
+		p.stop()
+		p.resume = nil
 	}
-	return err
 }
 
 // copyRecord returns a record that keeps no batch in memory, and its size.
