@@ -29,6 +29,7 @@ var logScans = map[string]string{
 	"internal/maintenance/backup/pass.go":         "a pass finds the objects that the logs need",
 	"internal/maintenance/backup/report.go":       "the report of a pass",
 	"internal/maintenance/backup/lost_entries.go": "a pass names the logs that have lost entries",
+	"internal/maintenance/backup/ends.go":         "a pass notes where the extents of all logs end",
 
 	// A caller has asked for it.
 	"node/collector.go":                      "the usage of the bucket",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
 
 // The metadata lack the end of an extent that a seal has ended, which is the last one of nearly every idle log. So the
@@ -135,7 +136,7 @@ func (p *pass) neededEnds(omitted map[fragment.Epoch]bool) (ends endList, sizes 
 			add(e, extentEnd{a, p.cutEnd(a)})
 		}
 	}
-	for l := range logsAndTrash(p.state) { // a restore from the trash makes a log with the same extents
+	for l := range chainmeta.LogsAndTrash(p.state) { // a restore from the trash makes a log with the same extents
 		for _, x := range l.Shared() {
 			note(x.Epoch, x.Attachment, x.End)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -167,7 +166,7 @@ func (p *pass) stays(chosen func(fragment.Epoch) bool) map[fragment.Attachment]s
 		}
 		all[a] = stay{log, e, fsm.Range{From: first, To: end}}
 	}
-	for l := range logsAndTrash(p.state) {
+	for l := range chainmeta.LogsAndTrash(p.state) {
 		for _, x := range l.Shared() {
 			add(x.Log, x.Epoch, x.Attachment, x.First, x.End)
 		}
@@ -176,24 +175,6 @@ func (p *pass) stays(chosen func(fragment.Epoch) bool) map[fragment.Attachment]s
 		}
 	}
 	return all
-}
-
-// logsAndTrash yields all logs, and then the trash's copies of logs.
-func logsAndTrash(s *fsm.State) iter.Seq[*fsm.Log] {
-	return func(yield func(*fsm.Log) bool) {
-		for l := range s.Logs("") {
-			if !yield(l) {
-				return
-			}
-		}
-		for item := range s.Trash() {
-			for _, l := range item.Logs {
-				if !yield(l.Log) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // checkHoles reports the kept LSNs that no index has a row for. Errors: errOpenAll.
