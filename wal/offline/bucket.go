@@ -60,7 +60,8 @@ type Options struct {
 	// the only value that another bucket allows. A Finder ignores it.
 	At time.Time
 	// Previous is an earlier result of Open for the same bucket, or nil. Open then reads only the fragments that are new,
-	// and those of chains that were damaged or have been compacted since. Verify and a Finder ignore it.
+	// and those of chains that were damaged or have been compacted since. It starts over once there is a new chain.
+	// Verify and a Finder ignore it.
 	Previous *Bucket
 }
 
@@ -166,7 +167,9 @@ func (b *Bucket) surveyChains(ctx context.Context) error {
 		b.strays = append(b.strays, c.strays...)
 		p.Of += c.listed.Len()
 	}
-	b.planSurveys()
+	if err := b.planSurveys(ctx); err != nil {
+		return err
+	}
 	defer b.readAhead(ctx, surveyKeys(b.surveys))()
 	var places []*place
 	for _, s := range b.surveys {
@@ -188,10 +191,14 @@ func (b *Bucket) surveyChains(ctx context.Context) error {
 	return nil
 }
 
-// planSurveys sets b.surveys to one for each chain.
-func (b *Bucket) planSurveys() {
+// planSurveys sets b.surveys to one for each of b.chains, which has the newest first.
+func (b *Bucket) planSurveys(ctx context.Context) error {
+	resumable, err := b.surveysOf(ctx, b.opts.Previous)
+	if err != nil {
+		return err
+	}
 	earlier := make(map[fragment.Epoch]*surveyor)
-	for _, s := range b.surveysOf(b.opts.Previous) {
+	for _, s := range resumable {
 		earlier[s.chain.epoch] = s
 	}
 	b.surveys = nil
@@ -202,6 +209,7 @@ func (b *Bucket) planSurveys() {
 		}
 		b.surveys = append(b.surveys, s)
 	}
+	return nil
 }
 
 // skippedTooMuch reports whether only the directories can tell what some log is.

@@ -178,3 +178,52 @@ func TestOpenAgainSeesLossesAndRepairs(t *testing.T) {
 	require.Empty(t, b.LostObjects())
 	require.Equal(t, []string{"a@1 [1, 9)"}, names(b))
 }
+
+// A bucket that is put back to an older copy gets other objects under the keys that an earlier view has seen.
+func TestOpenAgainAfterARollback(t *testing.T) {
+	write := func(w *world, cw *segment.Writer, id fragment.LogID, name string, fragments int) {
+		m := w.attach(cw, id, name)
+		for range fragments {
+			w.fragment(cw, 1, m)
+		}
+	}
+	// Each case writes the history from before the rollback, or the one that replaces it.
+	for name, history := range map[string]func(w *world, rolledBack bool){
+		"another chain has the same epoch": func(w *world, rolledBack bool) {
+			first := w.chain(1)
+			write(w, first, 1, "a", 3)
+			w.seal(first)
+			if rolledBack {
+				write(w, w.chain(2), 1, "a", 8)
+			} else {
+				write(w, w.chain(2), 2, "b", 5)
+			}
+		},
+		"a seal has the key of the last fragment": func(w *world, rolledBack bool) {
+			first := w.chain(1)
+			if !rolledBack {
+				write(w, first, 1, "a", 4)
+				return
+			}
+			write(w, first, 1, "a", 3)
+			w.seal(first)
+			write(w, w.chain(2), 2, "b", 5)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			open := func(w *world, previous *offline.Bucket) *offline.Bucket {
+				b, err := offline.Open(t.Context(), w.store, offline.Options{Previous: previous})
+				require.NoError(t, err)
+				return b
+			}
+			before, after := newWorld(t), newWorld(t)
+			after.history = 1
+			history(before, false)
+			history(after, true)
+			previous := open(before, nil)
+			want := names(open(after, nil))
+			require.NotEqual(t, names(previous), want)
+			require.Equal(t, want, names(open(after, previous)))
+		})
+	}
+}

@@ -1,19 +1,45 @@
 package offline
 
-import "slices"
+import (
+	"context"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
+)
 
 // surveysOf returns the surveys of an earlier view of the bucket, if they are as good as new ones. previous may be nil.
-func (b *Bucket) surveysOf(previous *Bucket) []*surveyor {
+func (b *Bucket) surveysOf(ctx context.Context, previous *Bucket) ([]*surveyor, error) {
 	if previous == nil || !b.skims || previous.cluster != b.cluster {
-		return nil
+		return nil, nil
 	}
 	now, then := &b.meta, &previous.meta
 	recovered := now.id.Incarnation != then.id.Incarnation && then.chains != nil
 	knowsLess := now.highestAttachment < then.highestAttachment || now.highestLog < then.highestLog
 	if recovered || knowsLess {
-		return nil
+		return nil, nil
 	}
-	return previous.surveys
+	if same, err := b.hasNewestChainOf(ctx, previous); !same || err != nil {
+		return nil, err
+	}
+	return previous.surveys, nil
+}
+
+// hasNewestChainOf reports whether the newest chain is still the one of an earlier view, by the same writer. Otherwise the
+// bucket may have been put back to an older copy, and a key may hold another object than it did.
+func (b *Bucket) hasNewestChainOf(ctx context.Context, previous *Bucket) (bool, error) {
+	if len(b.chains) == 0 || len(previous.surveys) == 0 {
+		return false, nil
+	}
+	newest, was := b.chains[0], previous.surveys[0].chain
+	if newest.epoch != was.epoch {
+		return false, nil
+	}
+	opening, err := checked.Read(ctx, b.store, checked.At(b.cluster, newest.epoch, fragment.ObjectID{}), checked.Head)
+	if checked.VerdictOf(err) == checked.Unanswered {
+		return false, err
+	}
+	return err == nil && opening.Head.Nonce == was.nonce, nil
 }
 
 // continues reports whether a new listing of a chain still has all that an earlier survey has found.
@@ -44,6 +70,7 @@ func (s *surveyor) resume(earlier *surveyor) {
 	}
 	c, was := s.chain, earlier.chain
 	c.opening = was.opening
+	c.nonce = was.nonce
 	c.end = was.end
 	c.sealed = was.sealed
 	s.skipped = earlier.skipped

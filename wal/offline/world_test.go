@@ -30,6 +30,7 @@ type world struct {
 	logs        map[fragment.LogID]*model
 	cuts        []segment.Cut // of the present chain
 	stays       []segment.Stay
+	history     byte // tells apart the boots that follow a rollback of the bucket
 }
 
 // model is what a log must hold.
@@ -77,7 +78,7 @@ func (w *world) chain(e fragment.Epoch) *segment.Writer {
 }
 
 func (w *world) identity(e fragment.Epoch) segment.Chain {
-	return segment.Chain{Cluster: w.cluster, Incarnation: 1, Epoch: e, Node: node, Boot: uint64(e), Nonce: fragment.Nonce{byte(e), 7}, Window: 4}
+	return segment.Chain{Cluster: w.cluster, Incarnation: 1, Epoch: e, Node: node, Boot: uint64(e), Nonce: fragment.Nonce{byte(e), 7, w.history}, Window: 4}
 }
 
 // attach begins a stay of a log on a chain.
