@@ -84,6 +84,8 @@ type pending struct {
 	cost  int64
 	tried bool  // the service has had the bytes, and may still read them
 	err   error // of its last try
+
+	mayBeStored bool // a try has ended with an unknown outcome
 }
 
 // pipeline sends the batches of one log in order. After an error it waits for all answers, and then sends the
@@ -190,6 +192,9 @@ func (p *pipeline) restartLocked(s *stall) time.Duration {
 	first := p.queue[0]
 	err := first.err
 	if err != nil && (!retries.Import.Retries(err) || retries.Import.GivesUp(s.tries, s.since)) {
+		if first.mayBeStored {
+			err = retries.Unknown(err)
+		}
 		p.failLocked(fmt.Errorf("import LSNs [%d, %d): %w", first.stamp.From, first.to, err))
 		return 0
 	}
@@ -232,6 +237,7 @@ func (p *pipeline) answer(b *pending, err error) {
 	p.inFlight--
 	if err != nil {
 		b.err = err
+		b.mayBeStored = b.mayBeStored || retries.Import.LeavesUnknown(err)
 		p.broken = p.broken || b.to > p.acknowledged
 		return
 	}

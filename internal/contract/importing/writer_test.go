@@ -2,6 +2,7 @@ package importing_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -137,6 +138,24 @@ func TestWriterEnds(t *testing.T) {
 			}
 			require.ErrorIs(t, w.Flush(t.Context()), cause)
 			require.ErrorIs(t, w.Append(t.Context(), denseBatch(t, 2, 1, 0)), cause)
+		})
+	}
+}
+
+func TestWriterRemembersAnUnknownOutcome(t *testing.T) {
+	for _, first := range []error{api.ErrUncertain, api.ErrUnavailable} {
+		bubble.Test(t, func(t *testing.T) {
+			l, _, w := openFlaky(t, 1)
+			l.fail = func() (bool, error) {
+				if l.faults++; l.faults == 1 {
+					return first == api.ErrUncertain, first
+				}
+				return false, api.ErrUnauthenticated
+			}
+			require.NoError(t, w.Append(t.Context(), denseBatch(t, 1, 1, 0)))
+			err := w.Flush(t.Context())
+			require.ErrorIs(t, err, api.ErrUnauthenticated)
+			require.Equal(t, l.tail > 1, errors.Is(err, api.ErrUncertain), "%v", err)
 		})
 	}
 }

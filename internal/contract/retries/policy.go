@@ -63,7 +63,7 @@ type Policy struct {
 	never class // overrides retry for an error of several classes
 	pause func(n int) time.Duration
 
-	// Only Call and GivesUp use the rest.
+	// Do uses none of the rest.
 	patience     time.Duration // 0: no limit
 	attempts     int           // 0: no limit
 	alsoUnknown  class         // the classes besides uncertain after which an attempt may have had its effect
@@ -118,7 +118,7 @@ func (p Policy) Call(ctx context.Context, try func() error) error {
 	unknown := false
 	err := p.Do(func(int) error {
 		err := try()
-		unknown = unknown || classOf(err)&(uncertain|p.alsoUnknown) != 0
+		unknown = unknown || p.LeavesUnknown(err)
 		return err
 	}, func(n int, err error) error {
 		return p.wait(ctx, n, began, err)
@@ -128,7 +128,16 @@ func (p Policy) Call(ctx context.Context, try func() error) error {
 		return err
 	case p.afterUnknown != nil:
 		return p.afterUnknown(err)
-	case err == nil, errors.Is(err, api.ErrUncertain):
+	}
+	return Unknown(err)
+}
+
+// LeavesUnknown reports whether an attempt that has failed with err may have had its effect.
+func (p Policy) LeavesUnknown(err error) bool { return classOf(err)&(uncertain|p.alsoUnknown) != 0 }
+
+// Unknown returns the result of a call that has ended with err, and of which an attempt may have had its effect.
+func Unknown(err error) error {
+	if err == nil || errors.Is(err, api.ErrUncertain) {
 		return err
 	}
 	return fmt.Errorf("%w: an attempt may have taken effect: %w", api.ErrUncertain, err)
