@@ -14,44 +14,32 @@ import (
 )
 
 func TestQuietLogBesideFullLink(t *testing.T) {
-	const rate = 20e6
-	// The store's latencies are random. In about one run of forty the link counts as full late, or its limit overshoots.
-	const runs = 5
-	var quiet [runs]time.Duration
-	var reported [runs]uint64
-	for i := range runs {
-		bubble.Test(t, func(t *testing.T) { quiet[i], reported[i] = appendBesideFullLink(t, rate) })
-	}
-	slices.Sort(quiet[:])
-	slices.Sort(reported[:])
-	require.Less(t, quiet[runs/2], 400*time.Millisecond)
-	require.InEpsilon(t, rate, reported[runs/2], 0.25)
-}
-
-// appendBesideFullLink returns the median latency of a quiet log beside a busy one, and the rate that the node reports meanwhile.
-func appendBesideFullLink(t *testing.T, rate float64) (quiet time.Duration, reported uint64) {
-	n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
-	defer n.close()
-	n.setRate(int64(rate))
-	n.awaitLimit()
-	// A report has the rate of the last few transfers, and one of those may be the store's tail.
-	reports := make([]uint64, 9)
-	var reporting sync.WaitGroup
-	reporting.Go(func() {
-		time.Sleep(5 * time.Second)
-		for i := range reports {
-			time.Sleep(500 * time.Millisecond)
-			reports[i] = n.Stats().GetFullUplinkBytesPerSecond()
-		}
+	bubble.Test(t, func(t *testing.T) {
+		const rate = 20e6
+		n := newLinkedNode(t, 1, cloudmodel.S3(), node.Config{})
+		defer n.close()
+		n.setRate(rate)
+		n.awaitLimit()
+		// A report has the rate of the last few transfers, and one of those may be the store's tail.
+		reports := make([]uint64, 9)
+		var reporting sync.WaitGroup
+		reporting.Go(func() {
+			time.Sleep(5 * time.Second)
+			for i := range reports {
+				time.Sleep(500 * time.Millisecond)
+				reports[i] = n.Stats().GetFullUplinkBytesPerSecond()
+			}
+		})
+		r := n.appendBeside(10*rate, 2, 64<<10)
+		reporting.Wait()
+		require.Greater(t, r.rate, 0.8*rate)
+		require.Less(t, r.percentile(50), 400*time.Millisecond)
+		slices.Sort(reports)
+		require.InEpsilon(t, rate, reports[len(reports)/2], 0.25)
+		require.Zero(t, n.Stats().GetFullDownlinkBytesPerSecond())
+		time.Sleep(time.Minute)
+		require.Zero(t, n.Stats().GetFullUplinkBytesPerSecond())
 	})
-	r := n.appendBeside(int64(10*rate), 2, 64<<10)
-	reporting.Wait()
-	require.Greater(t, r.rate, 0.8*rate)
-	require.Zero(t, n.Stats().GetFullDownlinkBytesPerSecond())
-	time.Sleep(time.Minute)
-	require.Zero(t, n.Stats().GetFullUplinkBytesPerSecond())
-	slices.Sort(reports)
-	return r.percentile(50), reports[len(reports)/2]
 }
 
 func TestSmallReadBesideReplayOnFullLink(t *testing.T) {
