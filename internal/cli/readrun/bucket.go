@@ -137,7 +137,9 @@ func (b bucketLog) next() wpd.LSN {
 }
 
 func (b bucketLog) checkEnd(context.Context) error {
-	out, s, p := b.out, b.out.options, b.partitions[0]
+	out := b.out
+	s := out.options
+	p := b.partitions[0]
 	end := s.To
 	if !s.Until.IsZero() {
 		end = b.next()
