@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/examples/grpc/check/internal/history"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/dev/faults"
 )
 
 const (
@@ -223,14 +224,10 @@ func (c *client) kill() error {
 		return err
 	}
 	<-c.exited
-	if !wasKilled(c.cmd) {
+	if !faults.WasKilled(c.cmd) {
 		return c.blame("it ended with %q, without a reason", c.cmd.ProcessState)
 	}
 	return nil
-}
-
-func wasKilled(cmd *exec.Cmd) bool {
-	return cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL
 }
 
 // end kills the client if it still runs.

@@ -4,7 +4,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,10 +11,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/dev/faults"
 )
 
-// faults is one round. Each fault fails unless it took effect.
-var faults = []struct {
+// roundOfFaults is one round. Each fault fails unless it took effect.
+var roundOfFaults = []struct {
 	name   string
 	inject func(*run) error
 }{
@@ -60,17 +60,17 @@ func withoutFence(inject func(*run) error) func(*run) error {
 // loseAnswers breaks the primary's stream while several of its entries are stored and unanswered.
 func (r *run) loseAnswers() error {
 	for range 20 { // the primary may be busy with a snapshot
-		r.primaryProxy.muted.Store(true)
+		r.primaryProxy.Mute()
 		if err := retry.Sleep(r.ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
-		r.primaryProxy.block()
+		r.primaryProxy.Block()
 		tail, err := r.log.Tail(r.ctx, wpd.Linearizable())
 		if err != nil {
 			return err
 		}
 		unanswered := int(tail) - 1 - r.primary.now().lsn
-		r.primaryProxy.unblock()
+		r.primaryProxy.Unblock()
 		if unanswered > 1 {
 			r.counts["stored entries whose answers were lost"] += unanswered
 			return nil
@@ -153,34 +153,25 @@ func (r *run) killStreamNode() error { return r.endStreamNode(syscall.SIGKILL) }
 func (r *run) stopStreamNode() error { return r.endStreamNode(syscall.SIGTERM) }
 
 func (r *run) endStreamNode(signal syscall.Signal) error {
-	node := r.primaryProxy.lastNode.Load()
-	return r.withoutNode(int(node), signal, func() error {
+	node := r.primaryProxy.LastNode()
+	return r.withoutNode(node, signal, func() error {
 		if err := r.awaitProgress(); err != nil {
 			return err
 		}
 		r.counts["moves of a primary to another node"]++
-		return r.poll("an answer from another node", func() (bool, error) { return r.primaryProxy.lastNode.Load() != node, nil })
+		return r.poll("an answer from another node", func() (bool, error) { return r.primaryProxy.LastNode() != node, nil })
 	})
 }
 
 // withoutNode ends a node, calls meanwhile, and starts the node again.
 func (r *run) withoutNode(i int, signal syscall.Signal, meanwhile func() error) error {
-	node := r.cluster.Nodes[i]
-	if err := node.Cmd.Process.Signal(signal); err != nil {
-		return r.cluster.Blame(fmt.Errorf("signal node %s: %w", node.Name, err))
+	if err := faults.EndNode(r.cluster.Nodes[i], signal); err != nil {
+		return r.cluster.Blame(err)
 	}
-	select {
-	case <-node.Ended:
-	case <-time.After(patience):
-		return r.cluster.Blame(fmt.Errorf("node %s does not end after the signal %q", node.Name, signal))
-	}
-	switch {
-	case signal == syscall.SIGKILL && wasKilled(node.Cmd):
+	if signal == syscall.SIGKILL {
 		r.countKill("nodes")
-	case signal == syscall.SIGTERM && node.Cmd.ProcessState.Success():
+	} else {
 		r.counts["orderly stops of nodes"]++
-	default:
-		return r.cluster.Blame(fmt.Errorf("node %s ended with %q after the signal %q", node.Name, node.Cmd.ProcessState, signal))
 	}
 
 	if err := meanwhile(); err != nil {
@@ -216,7 +207,7 @@ func (r *run) killReplica() error {
 
 // overtakeReplica cuts the replica off until the entries that it needs next are trimmed.
 func (r *run) overtakeReplica() error {
-	if r.replicaProxy.block() == 0 {
+	if r.replicaProxy.Block() == 0 {
 		return r.replica.blame("it has no connection to the addresses that it was given")
 	}
 	// The replica cannot have got more than the log has now, whatever it still prints.
@@ -239,7 +230,7 @@ func (r *run) overtakeReplica() error {
 	if err := r.log.Trim(r.ctx, r.snapshotLSN()); err != nil {
 		return err
 	}
-	r.replicaProxy.unblock()
+	r.replicaProxy.Unblock()
 	r.counts["replicas overtaken by a trim"]++
 	return r.replica.await(r.ctx, "the restore of a snapshot", func(s status) bool { return s.restores > restores })
 }

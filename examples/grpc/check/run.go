@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/examples/grpc/check/internal/history"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/dev/faults"
 )
 
 // firstTerm fits neither into 32 bits nor into a float.
@@ -29,8 +30,8 @@ type run struct {
 	cluster *devcluster.Cluster
 	log     *wpd.Log
 
-	primaryProxy *proxy
-	replicaProxy *proxy
+	primaryProxy *faults.Proxy
+	replicaProxy *faults.Proxy
 
 	clients     []*client
 	primary     *client
@@ -52,14 +53,14 @@ func checkUnderFaults(ctx context.Context, command []string, binary string, kill
 		return err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Close()) }()
-	if r.primaryProxy, err = startProxy(strings.Split(r.cluster.Addrs(), ",")); err != nil {
+	if r.primaryProxy, err = faults.StartProxy(strings.Split(r.cluster.Addrs(), ",")); err != nil {
 		return err
 	}
-	defer r.primaryProxy.close()
-	if r.replicaProxy, err = startProxy(strings.Split(r.cluster.Addrs(), ",")); err != nil {
+	defer r.primaryProxy.Close()
+	if r.replicaProxy, err = faults.StartProxy(strings.Split(r.cluster.Addrs(), ",")); err != nil {
 		return err
 	}
-	defer r.replicaProxy.close()
+	defer r.replicaProxy.Close()
 	defer func() {
 		for _, c := range r.clients {
 			c.end()
@@ -116,7 +117,7 @@ func (r *run) begin() (err error) {
 
 // round injects each fault once. After each, the clients must make progress and have a correct history.
 func (r *run) round() error {
-	for _, f := range faults {
+	for _, f := range roundOfFaults {
 		began := time.Now()
 		if err := f.inject(r); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
@@ -154,8 +155,8 @@ func (r *run) finish() error {
 	return nil
 }
 
-func (r *run) start(through *proxy, role string, term uint64) (*client, error) {
-	c, err := startClient(r.command, through.addresses(), fmt.Sprint(role, " ", len(r.clients)+1), term)
+func (r *run) start(through *faults.Proxy, role string, term uint64) (*client, error) {
+	c, err := startClient(r.command, strings.Join(through.Addresses(), ","), fmt.Sprint(role, " ", len(r.clients)+1), term)
 	if err != nil {
 		return nil, err
 	}
