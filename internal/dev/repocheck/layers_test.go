@@ -42,7 +42,7 @@ var layers = []struct {
 	{"tools", []string{"internal/tools"}},
 	{"cli", []string{"internal/cli", "cmd"}},
 	{"dev", []string{
-		"internal/dev", "testcluster", "examples", "deploy",
+		"internal/dev", "testcluster", "examples", "clients", "deploy",
 		"blobstore/blobtest", "internal/maintenance/gc/chaintest", "internal/cli/clitest",
 		"internal/frontend/kafka/kafkatest", "internal/frontend/kafka/kafkaload",
 	}},

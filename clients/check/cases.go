@@ -1,0 +1,53 @@
+//go:build unix
+
+package main
+
+type testCase struct {
+	name string
+	run  func(*trial)
+	// alone gives the case a driver process of its own, at once. It is for cases that mostly wait, or that measure memory.
+	alone bool
+}
+
+// cases is the one list for all libraries.
+var cases = []testCase{
+	{name: "logs: create, open, trim and delete", run: manageLogs},
+	{name: "logs: a listing of several pages", run: listManyLogs},
+	{name: "logs: the handle of a deleted log", run: useDeletedLog},
+	{name: "client: wrong arguments", run: passWrongArguments},
+	{name: "client: dead addresses", run: connectToDeadAddresses},
+	{name: "client: TLS, tokens and certificates", run: connectSecurely},
+
+	{name: "writer: keys, headers and bytes", run: appendAllKinds},
+	{name: "writer: a pipeline, flush and close", run: appendPipelined},
+	{name: "writer: lost answers", run: appendWithLostAnswers},
+	{name: "writer: a refused entry in a pipeline", run: appendRefusedEntry},
+	{name: "writer: named producers", run: appendAsProducer},
+	{name: "writer: terms", run: appendWithTerms},
+	{name: "writer: fenced after lost answers", run: fenceAfterLostAnswers},
+	{name: "writer: the log is deleted and created again", run: appendToReplacedLog},
+	{name: "writer: memory in an outage", run: floodInOutage, alone: true},
+
+	{name: "conditional: tails", run: appendIfTail},
+	{name: "conditional: a lost answer", run: appendIfWithLostAnswer},
+	{name: "conditional: an unknown outcome", run: appendIfWithUnknownOutcome},
+	{name: "atomic: all or none", run: appendAtomically},
+	{name: "atomic: a lost answer", run: appendAtomicallyWithLostAnswer},
+
+	{name: "reader: ranges and positions", run: readRanges},
+	{name: "reader: broken connections", run: readThroughCuts},
+	{name: "reader: overtaken by a trim", run: readTrimmedLog},
+	{name: "reader: the log is deleted and created again", run: readReplacedLog},
+	{name: "reader: large values", run: readLargeValues},
+	{name: "reader: lost data", run: readDamagedLog},
+	{name: "reader: cursors", run: readWithCursor},
+	{name: "reader: memory of a slow one", run: readSlowly, alone: true},
+
+	{name: "snapshots: save, restore and trim", run: saveAndRestore},
+	{name: "snapshots: a fenced writer", run: saveAsFencedWriter},
+	{name: "snapshots: broken transfers", run: breakTransfers},
+
+	{name: "nodes: a writer and a follower through kills", run: killNodes, alone: true},
+	{name: "nodes: a writer and a follower at a frozen node", run: freezeNode, alone: true},
+	{name: "nodes: an idle writer and an idle follower", run: stayIdle, alone: true},
+}

@@ -1,0 +1,108 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	"github.com/wpd-io/wpd"
+)
+
+// fields is a request, or a part of one.
+type fields map[string]any
+
+// object is the name under which the driver keeps a client, a log, a writer or a reader.
+type object string
+
+// decimal is an LSN, an id or a term as the protocol has it.
+func decimal[T ~int | ~uint64](n T) string { return fmt.Sprintf("%d", n) }
+
+// reply has the fields of all replies.
+type reply struct {
+	Error *callError
+
+	Name     string
+	ID       wpd.LogID `json:",string"`
+	Info     logInfo
+	Logs     []logInfo
+	Tail     wpd.LSN `json:",string"`
+	NextLSN  wpd.LSN `json:",string"`
+	FromLSN  wpd.LSN `json:",string"`
+	ToLSN    wpd.LSN `json:",string"`
+	Results  []result
+	Entries  []entry
+	Done     bool
+	Position json.RawMessage
+	Data     []byte
+}
+
+// result is the outcome of one entry of a writer, or of one part of an atomic append.
+type result struct {
+	Error   *callError
+	LSN     wpd.LSN `json:",string"`
+	FromLSN wpd.LSN `json:",string"`
+	ToLSN   wpd.LSN `json:",string"`
+}
+
+type callError struct {
+	Type     string
+	Refused  bool
+	Message  string
+	Reason   string
+	Tail     wpd.LSN `json:",string"`
+	FirstLSN wpd.LSN `json:",string"`
+}
+
+func (e *callError) String() string {
+	if e == nil {
+		return "no error"
+	}
+	return e.Type + ": " + e.Message
+}
+
+type logInfo struct {
+	Name     string
+	ID       wpd.LogID `json:",string"`
+	FirstLSN wpd.LSN   `json:",string"`
+	TailLSN  wpd.LSN   `json:",string"`
+}
+
+type position struct {
+	LogID   wpd.LogID `json:",string"`
+	NextLSN wpd.LSN   `json:",string"`
+}
+
+// entry is an entry that was read.
+type entry struct {
+	LSN     wpd.LSN `json:",string"`
+	TimeMs  float64
+	Data    []byte
+	Key     []byte // nil if it has none
+	Headers [][2]string
+	Log     string
+	LogID   wpd.LogID `json:",string"`
+}
+
+// header is a header as the protocol has it.
+func header(name, value string) [2]string {
+	return [2]string{name, base64.StdEncoding.EncodeToString([]byte(value))}
+}
+
+// entriesOf returns entries to append.
+func entriesOf(data ...string) []fields {
+	entries := make([]fields, len(data))
+	for i, d := range data {
+		entries[i] = fields{"data": []byte(d)}
+	}
+	return entries
+}
+
+func dataOf(entries []entry) []string {
+	data := make([]string, len(entries))
+	for i, e := range entries {
+		data[i] = string(e.Data)
+	}
+	return data
+}
