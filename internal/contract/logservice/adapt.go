@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -113,6 +114,7 @@ type adaptedLogs struct {
 	api.Eraser
 	api.Forks
 	api.Filters
+	prefixread.Reader
 	api.Retention
 	api.FencedTrimmer
 	api.Snapshots
@@ -132,6 +134,7 @@ func adaptLogs(s api.Service) adaptedLogs {
 		Eraser:              optional[api.Eraser](s, lacks),
 		Forks:               optional[api.Forks](s, lacks),
 		Filters:             optional[api.Filters](s, lacks),
+		Reader:              lacks,
 		Retention:           optional[api.Retention](s, lacks),
 		FencedTrimmer:       optional[api.FencedTrimmer](s, lacks),
 		Snapshots:           optional[api.Snapshots](s, lacks),

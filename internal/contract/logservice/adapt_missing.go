@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -66,6 +67,10 @@ func (m missing) TrimFenced(context.Context, fragment.LogID, fragment.Generation
 
 func (m missing) Filter(context.Context, api.FilterRequest) (api.FilterStream, error) {
 	return nil, m.invalid("api.Filters")
+}
+
+func (m missing) ReadPrefix(context.Context, prefixread.Request) (prefixread.Stream, error) {
+	return nil, m.notImplemented("ReadPrefix")
 }
 
 func (m missing) OpenCursor(context.Context, fragment.LogID, string, api.CursorStart) (api.Cursor, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -95,6 +96,7 @@ type Appends interface {
 // Reads is the calls of readers, besides those of api.Service.
 type Reads interface {
 	api.Filters
+	prefixread.Reader
 
 	// TailAge is Tail, and how old the answer may be.
 	TailAge(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error)

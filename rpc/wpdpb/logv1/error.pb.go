@@ -210,6 +210,7 @@ type Error struct {
 	// Name of a hold.
 	Hold string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Set if EntryService.AppendStream can go on with this value in the place of the earlier one.
+	// Of PrefixService.ReadPrefix: the position behind the lost entries.
 	Resume string `protobuf:"bytes,23,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Of an opened EntryService.AppendStream: its producer's entries up to this sequence are stored,
 	// even if their answers did not reach you. Whether later ones are, the reason says. If it is absent,

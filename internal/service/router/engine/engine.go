@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -21,6 +22,8 @@ type Calls struct {
 	Streams   Streams
 	Topics    topics.Extended
 	Trash     Trash
+	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have.
+	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error)
 	// CachedSlice is segment.Cache.Peek of the node's cache.
 	CachedSlice func(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch
 	// WatchGrowth returns a new agenda.Grown, for one caller.

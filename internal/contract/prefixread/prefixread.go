@@ -1,0 +1,87 @@
+// Package prefixread has the contract of a read of all logs under a prefix, which the node, its front ends and the
+// client share. docs/internals/architecture/reading.md says how a node serves it.
+package prefixread
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The values of Request.From that are no position.
+const (
+	Earliest = "earliest" // the first entry left of each log; the empty string means the same
+	Tail     = "tail"     // the entries that come after the start of the call
+)
+
+// Request opens a Stream.
+type Request struct {
+	Prefix string // empty: all logs that are not internal
+	From   string // Earliest, Tail, or the position of a Page
+	Follow bool   // go on after the page that has CaughtUp
+}
+
+// Reader opens streams.
+type Reader interface {
+	// ReadPrefix checks no permission. Errors: api.ErrInvalid for a prefix that no name can have, and for a position that
+	// is malformed or belongs to another prefix, cluster or incarnation; api.ErrUnavailable, api.ErrClosed.
+	ReadPrefix(ctx context.Context, r Request) (Stream, error)
+}
+
+// Stream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
+// in a stream that began at a position. Not safe for concurrent use.
+type Stream interface {
+	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *LossError (the
+	// next call goes on behind the lost entries); api.ErrUnavailable (the next call tries again); api.ErrClosed; the
+	// context's, after which the stream stays usable; any other of api.Stream.Next, such as that of a missing key.
+	Next(ctx context.Context) (Page, error)
+	// Position is that of the last page or *LossError. Before the first, it is where the stream starts.
+	Position() string
+	// Release frees what the stream has fetched ahead. Next fetches it again.
+	Release()
+	// Close frees the stream; idempotent.
+	Close() error
+}
+
+// Page has about 64 KiB of entries at most, or a single larger one. A page without entries still moves the position.
+type Page struct {
+	Runs     []Run // in order; a log may have several
+	Position string
+	// CaughtUp is set in one page of a stream. The reader then has all entries that were in the bucket when the stream
+	// was opened, except for those from the start of a transaction that is still open.
+	CaughtUp bool
+}
+
+// Run is consecutive entries of one log.
+type Run struct {
+	Name string
+	Log  fragment.LogID
+	// Entries has at least one. Their bytes are shared and must not be changed; they may be kept. Of a large value there
+	// is only the final entry: see largevalue.Of.
+	Entries []api.Match
+}
+
+// LossError says that entries of one of the logs are lost.
+type LossError struct {
+	Name     string // of the log
+	Position string // behind the lost entries
+	Loss     *api.DataLossError
+}
+
+func (e *LossError) Error() string {
+	return fmt.Sprintf("read log %q: %v; to go on behind these entries, read from the position %s", e.Name, e.Loss, e.Position)
+}
+
+func (e *LossError) Unwrap() error { return e.Loss }
+
+// CheckPrefix returns api.ErrInvalid unless the name of a log can begin with prefix.
+func CheckPrefix(prefix string) error {
+	if fsm.CheckLogName(prefix) == nil || fsm.CheckLogName(prefix+"0") == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: no log's name begins with %.300q; give the first characters of the names, such as account/, without a wildcard",
+		api.ErrInvalid, prefix)
+}

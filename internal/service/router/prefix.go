@@ -1,0 +1,16 @@
+package router
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
+	"github.com/wpd-io/wpd/wal"
+)
+
+// ReadPrefix implements prefixread.Reader. Every node serves it itself.
+func (s *Router) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
+	return locally(ctx, s, func(l *wal.Service) (prefixread.Stream, error) {
+		return engine.Of(l).ReadPrefix(ctx, r, s.incarnation)
+	})
+}
