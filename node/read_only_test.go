@@ -365,15 +365,16 @@ func TestReadOnlyShowsOnlyCommittedTransactions(t *testing.T) {
 		ctx := t.Context()
 		a, other := writer.put(t, "a"), writer.put(t, "b")
 		follower := followLog(t, reader.Client(), "a")
-		atomic := func(data string, ifTail wpd.LSN) error {
+		atomic := func(data string, otherBytes int) error {
 			entries := []wpd.Entry{{Data: []byte(data)}}
-			_, err := writer.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: a, Entries: entries}, {Log: other, Entries: entries, IfTail: ifTail}}})
+			others := []wpd.Entry{{Data: make([]byte, otherBytes)}}
+			_, err := writer.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: a, Entries: entries}, {Log: other, Entries: others}}})
 			return err
 		}
-		require.NoError(t, atomic("first", 0))
+		require.NoError(t, atomic("first", 1))
 		require.Equal(t, []string{"first"}, reader.get(t, "a"))
-		require.True(t, errs.Has[*wpd.TailError](atomic("aborted", 99)))
-		require.NoError(t, atomic("second", 0))
+		require.True(t, errs.Has[*wpd.LimitError](atomic("aborted", 2<<20)))
+		require.NoError(t, atomic("second", 1))
 		require.Equal(t, []string{"first", "second"}, reader.get(t, "a"))
 		follower.expect(t, "first")
 		second := follower.next(t)

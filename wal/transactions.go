@@ -206,9 +206,34 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 	} else if err != nil {
 		return api.Ack{}, err
 	}
-	w.check = func(w *write) verdict {
-		switch o, open := l.protocols.Txns().Find(producer.ID); {
-		case open && o.Epoch == producer.Epoch:
+	w.check = m.checkPart(part)
+	return p.await(ctx, w, func() error { return m.offer(ctx, p.s, w) })
+}
+
+// Check implements txn.Logs. It takes a write without batches as far as the join.
+func (p participant) Check(ctx context.Context, producer txn.Producer, part api.AtomicPart) error {
+	l, err := p.s.logs.acquire(ctx, part.Log)
+	if err != nil {
+		return err
+	}
+	defer l.release()
+	// A write without a join would be stored. Service.offer does not call the join.
+	neverJoin := func(context.Context, fragment.LogID) (txn.Grant, error) { return txn.Grant{}, errWouldWait }
+	m := &membership{Producer: producer, join: neverJoin, generation: part.Generation}
+	w := &write{log: l, check: m.checkPart(part)}
+	_, err = p.await(ctx, w, func() error { return p.s.offer(ctx, w) })
+	if err == errWouldWait {
+		return nil
+	}
+	return err
+}
+
+// checkPart returns write.check for the part of an atomic append.
+func (m *membership) checkPart(part api.AtomicPart) func(*write) verdict {
+	return func(w *write) verdict {
+		l := w.log
+		switch o, open := l.protocols.Txns().Find(m.ID); {
+		case open && o.Epoch == m.Epoch:
 			w.ack = api.Ack{From: o.First, To: o.First + fragment.LSN(w.entries), Time: o.Time}
 			return verdictAnswer
 		case part.IfTail != 0 && part.IfTail != l.assigned && !m.isFenced(l): // a fenced writer must learn that it is
@@ -217,7 +242,6 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 		}
 		return m.checkLog(w)
 	}
-	return p.await(ctx, w, func() error { return m.offer(ctx, p.s, w) })
 }
 
 // Open implements txn.Logs.

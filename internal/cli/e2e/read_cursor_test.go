@@ -30,9 +30,10 @@ func TestFollowingCursorPassesMarkersAndAbortedEntries(t *testing.T) {
 		}
 
 		entries := []wpd.Entry{{Data: []byte("x")}}
-		for i, ifTail := range []wpd.LSN{0, 99} { // the second append is aborted
-			_, err := client.AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}, {Log: other, Entries: entries, IfTail: ifTail}}})
-			require.Equal(t, ifTail != 0, err != nil, err)
+		tooLarge := []wpd.Entry{{Data: make([]byte, 2<<20)}}
+		for i, others := range [][]wpd.Entry{entries, tooLarge} { // the second append is aborted
+			_, err := client.AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}, {Log: other, Entries: others}}})
+			require.Equal(t, i == 1, err != nil, err)
 			afterMarker := wpd.LSN(2*i + 3)
 			for name := range followers {
 				require.Eventually(t, func() bool {

@@ -72,7 +72,7 @@ func TestPositionsPassMarkersAndAbortedEntries(t *testing.T) {
 			require.NoError(t, err)
 			parts := []wpd.Part{{Log: p.log, Entries: entries}, {Log: other, Entries: entries}}
 			if aborts {
-				parts[1].IfTail = 99
+				parts[1].Entries = []wpd.Entry{{Data: make([]byte, 2<<20)}} // too large for the log
 			}
 			_, err = p.Client().AppendAtomic(p.world.ctx, wpd.Atomic{Parts: parts})
 			require.Equal(t, aborts, err != nil, err)

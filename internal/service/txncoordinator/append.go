@@ -227,7 +227,7 @@ func (c *coordinator) beginAppend(ctx context.Context, t *transaction, req atomi
 
 // finishAppend writes the parts. It commits if all are stored, and aborts otherwise.
 func (c *coordinator) finishAppend(ctx context.Context, t *transaction, p txn.Producer, req atomicAppend) error {
-	acks, stageErr := c.stageParts(ctx, p, req.AtomicRequest, req.logNames)
+	acks, stageErr := c.stageParts(ctx, p, req)
 	commit := stageErr == nil
 	err := c.exclusively(c.ctx, t, func() error {
 		if t.row.producer != p {
@@ -251,19 +251,31 @@ func (c *coordinator) finishAppend(ctx context.Context, t *transaction, p txn.Pr
 	return stageErr
 }
 
-// stageParts writes all parts concurrently, and waits for all of them with mu released. If several fail, it
-// returns that of a fenced writer, or else of the one that comes first in r.Parts.
-func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.AtomicRequest, names []string) ([]api.Ack, error) {
+// stageParts checks and writes the parts, with mu released.
+func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, req atomicAppend) ([]api.Ack, error) {
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	ctx, cancel := context.WithTimeout(ctx, atomicTimeout)
 	defer cancel()
+	reserved, err := c.service.checkParts(ctx, p, req)
+	if err != nil {
+		return nil, err
+	}
+	acks, err := c.service.writeParts(ctx, p, req.AtomicRequest, req.logNames)
+	if err != nil {
+		c.service.releaseTails(ctx, p, reserved)
+	}
+	return acks, err
+}
+
+// writeParts writes all parts concurrently, and waits for all of them.
+func (s *Service) writeParts(ctx context.Context, p txn.Producer, r api.AtomicRequest, names []string) ([]api.Ack, error) {
 	acks := make([]api.Ack, len(r.Parts))
 	failures := make([]error, len(r.Parts))
 	var wg sync.WaitGroup
 	for i, part := range rpc.AtomicTo(r).Parts {
 		wg.Go(func() {
-			answer, err := c.service.callWriter(ctx, r.Parts[i].Log, &peerv1.TransactRequest{
+			answer, err := s.callWriter(ctx, r.Parts[i].Log, &peerv1.TransactRequest{
 				Id: r.ID, Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_Stage{Stage: part},
 			})
 			if err != nil {
@@ -276,10 +288,15 @@ func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.Atom
 		})
 	}
 	wg.Wait()
+	return acks, firstRefusal(failures)
+}
+
+// firstRefusal returns the error of a fenced writer, or else that of the first part that has one.
+func firstRefusal(failures []error) error {
 	if i := slices.IndexFunc(failures, txn.WriterFenced); i >= 0 {
-		return acks, failures[i]
+		return failures[i]
 	}
-	return acks, cmp.Or(failures...)
+	return cmp.Or(failures...)
 }
 
 // partError says which log has refused its part.

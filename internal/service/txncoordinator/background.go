@@ -34,6 +34,7 @@ func (s *Service) Start() {
 		every(tick, func() { s.startCoordinators(ctx) })
 		every(tick, func() { s.eachCoordinator((*coordinator).startDueWork) })
 		every(time.Minute, func() { s.eachCoordinator((*coordinator).expireIDs) })
+		every(10*reservationLife, s.reservations.dropExpired)
 		every(strayAge, func() { s.resolveStrays(ctx) })
 	})
 }

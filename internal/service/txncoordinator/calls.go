@@ -124,6 +124,9 @@ func (s *Service) serve(ctx context.Context, req *peerv1.TransactRequest) (_ *pe
 		return resp, err
 	case *peerv1.TransactRequest_Stage:
 		part := rpc.AtomicFrom(&logv1.AppendAtomicRequest{Parts: []*logv1.AtomicPart{call.Stage}}).Parts[0]
+		if len(part.Entries) == 0 {
+			return s.checkHere(ctx, p, part)
+		}
 		ack, err := s.cfg.Router.Participant().Stage(ctx, p, s.Join(req.GetId(), p, false), part)
 		resp.Appended = rpc.AtomicAcksTo([]api.Ack{ack})
 		return resp, err

@@ -32,6 +32,7 @@
 //	TransactionMarkerChannelManager        deliver.go
 //	its task that aborts on a timeout      background.go
 //
-// Kafka has nothing like atomic appends (append.go), pauses of commits (pause.go), participants that ask
-// for a decision (resolve.go), or aborts by a restore (restore.go). server.go serves gRPC clients, and calls.go other nodes.
+// Kafka has nothing like atomic appends (append.go) and the check of their conditions (check.go), pauses of commits
+// (pause.go), participants that ask for a decision (resolve.go), or aborts by a restore (restore.go).
+// server.go serves gRPC clients, and calls.go other nodes.
 package txncoordinator

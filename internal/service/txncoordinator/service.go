@@ -61,6 +61,7 @@ type Service struct {
 	shards       *shardlog.Set
 	coordinators *shardlog.Coordinators[*coordinator]
 	ended        *prometheus.CounterVec
+	reservations reservations // of the logs that this node writes
 
 	checkpointing     *semaphore.Weighted // guards deletionsRecorded
 	deletionsRecorded uint64              // how many logs had been deleted at the last Config.Checkpoint

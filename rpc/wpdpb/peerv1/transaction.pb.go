@@ -362,6 +362,8 @@ type TransactRequest_End struct {
 }
 
 type TransactRequest_Stage struct {
+	// Without entries and without an id, it only checks the part and reserves its tail for the producer.
+	// The response then has one empty ack, or none if another producer has reserved that tail.
 	Stage *logv1.AtomicPart `protobuf:"bytes,14,opt,name=stage,proto3,oneof"`
 }
 

@@ -203,7 +203,7 @@ func TestAtomicAppendRules(t *testing.T) {
 			require.NotErrorIs(w, err, wpd.ErrUncertain)
 		}
 		acks = must(try("c", func(a *wpd.Atomic) { a.Sequence, a.Parts[1].IfTail = 6, 3; slices.Reverse(a.Parts) }))
-		require.Equal(w, []wpd.LSN{3, 7}, []wpd.LSN{acks[0].From, acks[1].From})
+		require.Equal(w, []wpd.LSN{3, 5}, []wpd.LSN{acks[0].From, acks[1].From})
 		require.Equal(w, []string{"a c", "a c"}, []string{w.committed("t~0"), w.committed("t~1")})
 	}, testcluster.WithEncryption())
 }
