@@ -225,11 +225,7 @@ func readWithCursor(t *trial) {
 	t.call(log, "deleteCursor", billing)
 	_, err = stored.Cursor(t.ctx, "billing")
 	require.ErrorIs(t, err, wpd.ErrNotFound)
-	if r := t.try(log, "getCursor", billing); r.Error != nil {
-		t.wantError(r.Error, "NotFoundError")
-	} else {
-		require.Zero(t, r.NextLSN, "the position of a cursor that does not exist")
-	}
+	t.wantError(t.try(log, "getCursor", billing).Error, "NotFoundError")
 }
 
 func (t *trial) wantCursor(log *wpd.Log, next wpd.LSN) {

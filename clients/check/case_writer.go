@@ -105,23 +105,40 @@ func appendWithLostAnswers(t *trial) {
 	t.wantOutcomes(stored, append(data, more...), results)
 }
 
-func appendRefusedEntry(t *trial) {
+// refusedIndex is the place of the entry that appendAroundRefusal has refused. Batches are in flight before and after it.
+const refusedIndex = 1200
+
+// appendAroundRefusal requires that the entries before a refused one are stored. It returns the results of those after it.
+func (t *trial) appendAroundRefusal(options fields) (stored *wpd.Log, writer object, later []result) {
 	const entryBytesMax = 16 << 10
 	stored, err := t.cluster.Client.Create(t.ctx, t.prefix+"log", wpd.LogConfig{EntryBytesMax: entryBytesMax})
 	require.NoError(t, err)
-	log := t.openLog(t.connect(nil), stored)
-	writer := t.open(log, "writer", nil)
-	before := numbered("before", 1200, 1000)
-	data := slices.Concat(before, []string{strings.Repeat("x", entryBytesMax+1)}, numbered("after", 1200, 1000))
+	writer = t.open(t.openLog(t.connect(nil), stored), "writer", options)
+	data := numbered("entry", 2*refusedIndex, 1000)
+	data[refusedIndex] = strings.Repeat("x", entryBytesMax+1)
 
 	results := t.call(writer, "append", fields{"entries": entriesOf(data...)}).Results
-	t.abandon(writer)
 	t.wantOutcomes(stored, data, results)
-	t.wantRefusal(results[len(before)].Error, "LIMIT")
-	require.Nil(t, results[0].Error, "the first batch is far from the refused entry")
+	t.allStored(reply{Results: results[:refusedIndex]})
+	t.wantRefusal(results[refusedIndex].Error, "LIMIT")
+	return stored, writer, results[refusedIndex+1:]
+}
+
+func stopAtRefusedEntry(t *trial) {
+	stored, writer, later := t.appendAroundRefusal(fields{"stopOnError": true})
+	for _, r := range later {
+		t.wantRefusal(r.Error, "STOPPED")
+	}
+	t.wantRefusal(t.appendError(writer, "late"), "STOPPED")
+	t.abandon(writer)
+	require.EqualValues(t, refusedIndex+1, t.tail(stored))
+}
+
+func appendRefusedEntry(t *trial) {
+	stored, writer, later := t.appendAroundRefusal(nil)
+	t.allStored(reply{Results: later})
 
 	// An entry that fits into no message must fail, and not be sent again for ever.
-	writer = t.open(log, "writer", nil)
 	tail := t.tail(stored)
 	failure := t.appendError(writer, strings.Repeat("x", 2<<20))
 	t.abandon(writer)
@@ -137,7 +154,8 @@ func appendAsProducer(t *trial) {
 	unnamed := []object{t.open(log, "writer", nil), t.open(log, "writer", nil)}
 	t.append(first, "a", "b")
 
-	second := t.open(log, "writer", fields{"producer": "importer"})
+	second, r := t.tryOpen(log, "writer", fields{"producer": "importer"})
+	require.EqualValues(t, 2, t.succeeded(r).Stored)
 	t.append(second, "c")
 	t.wantRefusal(t.wantError(t.appendError(first, "fenced"), "FencedError"), "FENCED")
 	t.abandon(first)
@@ -150,6 +168,16 @@ func appendAsProducer(t *trial) {
 	producer, err := stored.Producer(t.ctx, "importer")
 	require.NoError(t, err)
 	require.EqualValues(t, 3, producer.Last)
+
+	// A log has room for only 1,024 names, so a writer without a name must leave none behind.
+	t.call(unnamed[0], "close", nil)
+	t.call(unnamed[1], "close", nil)
+	var names []string
+	for producer, err := range stored.Producers(t.ctx) {
+		require.NoError(t, err)
+		names = append(names, producer.Name)
+	}
+	require.Equal(t, []string{"importer", "other"}, names)
 }
 
 func appendWithTerms(t *trial) {
@@ -162,8 +190,8 @@ func appendWithTerms(t *trial) {
 	t.abandon(ordinary)
 
 	successor := t.open(log, "writer", fields{"term": decimal(highTerm + 1), "producer": "primary"})
+	t.wantError(t.try(old, "ended", nil).Error, "FencedError") // it learns that without an append
 	t.wantError(t.appendError(old, "fenced"), "FencedError")
-	t.wantError(t.appendError(old, "still fenced"), "FencedError")
 	t.abandon(old)
 	t.wantError(t.writerError(log, fields{"term": decimal(highTerm)}), "FencedError")
 	t.wantError(t.writerError(log, nil), "FencedError")

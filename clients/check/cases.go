@@ -22,6 +22,7 @@ var cases = []testCase{
 	{name: "writer: a pipeline, flush and close", run: appendPipelined},
 	{name: "writer: lost answers", run: appendWithLostAnswers},
 	{name: "writer: a refused entry in a pipeline", run: appendRefusedEntry},
+	{name: "writer: stop at a refused entry", run: stopAtRefusedEntry},
 	{name: "writer: named producers", run: appendAsProducer},
 	{name: "writer: terms", run: appendWithTerms},
 	{name: "writer: fenced after lost answers", run: fenceAfterLostAnswers},

@@ -31,6 +31,7 @@ type reply struct {
 	NextLSN  wpd.LSN `json:",string"`
 	FromLSN  wpd.LSN `json:",string"`
 	ToLSN    wpd.LSN `json:",string"`
+	Stored   uint64  `json:",string"`
 	Results  []result
 	Entries  []entry
 	Done     bool
