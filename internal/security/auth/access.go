@@ -112,7 +112,7 @@ func (c *Call) applyRule(ctx context.Context, t target) (err error) {
 	if t.id != 0 {
 		err = c.AllowID(ctx, c.rule.need, t.id)
 	} else {
-		err = c.Allow(c.rule.need, t.name)
+		err = c.allow(c.who.grants(), c.rule.need, t)
 	}
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func (c *Call) checkRule() error {
 			}
 			t.name = c.governingName(c.rule.need, t.id, name)
 		}
-		if !x.grants.allow(c.rule.need, t.name) {
+		if !x.grants.allowTarget(c.rule.need, t) {
 			return c.lacks(c.rule.need, t)
 		}
 	}

@@ -40,8 +40,9 @@ type Call struct {
 
 // target is the log that a call is about, as far as that is known.
 type target struct {
-	name string
-	id   fragment.LogID
+	name   string
+	id     fragment.LogID
+	prefix bool // the call is about all logs whose names begin with name
 }
 
 type callKey struct{}
@@ -148,6 +149,8 @@ func (c *Call) Request(ctx context.Context, request any) error {
 	}
 	for _, name := range c.rule.fields {
 		switch f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); {
+		case f != nil && c.rule.prefix:
+			return c.applyRule(ctx, target{name: m.Get(f).String(), prefix: true})
 		case f == nil || !m.Has(f):
 		case f.Kind() == protoreflect.StringKind:
 			return c.applyRule(ctx, target{name: m.Get(f).String()})
@@ -196,7 +199,7 @@ func (c *Call) AllowID(ctx context.Context, need Permission, id fragment.LogID) 
 		// The handler must not see the id: another caller may create that log meanwhile.
 		return err
 	}
-	return c.allow(have, need, target{c.governingName(need, id, name), id})
+	return c.allow(have, need, target{name: c.governingName(need, id, name), id: id})
 }
 
 func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, error) {
@@ -220,7 +223,7 @@ func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, er
 
 func (c *Call) allow(have grants, need Permission, t target) error {
 	err := c.Valid()
-	if err == nil && !have.allow(need, t.name) {
+	if err == nil && !have.allowTarget(need, t) {
 		err = c.lacks(need, t)
 	}
 	denied := errors.Is(err, api.ErrNotAllowed)
@@ -238,6 +241,9 @@ func (c *Call) allow(have grants, need Permission, t target) error {
 
 // lacks returns the denial of a permission on a log.
 func (c *Call) lacks(need Permission, t target) error {
+	if t.prefix {
+		return c.lacksOnPrefix(need, t.name)
+	}
 	what, log := "lacks the permission "+need.String(), fmt.Sprintf("%.300q", t.name)
 	if need == Any {
 		what = "has no permission"

@@ -53,7 +53,7 @@ func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *ht
 	defer func() { c.End(err) }()
 	c.request = map[string]any{"path": clip(r.URL.Path)}
 	if err == nil && c.rule.kind == kindLog {
-		err = c.applyRule(r.Context(), target{name: r.PathValue(c.rule.fields[0])})
+		err = c.applyRule(r.Context(), c.rule.targetIn(r))
 	}
 	if err != nil {
 		refuse(w, err)

@@ -42,6 +42,8 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.FilterService/FilterEntries": onLog(Read, "log", "log_id"),
 
+	"wpd.log.v1.PrefixService/ReadPrefix": onPrefix(Read, "prefix"),
+
 	"wpd.log.v1.CursorService/OpenCursor":   onLog(Read, "log", "log_id"),
 	"wpd.log.v1.CursorService/CommitCursor": onLog(Read, "log", "log_id"),
 	"wpd.log.v1.CursorService/SetCursor":    onLog(Read, "log", "log_id"), // and Trim for a holding cursor
@@ -217,6 +219,7 @@ type rule struct {
 	kind   ruleKind
 	need   Permission // any one of these
 	fields []string   // that may name the log
+	prefix bool     // the field has a prefix of names: see onPrefix
 	waits  bool
 }
 
