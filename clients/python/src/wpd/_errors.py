@@ -1,0 +1,123 @@
+"""The library's errors, and how they follow from a failed call."""
+
+from ._generated import pb
+
+
+class WpdError(Exception):
+    """The base of all errors but those for a wrong argument, which are TypeError and ValueError."""
+
+
+class UnavailableError(WpdError):
+    """No node has served the call within the client's timeout. The call has changed nothing."""
+
+
+class UnknownOutcomeError(WpdError):
+    """The call may have taken effect, or may still. To repeat an append can store its entries twice."""
+
+
+class DataLossError(WpdError):
+    """The entries from from_lsn to before to_lsn cannot be read. Both are 0 for a damaged snapshot."""
+
+    from_lsn: int = 0
+    to_lsn: int = 0
+    resume: str = ""
+    """For a read of a prefix, the position after the lost entries."""
+
+
+class RefusedError(WpdError):
+    """The call has changed nothing, and never will. The reason is a word such as "LIMIT"."""
+
+    reason: str = ""
+
+
+class NotFoundError(RefusedError):
+    """There is no such log or cursor."""
+
+
+class ExistsError(RefusedError):
+    """A log has that name already."""
+
+
+class DeletedError(RefusedError):
+    """The log was deleted. A new log of the same name is another log."""
+
+
+class FencedError(RefusedError):
+    """A newer writer, or a newer reader of the cursor, has taken over."""
+
+
+class TailMismatchError(RefusedError):
+    """The log's tail is not the expected one, but tail."""
+
+    tail: int = 0
+
+
+class TrimmedError(RefusedError):
+    """The position is trimmed. The log begins at first_lsn."""
+
+    first_lsn: int = 0
+
+
+_REFUSALS: dict[str, type[RefusedError]] = {
+    "NOT_FOUND": NotFoundError,
+    "EXISTS": ExistsError,
+    "DELETED": DeletedError,
+    "FENCED": FencedError,
+    "TAIL": TailMismatchError,
+    "TRIMMED": TrimmedError,
+}
+_BROKEN_CODES = {"UNAVAILABLE", "UNKNOWN", "INTERNAL", "CANCELLED", "DEADLINE_EXCEEDED"}
+# gRPC has no status of its own for a call that it never sent. If these texts change, such a call counts as unknown.
+_UNSENT_PREFIXES = ("failed to connect to all addresses", "DNS resolution failed", "errors resolving")
+
+
+def refusal(reason: str, message: str) -> RefusedError:
+    error = _REFUSALS.get(reason, RefusedError)(message)
+    error.reason = reason
+    return error
+
+
+class Failure(Exception):
+    """A call that has ended with another status than OK. It never reaches the user."""
+
+    def __init__(self, code: str, message: str, trailers: dict[str, str | bytes]) -> None:
+        super().__init__(message)
+        self.code = code
+        self.reason = str(trailers.get("wpd-reason", "")).removeprefix("UNSPECIFIED")
+        encoded = trailers.get("wpd-error-bin")
+        self.detail = pb.Error.FromString(encoded) if isinstance(encoded, bytes) else pb.Error()
+
+    @property
+    def broken(self) -> bool:
+        """Whether the same call may succeed later, or at another node."""
+        return self.code in _BROKEN_CODES or self.reason in ("MOVED", "ELSEWHERE")
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether the call may have taken effect."""
+        unsent = self.code == "UNAVAILABLE" and str(self).startswith(_UNSENT_PREFIXES)
+        return self.reason in ("", "UNCERTAIN", "MOVED", "STORED") and not unsent
+
+    def to_error(self, what: str) -> WpdError:
+        """Returns the error for a failure that is final."""
+        message = f"{what}: {self}"
+        if not self.reason:
+            return WpdError(f"{message} (gRPC status {self.code})")
+        if self.reason == "DATA_LOSS":
+            loss = DataLossError(message)
+            loss.from_lsn = self.detail.from_
+            loss.to_lsn = self.detail.to
+            loss.resume = self.detail.resume
+            return loss
+        error = refusal(self.reason, message)
+        if isinstance(error, TailMismatchError):
+            error.tail = self.detail.tail
+        if isinstance(error, TrimmedError):
+            error.first_lsn = self.detail.first
+        return error
+
+
+def unknown_outcome(cause: BaseException) -> UnknownOutcomeError:
+    error = UnknownOutcomeError(f"the outcome is unknown: {cause}")
+    error.__cause__ = cause
+    return error

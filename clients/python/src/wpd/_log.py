@@ -1,0 +1,178 @@
+"""The handle of a log."""
+
+import functools
+import uuid
+from collections.abc import AsyncIterable, Iterable
+from typing import Literal
+
+from . import _checks as check
+from . import _snapshot
+from ._encoding import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, messages
+from ._errors import refusal
+from ._generated import calls, pb
+from ._nodes import Nodes
+from ._queue import Queue
+from ._reader import Reader
+from ._runtime import Opening
+from ._session import Session
+from ._snapshot import Snapshot, Source
+from ._values import AppendResult, Cursor, LogInfo, NewEntry, Position, log_info
+from ._writer import Writer
+
+Start = Literal["earliest", "tail"] | int | Position
+
+BUFFER_BYTES = 64 << 20
+VALUE_BYTES = 64 << 20
+_PRIMARY = "wpd-primary"  # Exclusive writers fence each other anyway, so one name serves them all.
+
+
+class Log:
+    """One log. It is bound to the log's id, so it never reaches a later log of the same name."""
+
+    def __init__(self, nodes: Nodes, log: pb.Log, writers: set[Writer]) -> None:
+        self._nodes = nodes
+        self._writers = writers
+        self._epochs: dict[str, int] = {}  # of the cursors that this handle has opened
+        self.name = log.name
+        self.id = log.id
+
+    def __repr__(self) -> str:
+        return f"Log(name={self.name!r}, id={self.id})"
+
+    def _what(self, action: str) -> str:
+        return f"{action} log {self.name!r}"
+
+    def _place(self, name: str, where: int | Position) -> tuple[int, int]:
+        """Returns the LSN and the incarnation of an argument."""
+        if not isinstance(where, Position):
+            return check.integer(name, where), 0
+        if where.log_id != self.id:
+            raise refusal("DELETED", f"{name} is a position in the log with id {where.log_id}, but log {self.name!r} has id {self.id}")
+        return where.next_lsn, where.incarnation
+
+    async def info(self) -> LogInfo:
+        """Describes the log."""
+        return log_info((await self._nodes.ask(self._what("describe"), calls.GET_LOG, pb.GetLogRequest(id=self.id))).log)
+
+    async def tail(self) -> int:
+        """Returns the LSN after all entries that were acknowledged before the call."""
+        request = pb.GetTailRequest(log_id=self.id, level=pb.Level(linearizable=True))
+        return (await self._nodes.ask(self._what("get the tail of"), calls.GET_TAIL, request)).tail_lsn
+
+    async def trim(self, before_lsn: int) -> None:
+        """Removes the entries before an LSN."""
+        request = pb.TrimLogRequest(log_id=self.id, before_lsn=check.integer("before_lsn", before_lsn))
+        await self._nodes.change(self._what("trim"), calls.TRIM_LOG, request)
+
+    async def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry]) -> AppendResult:
+        """Stores all entries if the first gets the expected LSN, and otherwise raises TailMismatchError."""
+        tail, incarnation = self._place("expected_tail", expected_tail)
+        request = pb.AppendIfRequest(log=self.name, if_log_id=self.id, if_tail=tail, incarnation=incarnation, id=uuid.uuid4().hex)
+        request.entries.extend(messages(entries, BATCH_ENTRIES_MAX))
+        check.integer("the size of the entries", request.ByteSize(), high=BATCH_BYTES_MAX)
+        response = await self._nodes.change(self._what("append to"), calls.APPEND_IF, request, final=["TAIL"])
+        return AppendResult(response.from_lsn, response.to_lsn)
+
+    def writer(
+        self, *, producer: str | None = None, term: int | None = None, stop_on_error: bool = False, max_buffer_bytes: int = BUFFER_BYTES
+    ) -> Opening[Writer]:
+        """Opens a writer.
+
+        A producer's name fences earlier writers of that name, and the log counts its entries: see Writer.stored. A term
+        fences all other writers, unless the log has seen a higher one. With stop_on_error, no entry is stored after a refused one.
+        """
+        opening = pb.StreamOpen(log_id=self.id)
+        if term is not None:
+            opening.term = check.integer("term", term)
+            opening.producer = _PRIMARY
+        if producer is not None:
+            opening.producer = check.text("producer", producer, 255)
+        queue = Queue(self._nodes.runtime.event, check.integer("max_buffer_bytes", max_buffer_bytes))
+        session = Session(self._nodes, self._what("append to"), opening, queue, stop_on_error=stop_on_error)
+
+        async def start() -> Writer:
+            return Writer(self._nodes, queue, session, await session.start(), self._writers)
+
+        return Opening(start())
+
+    def read(
+        self,
+        start: Start = "earliest",
+        *,
+        to: int | None = None,
+        follow: bool = False,
+        linearizable: bool = False,
+        cursor: str | None = None,
+        max_value_bytes: int = VALUE_BYTES,
+    ) -> Reader:
+        """Returns the entries from start to before the LSN to, or to the tail. With follow, it waits at the tail.
+
+        A linearizable read has all entries that were acknowledged before it. With a cursor, the read starts where that is,
+        and fences the cursor's earlier readers. A new cursor is created at start.
+        """
+        request = pb.ReadEntriesRequest(log_id=self.id, follow=follow, large_values=True, level=pb.Level(linearizable=linearizable))
+        if start in ("earliest", "tail"):
+            request.from_ = pb.READ_FROM_TAIL if start == "tail" else pb.READ_FROM_EARLIEST
+        elif isinstance(start, str):
+            raise ValueError(f'start must be "earliest", "tail", an LSN or a Position, not {start!r}')
+        else:
+            request.from_ = pb.READ_FROM_LSN
+            request.value, request.level.incarnation = self._place("start", start)
+        if to is not None:
+            request.to_lsn = check.integer("to", to, low=max(request.value, 1))
+        open_cursor = None
+        if cursor is not None:
+            creation = pb.CursorStart(from_=request.from_, value=request.value)
+            open_cursor = functools.partial(self._open_cursor, check.cursor_name(cursor), creation)
+            request.level.incarnation = 0
+        return Reader(self._nodes, self._what("read"), request, check.integer("max_value_bytes", max_value_bytes, low=0), open_cursor)
+
+    async def _open_cursor(self, name: str, start: pb.CursorStart) -> int:
+        request = pb.OpenCursorRequest(log_id=self.id, name=name, start=start)
+        cursor = (await self._nodes.ask(self._what(f"open cursor {name!r} of"), calls.OPEN_CURSOR, request)).cursor
+        self._epochs[name] = cursor.epoch
+        return cursor.next_lsn
+
+    async def get_cursor(self, name: str) -> Cursor:
+        """Returns where a cursor is, and fences no reader."""
+        request = pb.GetCursorRequest(log_id=self.id, name=check.cursor_name(name))
+        cursor = (await self._nodes.ask(self._what(f"get cursor {name!r} of"), calls.GET_CURSOR, request)).cursor
+        return Cursor(cursor.next_lsn, cursor.lag)
+
+    async def commit_cursor(self, name: str, position: int | Position) -> None:
+        """Moves a cursor forward. It raises FencedError if the cursor was opened elsewhere since this handle has opened it."""
+        lsn, incarnation = self._place("position", position)
+        if check.cursor_name(name) not in self._epochs:
+            await self._open_cursor(name, pb.CursorStart(from_=pb.READ_FROM_EARLIEST))
+        request = pb.CommitCursorRequest(log_id=self.id, name=name, epoch=self._epochs[name], next_lsn=lsn, incarnation=incarnation)
+        await self._nodes.change(self._what(f"commit cursor {name!r} of"), calls.COMMIT_CURSOR, request)
+
+    async def delete_cursor(self, name: str) -> None:
+        """Removes a cursor."""
+        request = pb.DeleteCursorRequest(log_id=self.id, name=check.cursor_name(name))
+        await self._nodes.remove(self._what(f"delete cursor {name!r} of"), calls.DELETE_CURSOR, request)
+        self._epochs.pop(name, None)
+
+    async def save_snapshot(
+        self,
+        source: Source | AsyncIterable[bytes],
+        position: int | Position,
+        *,
+        writer: Writer | None = None,
+        trim: bool = False,
+        keep: int = 1,
+    ) -> None:
+        """Stores the state that results from the entries before position, whole or not at all.
+
+        The save is refused once the exclusive writer is fenced. The log keeps so many snapshots, and trim removes the
+        entries before the oldest of them.
+        """
+        head = pb.WriteSnapshotRequest(log_id=self.id, trim=trim, keep=check.integer("keep", keep, high=8))
+        head.next_lsn, head.incarnation = self._place("position", position)
+        if writer is not None:
+            head.generation = check.instance("writer", writer, Writer)._generation_in(self.id)
+        await _snapshot.save(self._nodes, self._what("save a snapshot of"), head, source)
+
+    def read_snapshot(self) -> Opening[Snapshot]:
+        """Opens the newest snapshot."""
+        return Opening(Snapshot(self._nodes, self._what("read the snapshot of"), self.id)._open())

@@ -1,0 +1,289 @@
+"""A writer's entries, from their submission to their verdicts. It makes no calls."""
+
+import collections
+import threading
+from collections.abc import Callable
+
+from ._encoding import BATCH_ENTRIES_MAX, encode_batch
+from ._errors import Failure, UnknownOutcomeError, WpdError, refusal, unknown_outcome
+from ._runtime import Event
+
+UNANSWERED_MAX = 64  # the log remembers the LSNs of so many batches
+BATCH_BYTES = 256 << 10
+ENTRY_OVERHEAD = 64  # about what Python needs for an entry besides its bytes
+
+# With these reasons, a stream has stored nothing after the error's last_sequence.
+_CERTAIN_REASONS = ("FENCED", "DELETED", "NOT_FOUND", "UNKNOWN_PRODUCER")
+
+
+class Batch:
+    """Entries that are stored together. Once done is set, it has an LSN, an error, or pieces that have taken its place."""
+
+    __slots__ = ("atomic", "cost", "done", "entries", "error", "lsn", "pieces", "reported", "sequence")
+
+    def __init__(self, entries: list[bytes], done: Event, *, atomic: bool = False) -> None:
+        self.entries = entries
+        self.cost = cost_of(entries)
+        self.atomic = atomic  # it must not be split
+        self.sequence = 0  # given at the first send
+        self.done = done
+        self.lsn = 0
+        self.error: WpdError | None = None
+        self.reported = False  # the user has got the error
+        self.pieces: list[Batch] = []
+
+    async def lsn_at(self, index: int) -> int:
+        await self.done.wait()
+        if self.pieces:
+            return await self.pieces[index].lsn_at(0)
+        if self.error:
+            self.reported = True
+            raise self.error.with_traceback(None)
+        return self.lsn + index
+
+    async def wait(self) -> None:
+        await self.done.wait()
+        if self.pieces:
+            await self.pieces[-1].wait()
+
+
+def cost_of(entries: list[bytes]) -> int:
+    return sum(map(len, entries)) + ENTRY_OVERHEAD * len(entries)
+
+
+class Queue:
+    """Safe for threads. Batches get their verdicts in order, and a batch that was sent stays unchanged until the log refuses it."""
+
+    def __init__(self, event: Callable[[], Event], cost_max: int) -> None:
+        self._event = event
+        self._cost_max = cost_max
+        self._lock = threading.Lock()  # never held across an await
+        self._batches: collections.deque[Batch] = collections.deque()  # those without a verdict
+        self._open: Batch | None = None  # the last of them, while it takes more entries
+        self._cost = 0
+        self._waiting: collections.deque[Event] = collections.deque()  # for room, in the order of their calls
+        self._failed: list[Batch] = []  # since the last flush
+        self._sender: Event | None = None  # wakes the sender of the present stream
+        self._sent = 0  # how many of the batches that stream has
+        self._next_sequence = 1
+        self._stored = 0  # the log has the entries up to this sequence
+        self._sent_earlier = 0  # earlier streams have got the entries up to this sequence
+        self._resent = 0  # no new batch is sent until the batches up to this sequence are answered
+        self._refusal: WpdError | None = None  # for all new entries
+        self._stop: WpdError | None = None  # the refusal at which the queue has stopped
+
+    @property
+    def idle(self) -> bool:
+        return not self._batches
+
+    def offer(self, entry: bytes) -> tuple[Batch, int] | None:
+        """Adds an entry to the open batch, if it fits there and need not wait. This is the path of most entries."""
+        cost = len(entry) + ENTRY_OVERHEAD
+        with self._lock:
+            batch = self._open
+            if batch is None or self._waiting or self._cost + cost > self._cost_max:
+                return None
+            index = len(batch.entries)
+            if batch.cost + cost > BATCH_BYTES or index == BATCH_ENTRIES_MAX:
+                return None
+            self._cost += cost
+            batch.cost += cost
+            batch.entries.append(entry)
+        return batch, index
+
+    async def add(self, entries: list[bytes], *, atomic: bool) -> tuple[Batch, int]:
+        """Waits for room, and adds the entries. If the wait is cancelled, they are not added."""
+        turn: Event | None = None
+        try:
+            while True:
+                with self._lock:
+                    if self._refusal:
+                        raise self._refusal.with_traceback(None)
+                    first_in_line = not self._waiting or self._waiting[0] is turn
+                    fits = self._cost + cost_of(entries) <= self._cost_max or not self._batches
+                    if first_in_line and fits:
+                        return self._add_locked(entries, atomic)
+                    if turn is None:
+                        turn = self._event()
+                        self._waiting.append(turn)
+                    turn.clear()
+                await turn.wait()
+        finally:
+            if turn:
+                with self._lock:
+                    self._waiting.remove(turn)
+                    self._wake_waiting_locked()
+
+    def _add_locked(self, entries: list[bytes], atomic: bool) -> tuple[Batch, int]:
+        cost = cost_of(entries)
+        self._cost += cost
+        batch = None if atomic else self._open
+        if batch and batch.cost + cost <= BATCH_BYTES and len(batch.entries) < BATCH_ENTRIES_MAX:
+            batch.cost += cost
+            batch.entries += entries
+            return batch, len(batch.entries) - 1
+        batch = Batch(entries, self._event(), atomic=atomic)
+        self._open = None  # Ctrl-C between these steps must not leave an earlier batch open
+        self._batches.append(batch)
+        self._open = None if atomic else batch
+        self._wake_sender_locked()
+        return batch, 0
+
+    def _wake_waiting_locked(self) -> None:
+        if self._waiting:
+            self._waiting[0].set()
+
+    def _wake_sender_locked(self) -> None:
+        if self._sender and self._sent < min(len(self._batches), UNANSWERED_MAX):
+            self._sender.set()
+
+    async def flush(self) -> None:
+        """Waits for the verdicts of all batches so far, and raises the first error that the user has not got."""
+        with self._lock:
+            last = self._batches[-1] if self._batches else None
+            self._wake_sender_locked()
+        if last:
+            await last.wait()
+        with self._lock:
+            failed = self._failed
+            self._failed = []
+        for batch in failed:
+            if batch.error and not batch.reported:
+                raise batch.error.with_traceback(None)
+
+    def attach(self, sender: Event, last_sequence: int, *, resumed: bool) -> None:
+        """Gives all batches to a stream that has just opened."""
+        with self._lock:
+            if not resumed:
+                self._next_sequence = last_sequence + 1
+                self._resent = 0
+            self._stored = last_sequence
+            self._sent_earlier = self._next_sequence - 1
+            self._sender = sender
+            self._sent = 0
+            self._wake_sender_locked()
+
+    def detach(self) -> None:
+        with self._lock:
+            self._sender = None
+
+    def take(self, sender: Event) -> bytes | None:
+        """Returns the next request for a stream, if one may be sent."""
+        with self._lock:
+            if sender is not self._sender or self._sent >= min(len(self._batches), UNANSWERED_MAX):
+                return None
+            batch = self._batches[self._sent]
+            if not batch.sequence:
+                if 0 < self._batches[0].sequence <= self._resent:
+                    return None
+                batch.sequence = self._next_sequence
+                self._next_sequence += len(batch.entries)
+            if batch is self._open:
+                self._open = None
+            self._sent += 1
+            entries = batch.entries
+        return encode_batch(batch.sequence, entries)
+
+    def answer(self, sequence: int, lsn: int) -> None:
+        with self._lock:
+            if not self._sent or self._batches[0].sequence != sequence:
+                raise WpdError(f"the node has answered sequence {sequence}, which is not that of the oldest unanswered batch")
+            self._sent -= 1
+            self._decide_locked(self._batches.popleft(), lsn, None if lsn else _lsn_lost("the log no longer remembers it"))
+            self._wake_sender_locked()
+
+    def _decide_locked(self, batch: Batch, lsn: int, error: WpdError | None) -> None:
+        batch.lsn = lsn
+        batch.error = error
+        batch.entries = []  # receipts keep the batch
+        if error:
+            while self._failed and self._failed[-1].reported:
+                self._failed.pop()
+            self._failed.append(batch)
+        self._cost -= batch.cost
+        batch.done.set()
+        self._wake_waiting_locked()
+
+    def refuse(self, last_sequence: int, error: WpdError, *, stop: bool) -> None:
+        """Handles the refusal of the batch after last_sequence. The later ones are not stored, and get new sequences.
+
+        The earlier ones are stored. They are sent again for their LSNs, and before any other, because a second refusal
+        would make the log forget them. A batch of several appends is sent again in pieces, so that only the bad one fails.
+        """
+        with self._lock:
+            self._stored = last_sequence
+            self._resent = last_sequence
+            self._next_sequence = last_sequence + 1
+            index = next((i for i, batch in enumerate(self._batches) if batch.sequence == last_sequence + 1), None)
+            if index is None:
+                raise error
+            later = [self._batches.pop() for _ in range(len(self._batches) - index)][::-1]
+            for batch in later:
+                batch.sequence = 0
+            refused = later.pop(0)
+            if len(refused.entries) > 1 and not refused.atomic:
+                refused.pieces = [Batch([entry], self._event()) for entry in refused.entries]
+                refused.entries = []
+                refused.done.set()
+                self._batches += refused.pieces + later
+            elif stop:
+                stopped = refusal("STOPPED", f"the writer has stopped at an earlier entry: {error}")
+                self._refuse_new_locked(stopped)
+                self._stop = error
+                self._decide_locked(refused, 0, error)
+                for batch in later:
+                    self._decide_locked(batch, 0, stopped)
+            else:
+                self._decide_locked(refused, 0, error)
+                self._batches += later
+
+    @property
+    def stopped(self) -> WpdError | None:
+        """The refusal at which the queue has stopped, once the batches before it have their answers."""
+        return None if self._batches else self._stop
+
+    def refuse_new(self, error: WpdError) -> None:
+        with self._lock:
+            self._refuse_new_locked(error)
+
+    def _refuse_new_locked(self, error: WpdError) -> None:
+        self._open = None
+        self._refusal = self._refusal or error
+        self._wake_waiting_locked()
+
+    def restart(self, failure: Failure) -> bool:
+        """Prepares the batches for a new producer, unless the old one may have stored any."""
+        with self._lock:
+            if any(self._may_be_stored(batch, failure) for batch in self._batches):
+                return False
+            for batch in self._batches:
+                batch.sequence = 0
+            return True
+
+    def _may_be_stored(self, batch: Batch, failure: Failure | None) -> bool:
+        if not batch.sequence:
+            return False
+        if failure is None or failure.reason not in _CERTAIN_REASONS or not failure.detail.HasField("last_sequence"):
+            return True
+        return batch.sequence <= max(self._sent_earlier, failure.detail.last_sequence)
+
+    def end(self, error: WpdError, failure: Failure | None = None) -> None:
+        """Gives each batch its verdict. failure is that of the stream which has got the batches, if error follows from it."""
+        with self._lock:
+            self._sender = None
+            self._sent = 0
+            self._refuse_new_locked(error)
+            stored = max(self._stored, failure.detail.last_sequence if failure else 0)
+            while self._batches:
+                batch = self._batches.popleft()
+                verdict = error
+                if 0 < batch.sequence <= stored:
+                    verdict = _lsn_lost(str(error))
+                    verdict.__cause__ = error
+                elif self._may_be_stored(batch, failure):
+                    verdict = unknown_outcome(error)
+                self._decide_locked(batch, 0, verdict)
+
+
+def _lsn_lost(cause: str) -> UnknownOutcomeError:
+    return UnknownOutcomeError(f"the entry is stored, but its LSN is unknown: {cause}")

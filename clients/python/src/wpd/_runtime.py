@@ -1,0 +1,343 @@
+"""What differs between the two forms of the library: how to call gRPC, wait and run in the background.
+
+All other code is written once, as coroutines. Those of Blocking block their thread and never suspend, so run() can
+complete them without an event loop, in the caller's own thread.
+"""
+
+import asyncio
+import contextlib
+import queue
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+import grpc
+
+from ._errors import Failure
+from ._method import Method, Request, Response
+
+T = TypeVar("T")
+Closable = TypeVar("Closable", bound=contextlib.AbstractAsyncContextManager[Any])
+
+
+@dataclass
+class Node:
+    address: str
+    channel: Any
+    metadata: tuple[tuple[str, str], ...]
+
+
+class Event(ABC):
+    @abstractmethod
+    def set(self) -> None: ...
+
+    @abstractmethod
+    def clear(self) -> None: ...
+
+    @abstractmethod
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Returns False if the timeout has passed first."""
+
+
+class Stream(ABC, Generic[Response]):
+    """The responses of a call. The caller must close it, which cancels the call."""
+
+    @abstractmethod
+    async def receive(self) -> Response | None:
+        """Returns None once the call has ended with OK, and raises Failure after any other end."""
+
+    @abstractmethod
+    async def trailers(self) -> dict[str, str | bytes]: ...
+
+    @abstractmethod
+    def close(self) -> None: ...
+
+
+class Runtime(ABC):
+    """Each call raises Failure unless it ends with OK."""
+
+    grpc: Any  # the module that makes channels
+    event: Callable[[], Event]
+
+    @abstractmethod
+    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response: ...
+
+    @abstractmethod
+    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]: ...
+
+    @abstractmethod
+    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
+        """Iterates in the caller's thread or task. An error of the iterator cancels the call."""
+
+    @abstractmethod
+    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
+        """Iterates over the encoded requests in the background."""
+
+    @abstractmethod
+    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
+        """Runs work in the background. The caller must keep the result until the work has ended."""
+
+    @abstractmethod
+    async def close(self, node: Node) -> None: ...
+
+    @abstractmethod
+    async def let_others_run(self) -> None: ...
+
+
+def _stub(kind: Any, method: Method[Request, Response]) -> Any:
+    return kind(method.path, method.request.SerializeToString, method.response.FromString)
+
+
+def _failure(error: Any) -> Failure:
+    return Failure(error.code().name, error.details() or "", dict(tuple(error.trailing_metadata() or ())))
+
+
+def _cancelled() -> Failure:
+    return Failure("CANCELLED", "the call was cancelled", {})
+
+
+def run(work: Coroutine[Any, Any, T]) -> T:
+    """Completes a coroutine that waits only through Blocking."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    work.close()
+    raise RuntimeError("the blocking client cannot await: use wpd.aio.connect")
+
+
+def iterate(items: AsyncIterator[T]) -> Iterator[T]:
+    """Iterates like run()."""
+
+    async def step() -> T:
+        return await anext(items)
+
+    with contextlib.suppress(StopAsyncIteration):
+        while True:
+            yield run(step())
+
+
+class Opening(Generic[Closable]):
+    """The result of an asyncio call that opens something. Await it, or enter it with "async with"."""
+
+    def __init__(self, opening: Coroutine[Any, Any, Closable]) -> None:
+        self._opening = opening
+
+    def __await__(self) -> Generator[Any, None, Closable]:
+        return self._opening.__await__()
+
+    async def __aenter__(self) -> Closable:
+        self._opened = await self._opening
+        return self._opened
+
+    async def __aexit__(self, *exception: Any) -> None:
+        await self._opened.__aexit__(*exception)
+
+
+def is_interrupt(error: BaseException | None) -> bool:
+    """Reports whether a block is left by Ctrl-C or a cancellation, so that its cleanup must not wait for a node."""
+    return isinstance(error, KeyboardInterrupt | asyncio.CancelledError)
+
+
+class _ThreadEvent(Event):
+    def __init__(self) -> None:
+        self._event = threading.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    def clear(self) -> None:
+        self._event.clear()
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        return self._event.wait(timeout)
+
+
+class _BlockingStream(Stream[Response]):
+    def __init__(self, call: Any) -> None:
+        self._call = call
+
+    async def receive(self) -> Response | None:
+        try:
+            return next(self._call, None)
+        except grpc.RpcError as error:
+            raise _failure(error) from None
+
+    async def trailers(self) -> dict[str, str | bytes]:
+        return dict(self._call.trailing_metadata() or ())
+
+    def close(self) -> None:
+        self._call.cancel()
+
+
+class Blocking(Runtime):
+    grpc = grpc
+    event = _ThreadEvent
+
+    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response:
+        try:
+            response: Response = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata)
+        except grpc.RpcError as error:
+            raise _failure(error) from None
+        return response
+
+    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
+        return _BlockingStream(_stub(node.channel.unary_stream, method)(request, metadata=node.metadata))
+
+    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
+        outbox: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
+        wanted = threading.Semaphore(0)
+
+        def take() -> Request | None:
+            wanted.release()
+            return outbox.get()
+
+        call = _stub(node.channel.stream_unary, method).future(iter(take, None), metadata=node.metadata)
+        call.add_done_callback(lambda _: wanted.release())
+        try:
+            async for request in requests:
+                wanted.acquire()
+                if call.done():
+                    break
+                outbox.put(request)
+            outbox.put(None)
+            response: Response = call.result()
+        except grpc.RpcError as error:
+            raise _failure(error) from None
+        finally:
+            call.cancel()
+            outbox.put(None)
+        return response
+
+    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
+        stub = node.channel.stream_stream(method.path, None, method.response.FromString)
+        return _BlockingStream(stub(iterate(requests), metadata=node.metadata))
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
+        thread = threading.Thread(target=run, args=[work], name="wpd", daemon=True)
+        thread.start()
+        return thread
+
+    async def close(self, node: Node) -> None:
+        node.channel.close()
+
+    async def let_others_run(self) -> None:
+        """Does nothing, because threads are preempted."""
+
+
+class _AsyncEvent(Event):
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    def clear(self) -> None:
+        self._event.clear()
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        if timeout is None:
+            return await self._event.wait()
+        # Before Python 3.12, asyncio.wait_for can swallow a cancellation.
+        waiter = asyncio.ensure_future(self._event.wait())
+        try:
+            await asyncio.wait([waiter], timeout=timeout)
+        finally:
+            waiter.cancel()
+        return self._event.is_set()
+
+
+class _AsyncStream(Stream[Response]):
+    def __init__(self, call: Any, calls: set["_AsyncStream[Any]"]) -> None:
+        self._call = call
+        self._calls = calls
+        self._cancelled = False
+        self.sender: asyncio.Task[None] | None = None
+        calls.add(self)
+
+    async def outcome(self, operation: Any) -> Any:
+        """Awaits an operation of the call."""
+        try:
+            return await operation
+        except asyncio.CancelledError:
+            # grpc.aio raises it for a cancelled call too, although the task goes on. Python 3.10 cannot tell the two apart.
+            task_cancelled = getattr(asyncio.current_task(), "cancelling", int)()
+            if self._cancelled and not task_cancelled:
+                raise _cancelled() from None
+            raise
+        except grpc.RpcError as error:
+            failure = _failure(error)
+        # If a write meets the end of the call, grpc.aio reports INTERNAL until the node's own status has replaced that.
+        for _ in range(50):
+            if failure.code != "INTERNAL" or failure.reason:
+                break
+            await asyncio.sleep(0.01)
+            failure = Failure((await self._call.code()).name, await self._call.details(), await self.trailers())
+        raise failure
+
+    async def send_all(self, requests: AsyncIterator[Any]) -> None:
+        async for request in requests:
+            try:
+                await self._call.write(request)
+            except (grpc.RpcError, asyncio.InvalidStateError):
+                return  # The call has ended, and its status says why.
+        with contextlib.suppress(grpc.aio.InternalError):  # the same
+            await self._call.done_writing()
+
+    async def receive(self) -> Response | None:
+        response = await self.outcome(self._call.read())
+        return None if response is grpc.aio.EOF else response
+
+    async def trailers(self) -> dict[str, str | bytes]:
+        return dict(tuple(await self._call.trailing_metadata() or ()))
+
+    def close(self) -> None:
+        self._cancelled = True
+        self._calls.discard(self)
+        self._call.cancel()
+        if self.sender:
+            self.sender.cancel()
+
+
+class Asyncio(Runtime):
+    grpc = grpc.aio
+    event = _AsyncEvent
+
+    def __init__(self) -> None:
+        self._calls: set[_AsyncStream[Any]] = set()
+
+    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response:
+        call = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata)
+        with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
+            response: Response = await stream.outcome(call)
+        return response
+
+    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
+        return _AsyncStream(_stub(node.channel.unary_stream, method)(request, metadata=node.metadata), self._calls)
+
+    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
+        call = _stub(node.channel.stream_unary, method)(metadata=node.metadata)
+        with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
+            await stream.outcome(stream.send_all(requests))
+            response: Response = await stream.outcome(call)
+        return response
+
+    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
+        call = node.channel.stream_stream(method.path, None, method.response.FromString)(metadata=node.metadata)
+        stream: _AsyncStream[Response] = _AsyncStream(call, self._calls)
+        stream.sender = asyncio.create_task(stream.send_all(requests))
+        return stream
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
+        return asyncio.create_task(work)
+
+    async def close(self, node: Node) -> None:
+        for call in list(self._calls):
+            call.close()
+        await node.channel.close()
+
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)

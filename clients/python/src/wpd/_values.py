@@ -1,0 +1,139 @@
+"""The values that calls take and return."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+from . import _checks as check
+from ._generated import pb
+
+KEY_HEADER = "kafka.key"
+Headers = Mapping[str, bytes] | Iterable[tuple[str, bytes]]
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+
+
+@dataclass(frozen=True, kw_only=True)
+class TLS:
+    """Certificates and keys as PEM. Without ca, gRPC's default authorities are trusted."""
+
+    ca: bytes | None = None
+    cert: bytes | None = None
+    key: bytes | None = field(default=None, repr=False)
+    server_name: str | None = None
+
+
+@dataclass(frozen=True)
+class Position:
+    """Where to go on in a log. Store all three numbers: they reveal that the log was replaced, or has lost entries."""
+
+    log_id: int
+    next_lsn: int
+    incarnation: int
+
+    def __post_init__(self) -> None:
+        check.integer("log_id", self.log_id)
+        check.integer("next_lsn", self.next_lsn)
+        check.integer("incarnation", self.incarnation, low=0)
+
+
+@dataclass(frozen=True)
+class LogInfo:
+    """A log has the LSNs from first_lsn to before tail_lsn."""
+
+    name: str
+    id: int
+    first_lsn: int
+    tail_lsn: int
+
+
+@dataclass(frozen=True)
+class Cursor:
+    """A consumer's position, and how many LSNs lie between it and the tail."""
+
+    next_lsn: int
+    lag: int
+
+
+@dataclass(frozen=True)
+class AppendResult:
+    """The entries have the LSNs from from_lsn to before to_lsn."""
+
+    from_lsn: int
+    to_lsn: int
+
+
+@dataclass(frozen=True)
+class NewEntry:
+    """An entry to append, for the calls that take several. Plain bytes do for one without a key or headers."""
+
+    data: bytes
+    key: bytes | None = None
+    headers: Headers = ()
+
+
+class Entry:
+    """An entry that was read."""
+
+    # All but data is decoded on demand, because the work for each entry limits the speed of a replay.
+    __slots__ = ("_message", "data")
+
+    def __init__(self, message: pb.Entry) -> None:
+        self._message = message
+        self.data: bytes = message.data
+
+    @property
+    def lsn(self) -> int:
+        return self._message.lsn
+
+    @property
+    def time(self) -> datetime:
+        """When the entry was appended, in UTC."""
+        return _EPOCH + timedelta(microseconds=self._message.time_micros)
+
+    @property
+    def key(self) -> bytes | None:
+        return next((header.value for header in self._message.headers if header.key == KEY_HEADER), None)
+
+    @property
+    def headers(self) -> list[tuple[str, bytes]]:
+        """The headers in order, without the one that holds the key."""
+        headers = [(h.key or h.binary_key.decode(errors="surrogateescape"), h.value) for h in self._message.headers]
+        key = self.key
+        if key is not None:
+            headers.remove((KEY_HEADER, key))
+        return headers
+
+    def __repr__(self) -> str:
+        return f"Entry(lsn={self.lsn}, key={self.key!r}, headers={self.headers!r}, data={self.data!r})"
+
+    def __getstate__(self) -> dict[str, Any]:
+        # pickle cannot import the message's class.
+        return {"_message": self._message.SerializeToString(), "data": self.data}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        for name, value in state.items():
+            setattr(self, name, pb.Entry.FromString(value) if name == "_message" else value)
+
+
+class PrefixEntry(Entry):
+    """An entry with the name and the id of its log."""
+
+    __slots__ = ("log", "log_id")
+
+    def __init__(self, message: pb.Entry, log: str, log_id: int) -> None:
+        self._message = message
+        self.data = message.data
+        self.log = log
+        self.log_id = log_id
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**super().__getstate__(), "log": self.log, "log_id": self.log_id}
+
+    def __repr__(self) -> str:
+        return f"PrefixEntry(log={self.log!r}, {super().__repr__().removeprefix('Entry(')}"
+
+
+def log_info(log: pb.Log) -> LogInfo:
+    return LogInfo(log.name, log.id, log.first_lsn, log.tail_lsn)
