@@ -37,7 +37,7 @@ func (t *trial) beginPair(clientOptions fields) *pair {
 }
 
 func (p *pair) startAppends() {
-	more := numbered(decimal(len(p.data))+"+", 600, 1000)
+	more := numbered(decimal(len(p.data))+"+", 1100, 0)
 	p.data = append(p.data, more...)
 	p.t.send(p.writer, "append", fields{"entries": entriesOf(more...)})
 }

@@ -76,7 +76,7 @@ func appendWithLostAnswers(t *trial) {
 	data := []string{"first"}
 	results := t.append(writer, data...)
 
-	more := numbered("batched", 1500, 1000)
+	more := numbered("batched", 1100, 0)
 	// More than one batch must be stored without an answer, or the writer does not pipeline.
 	t.loseAnswer(stored, t.tail(stored)+1001, writer, "append", fields{"entries": entriesOf(more...)})
 	t.store(stored, "between")

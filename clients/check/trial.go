@@ -247,6 +247,7 @@ func (t *trial) writerError(log object, options fields) *callError {
 func (t *trial) abandon(writer object) { t.try(writer, "close", nil) }
 
 // loseAnswer makes a call whose answers never arrive. It returns once the log has reached the tail, with all connections blocked.
+// A mute node grants no more credit for HTTP/2's flow control, so the call must send less than 32 KiB.
 func (t *trial) loseAnswer(log *wpd.Log, tail wpd.LSN, on object, op string, args fields) {
 	t.proxy.Mute()
 	t.send(on, op, args)
