@@ -105,7 +105,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 		err = p.start(func() {
 			defer end()
 			defer close(call.responses)
-			call.err = call.receive(life, in)
+			call.err = receiveAll(life, n, in, call.responses)
 			call.end = endOfRead(in, call.err)
 		})
 	}
@@ -138,15 +138,16 @@ func (st *filterStream) begin(ctx context.Context, c *conn) (logv1.FilterService
 	return in, first, err
 }
 
-func (c *filterCall) receive(ctx context.Context, in logv1.FilterService_FilterEntriesClient) error {
+// receiveAll passes on the responses of a call at a node, and returns why the call has ended.
+func receiveAll[T any](ctx context.Context, n *node, in grpc.ServerStreamingClient[T], responses chan<- *T) error {
 	for {
 		m, err := in.Recv()
 		if err != nil {
 			return err
 		}
-		c.used.node.silence.heard.Add(1)
+		n.silence.heard.Add(1)
 		select {
-		case c.responses <- m:
+		case responses <- m:
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
@@ -212,10 +213,7 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 	}
 	next, ordered := st.Position(), true
 	for _, e := range m.GetEntries() {
-		match := api.Match{Entry: fragment.Entry{Data: e.GetData()}, LSN: fragment.LSN(e.GetLsn()), Time: fragment.Micros(e.GetTimeMicros())}
-		for _, h := range e.GetHeaders() {
-			match.Headers = append(match.Headers, fragment.Header{Key: h.GetKey() + string(h.GetBinaryKey()), Value: h.GetValue()})
-		}
+		match := matchFrom(e)
 		page.Matches, ordered, next = append(page.Matches, match), ordered && match.LSN >= next, match.LSN+1
 	}
 	matched := page.Counts.Matched - st.counts.Matched
@@ -231,6 +229,14 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 		st.ended = st.r.Limit == 0
 	}
 	return page, nil
+}
+
+func matchFrom(e *logv1.Entry) api.Match {
+	match := api.Match{Entry: fragment.Entry{Data: e.GetData()}, LSN: fragment.LSN(e.GetLsn()), Time: fragment.Micros(e.GetTimeMicros())}
+	for _, h := range e.GetHeaders() {
+		match.Headers = append(match.Headers, fragment.Header{Key: h.GetKey() + string(h.GetBinaryKey()), Value: h.GetValue()})
+	}
+	return match
 }
 
 // callEnded reports whether the stream should resume with a new call. If not, err is the result for Next.

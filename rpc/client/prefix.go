@@ -3,11 +3,240 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"unicode/utf8"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
+// errNoPrefixReads marks the refusal of a node of an earlier release.
+var errNoPrefixReads = errors.New("too old to read a prefix: upgrade it")
+
+// prefixStream reads the logs under a prefix, from one call to the next. It implements prefixread.Stream.
+type prefixStream struct {
+	pool     *pool
+	r        prefixread.Request // From is a position once a node has answered, so a resumption never takes a new tail
+	call     *prefixCall        // nil: it has ended
+	outage   outage
+	started  bool // a node has answered
+	caughtUp bool // a page has said so; each call says it again
+	closed   bool
+}
+
+// prefixCall is one ReadPrefix call. A goroutine receives, so that Next can obey its context.
+type prefixCall struct {
+	used      credentials
+	cancel    context.CancelFunc
+	back      <-chan struct{} // as in stream
+	responses chan *logv1.ReadPrefixResponse
+	err       error // why responses is closed
+}
+
 // ReadPrefix implements prefixread.Reader.
-func (s calls) ReadPrefix(context.Context, prefixread.Request) (prefixread.Stream, error) {
-	return nil, errors.ErrUnsupported
+func (s calls) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
+	if err := prefixread.CheckPrefix(r.Prefix); err != nil {
+		return nil, err
+	}
+	if !utf8.ValidString(r.From) || len(r.From) > rpc.MessageBytesMax/2 { // it could not be sent
+		return nil, fmt.Errorf("%w: the position %.40q is malformed; want %s, %s or the position of a page",
+			api.ErrInvalid, r.From, prefixread.Earliest, prefixread.Tail)
+	}
+	st := &prefixStream{pool: s.pool, r: r}
+	if err := s.pool.attempt(ctx, anyNode, callTries, func(n *node) error { return st.open(ctx, n) }); err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+// open makes a call at a node or, if that one is too old, at another: a cluster has both kinds during an upgrade.
+func (st *prefixStream) open(ctx context.Context, first *node) error {
+	refusal := st.openAt(ctx, first)
+	if !errors.Is(refusal, errNoPrefixReads) {
+		return refusal
+	}
+	failure := refusal
+	for _, n := range st.pool.candidates() {
+		if n == first || n.foreign() {
+			continue
+		}
+		if err := n.greetQuickly(ctx); err != nil {
+			// The node that has served this stream may be restarting. A new stream knows of no such node.
+			if st.started {
+				failure = fmt.Errorf("%w: %v; %v", api.ErrUnavailable, refusal, err)
+			}
+			continue
+		}
+		switch err := st.openAt(ctx, n); {
+		case err == nil:
+			st.call.back = nil // home is too old, so a return to it would only lead here again
+			return nil
+		case errors.Is(err, errNoPrefixReads):
+		case errors.Is(err, api.ErrUnavailable):
+			failure = err
+		default:
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w: %v: %w", api.ErrUnavailable, failure, ctx.Err())
+	}
+	return failure
+}
+
+// openAt makes a call at a node, and waits for its first response as long as ctx allows.
+func (st *prefixStream) openAt(ctx context.Context, n *node) error {
+	conn, err := n.acquire()
+	if err != nil {
+		return err
+	}
+	p := st.pool
+	used := n.credentials(conn)
+	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
+	watched, unwatch := n.silence.watchRead(life)
+	end := func() {
+		cancel()
+		unwatch()
+		conn.release()
+	}
+	stop := context.AfterFunc(ctx, cancel)
+	n.silence.expect()
+	in, start, err := st.begin(watched, conn)
+	n.silence.settle()
+	if !stop() && err == nil {
+		err = ctx.Err()
+	}
+	n.noteOutcome(ctx, true, err)
+	if status.Code(err) == codes.Unimplemented {
+		err = fmt.Errorf("%w: the node at %s is %w", api.ErrInvalid, n.addr, errNoPrefixReads)
+	} else {
+		err = p.foreign(n, p.callError(ctx, err, false))
+	}
+	call := &prefixCall{used: used, cancel: cancel, back: n.awaitsReturn(), responses: make(chan *logv1.ReadPrefixResponse, 1)}
+	if err == nil {
+		err = p.start(func() {
+			defer end()
+			defer close(call.responses)
+			call.err = receiveAll(life, n, in, call.responses)
+		})
+	}
+	if err != nil {
+		end()
+		return used.renew(err)
+	}
+	st.call = call
+	st.r.From = start
+	st.started = true
+	return nil
+}
+
+// begin sends the request, and returns the position at which the call starts.
+func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, string, error) {
+	ctx = metadata.AppendToOutgoingContext(ctx, prefixread.MetadataValueHeaders, "1")
+	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow}
+	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
+	if err != nil {
+		return nil, "", err
+	}
+	first, err := in.Recv()
+	onlyPosition := first.GetPosition() != "" && len(first.GetLogs()) == 0 && !first.GetCaughtUp()
+	switch {
+	case errors.Is(err, io.EOF):
+		err = protocolErrorf("a read of a prefix ends before it starts")
+	case err == nil && !onlyPosition:
+		err = protocolErrorf("a read of a prefix does not begin with its position")
+	}
+	return in, first.GetPosition(), err
+}
+
+// Position implements prefixread.Stream.
+func (st *prefixStream) Position() string { return st.r.From }
+
+// Next implements prefixread.Stream.
+func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
+	st.outage.renewDeadline()
+	for {
+		switch {
+		case st.closed:
+			return prefixread.Page{}, api.ErrClosed
+		case st.caughtUp && !st.r.Follow:
+			return prefixread.Page{}, io.EOF
+		case st.call == nil:
+			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
+				return prefixread.Page{}, err
+			}
+		}
+		select {
+		case m, ok := <-st.call.responses:
+			if ok {
+				return st.take(m)
+			}
+			if again, err := st.callEnded(); !again {
+				return prefixread.Page{}, err
+			}
+		case <-st.call.back:
+			st.Release()
+		case <-ctx.Done():
+			return prefixread.Page{}, ctx.Err()
+		}
+	}
+}
+
+// take converts a response, and advances the position.
+func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.Page, error) {
+	if m.GetPosition() == "" { // it would mean the earliest entries
+		st.Release()
+		return prefixread.Page{}, protocolErrorf("a page of a prefix has no position")
+	}
+	page := prefixread.Page{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp}
+	for _, log := range m.GetLogs() {
+		run := prefixread.Run{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
+		for i, e := range log.GetEntries() {
+			run.Entries[i] = matchFrom(e)
+		}
+		page.Runs = append(page.Runs, run)
+	}
+	st.outage = outage{}
+	st.r.From = page.Position
+	st.caughtUp = st.caughtUp || page.CaughtUp
+	return page, nil
+}
+
+// callEnded reports whether the stream should resume with a new call. If not, err is the result for Next.
+func (st *prefixStream) callEnded() (again bool, err error) {
+	call := st.call
+	st.call = nil
+	if errors.Is(call.err, io.EOF) {
+		return false, protocolErrorf("a read of a prefix ends early")
+	}
+	again, err = st.pool.streamEnded(call.used, call.err)
+	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+		st.r.From = loss.Position
+		st.outage = outage{}
+	}
+	return again, err
+}
+
+// Release implements prefixread.Stream. It ends the call, so entries may repeat afterwards.
+func (st *prefixStream) Release() {
+	if st.call != nil {
+		st.call.cancel()
+		st.call = nil
+	}
+}
+
+// Close implements prefixread.Stream.
+func (st *prefixStream) Close() error {
+	st.closed = true
+	st.Release()
+	return nil
 }

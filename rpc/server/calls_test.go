@@ -438,6 +438,6 @@ func TestHealthAndReflection(t *testing.T) {
 	require.Equal(t, codes.NotFound, status.Code(err))
 	require.ElementsMatch(t, []string{
 		"wpd.log.v1.LogService", "wpd.log.v1.EntryService", "wpd.log.v1.FilterService", "wpd.admin.v1.AdminService", "grpc.health.v1.Health",
-		"grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
+		"wpd.log.v1.PrefixService", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
 	}, reflected(t, conn))
 }

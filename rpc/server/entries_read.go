@@ -99,23 +99,18 @@ type openScan func(context.Context, filter.Logs, api.FilterRequest) (*filter.Sca
 // scan sends one response per page of a scan. The first page has only the position. A later page without matches is
 // sent too, because it moves the client's position past markers and aborted entries. Like a Read stream, scan sends
 // copies, and frees what it has fetched if the client stalls.
-func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, response func(api.FilterPage) proto.Message) (err error) {
-	ctx, cancel := context.WithCancelCause(stream.Context())
-	defer cancel(nil)
-	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
-	defer s.logs.Withdrawal().LimitRead(ctx, health.ReadGrace, cancel)()
-	s.reads.Add(1)
-	s.metrics.reads.Inc()
-	defer s.reads.Add(-1)
-	defer s.metrics.reads.Dec()
-	scan, err := open(ctx, s.logs, r)
-	if err == nil {
+func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, response func(api.FilterPage) proto.Message) error {
+	return s.serveRead(stream.Context(), func(ctx context.Context) error {
+		scan, err := open(ctx, s.logs, r)
+		if err != nil {
+			return err
+		}
 		defer scan.Release()
 		if r.Where != "" || r.CountOnly {
 			scan.SetQuota(auth.From(ctx).ReadQuota())
 		}
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
-			err = s.sendPage(stream, response(page), scan)
+			err = s.sendPage(stream, response(page), scan.Release)
 			if err == nil {
 				page, err = scan.Next(ctx)
 			}
@@ -126,7 +121,22 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 				reportEarlyEnd(stream, logservice.TrailerTailUnconfirmed)
 			}
 		}
-	}
+		return err
+	})
+}
+
+// serveRead counts a read while send runs, and cancels its context when the node drains or withdraws. send returns
+// io.EOF at the read's end.
+func (s *Server) serveRead(ctx context.Context, send func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
+	defer s.logs.Withdrawal().LimitRead(ctx, health.ReadGrace, cancel)()
+	s.reads.Add(1)
+	s.metrics.reads.Inc()
+	defer s.reads.Add(-1)
+	defer s.metrics.reads.Dec()
+	err := send(ctx)
 	if err == io.EOF {
 		return nil
 	}
@@ -167,16 +177,16 @@ func valuesTo(matches []api.Match) []*logv1.Entry {
 
 var errSlowReader = &api.BusyError{What: "too many large entries wait for readers that do not read", RetryAfter: time.Second}
 
-// sendPage sends one message. If that stalls, the scan gives up what it has fetched. A large
+// sendPage sends one message. If that stalls, release frees what the read has fetched. A large
 // message then counts against Limits.SlowBytes, and the call ends if that is used up.
-func (s *Server) sendPage(stream grpc.ServerStream, m proto.Message, scan *filter.Scan) error {
+func (s *Server) sendPage(stream grpc.ServerStream, m proto.Message, release func()) error {
 	var held int64
 	size := proto.Size(m)
 	stalled := make(chan struct{})
 	timer := time.AfterFunc(readStall, func() {
 		defer close(stalled)
 		s.metrics.stalledReads.Inc()
-		scan.Release()
+		release()
 		switch cost := 2 * int64(size); { // the message and its encoding
 		case size <= 2*rpc.ReadFrameBytes:
 		case s.slow.TryAcquire(cost):

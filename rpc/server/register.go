@@ -43,6 +43,7 @@ func (s *Server) registerLogs(r registrar) {
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s, journals), waiting: waiting})
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
+	logv1.RegisterPrefixServiceServer(r, &prefixService{s: s})
 	lacks := s.logs.Lacks()
 	if !lacks.Retention {
 		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})

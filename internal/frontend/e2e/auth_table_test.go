@@ -100,6 +100,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 			&logv1.AppendValueRequest{Log: log.Name(), Headers: headers},
 			&logv1.AppendValueRequest{LogId: uint64(log.ID()), Headers: headers},
 		}
+	case "ReadPrefix":
+		return []proto.Message{&logv1.ReadPrefixRequest{Prefix: log.Name()}}
 	case "ListTransactions":
 		return []proto.Message{&logv1.ListTransactionsRequest{}}
 	case "GetTransaction":
@@ -199,6 +201,7 @@ func TestEveryRPC(t *testing.T) {
 			{w.token("create", never, "create:*"), "valid|any|create$"},
 			{w.token("append", never, "append:orders/*"), "valid|any|^append"},
 			{w.token("read", never, "read:orders/a"), "valid|any|read$"},
+			{w.token("follow", never, "read:orders/*"), "valid|any|read$|^read on the whole prefix"},
 			{w.token("trim", never, "trim:orders/a*"), "valid|any|trim"},
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},
 			{w.token("owner", never, "admin:orders/*"), "valid|any|create|append|read|trim|delete|admin on the log"},
@@ -261,6 +264,7 @@ func TestOpenCallsEnd(t *testing.T) {
 			"GetTail":       &logv1.GetTailRequest{LogId: uint64(log.ID()), Level: &logv1.Level{AtLeastLsn: 99}},
 			"ReadEntries":   &logv1.ReadEntriesRequest{Log: log.Name(), Follow: true},
 			"FilterEntries": &logv1.FilterEntriesRequest{Log: log.Name(), Follow: true, Where: "false"},
+			"ReadPrefix":    &logv1.ReadPrefixRequest{Prefix: "orders/", Follow: true},
 			"Append":        nil,
 			"AppendStream":  nil,
 			"WatchStats":    nil,

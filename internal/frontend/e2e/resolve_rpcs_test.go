@@ -12,7 +12,7 @@ import (
 
 // rpcsWithoutLog has the RPCs that name no log, by the reason. A service stands for those of its RPCs that have no row.
 var rpcsWithoutLog = map[string][]string{
-	"it takes a prefix":      {"LogService/ListLogs", "TopicService/ListTopics", "TrashService/ListTrash"},
+	"it takes a prefix":      {"LogService/ListLogs", "PrefixService/ReadPrefix", "TopicService/ListTopics", "TrashService/ListTrash"},
 	"it names a token":       {"TokenService"},
 	"it names a group":       {"GroupService"},
 	"it names a transaction": {"TransactionService/GetTransaction", "TransactionService/AbortTransaction"},

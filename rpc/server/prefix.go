@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// prefixService is wpd.log.v1.PrefixService.
+type prefixService struct {
+	logv1.UnimplementedPrefixServiceServer
+	s *Server
+}
+
+// ReadPrefix sends one response per page, after a first one that has only the position. Like scan, it sends copies, and
+// frees what it has fetched if the client stalls.
+func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.PrefixService_ReadPrefixServer) error {
+	convert := valuesTo
+	if len(metadata.ValueFromIncomingContext(stream.Context(), prefixread.MetadataValueHeaders)) > 0 {
+		convert = entriesTo
+	}
+	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
+		source, err := x.s.logs.ReadPrefix(ctx, prefixread.Request{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow()})
+		if err != nil {
+			return err
+		}
+		defer source.Close() //nolint:errcheck // it only frees memory
+		page := prefixread.Page{Position: source.Position()}
+		for {
+			if err := x.s.sendPage(stream, prefixPageTo(page, convert), source.Release); err != nil {
+				return err
+			}
+			// A source that has pages at hand need not look at the context, and a drain must not wait for all of them.
+			if err := context.Cause(ctx); err != nil {
+				return err
+			}
+			if page, err = source.Next(ctx); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+func prefixPageTo(page prefixread.Page, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
+	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp}
+	for _, run := range page.Runs {
+		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})
+	}
+	return response
+}
