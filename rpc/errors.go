@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -80,9 +79,8 @@ func ToError(err error) *logv1.Error {
 	if x, ok := errors.AsType[resumable](err); ok {
 		e.Resume = x.Resume()
 	}
-	if x, ok := errors.AsType[*prefixread.LossError](err); ok {
-		e.What = x.Name
-		e.Resume = x.Position
+	if x, ok := errors.AsType[named](err); ok {
+		e.What = x.LogName()
 	}
 	if x, ok := errors.AsType[sequenced](err); ok {
 		e.LastSequence = new(x.LastSequence())
@@ -100,10 +98,16 @@ func ToError(err error) *logv1.Error {
 	return e
 }
 
-// resumable is an error after which a streaming append can go on.
+// resumable is an error after which a streaming append, or a read of a prefix, can go on.
 type resumable interface {
 	error
 	Resume() string
+}
+
+// named is an error that says which of a call's logs it concerns.
+type named interface {
+	error
+	LogName() string
 }
 
 // sequenced is an error that says how far a streaming append is stored.
@@ -265,13 +269,9 @@ func FromError(e *logv1.Error) error {
 	case logv1.ErrorReason_ERROR_REASON_STALE:
 		return &api.StaleError{What: e.What, Have: e.Have, Want: e.Want}
 	case logv1.ErrorReason_ERROR_REASON_DATA_LOSS:
-		loss := &api.DataLossError{
+		return &api.DataLossError{
 			Log: fragment.LogID(e.LogId), From: fragment.LSN(e.From), To: fragment.LSN(e.To), Object: e.Object, Err: errors.New(e.Message),
 		}
-		if e.What != "" && e.Resume != "" {
-			return &prefixread.LossError{Name: e.What, Position: e.Resume, Loss: loss}
-		}
-		return loss
 	case logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER:
 		return &api.WrongClusterError{Have: e.What}
 	case logv1.ErrorReason_ERROR_REASON_ELSEWHERE:

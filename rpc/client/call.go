@@ -142,13 +142,16 @@ func (p *pool) callError(ctx context.Context, err error, open bool) error {
 }
 
 // reasonOf returns what the node itself gave as the reason of a failed call.
-func reasonOf(err error) logv1.ErrorReason {
+func reasonOf(err error) logv1.ErrorReason { return detailsOf(err).GetReason() }
+
+// detailsOf returns what the node itself said about a failed call, or nil.
+func detailsOf(err error) *logv1.Error {
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*logv1.Error); ok {
-			return e.GetReason()
+			return e
 		}
 	}
-	return logv1.ErrorReason_ERROR_REASON_UNSPECIFIED
+	return nil
 }
 
 const (

@@ -53,6 +53,7 @@ type fake struct {
 	onList   func(context.Context, *logv1.ListLogsRequest) (*logv1.ListLogsResponse, error)
 
 	snapshots logv1.SnapshotServiceServer // nil: Unimplemented
+	prefixes  logv1.PrefixServiceServer   // nil: Unimplemented
 
 	health *health.Server
 	server *grpc.Server
@@ -84,6 +85,9 @@ func (f *fake) on(t testing.TB, l net.Listener) *fake {
 	}
 	if f.snapshots != nil {
 		logv1.RegisterSnapshotServiceServer(f.server, f.snapshots)
+	}
+	if f.prefixes != nil {
+		logv1.RegisterPrefixServiceServer(f.server, f.prefixes)
 	}
 	f.l = l
 	f.served.Go(func() { _ = f.server.Serve(l) })

@@ -219,11 +219,14 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 		return false, protocolErrorf("a read of a prefix ends early")
 	}
 	again, err = st.pool.streamEnded(call.used, call.err)
-	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
-		st.r.From = loss.Position
-		st.outage = outage{}
+	loss, lost := errors.AsType[*api.DataLossError](err)
+	details := detailsOf(call.err)
+	if !lost || details.GetResume() == "" {
+		return again, err
 	}
-	return again, err
+	st.r.From = details.GetResume()
+	st.outage = outage{}
+	return false, &prefixread.LossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
 }
 
 // Release implements prefixread.Stream. It ends the call, so entries may repeat afterwards.

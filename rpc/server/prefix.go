@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/grpc/metadata"
 
@@ -38,12 +39,22 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 			if err := context.Cause(ctx); err != nil {
 				return err
 			}
-			if page, err = source.Next(ctx); err != nil {
+			page, err = source.Next(ctx)
+			if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+				return prefixLoss{loss}
+			}
+			if err != nil {
 				return err
 			}
 		}
 	})
 }
+
+// prefixLoss gives rpc.ToError the details of a loss.
+type prefixLoss struct{ *prefixread.LossError }
+
+func (e prefixLoss) LogName() string { return e.Name }
+func (e prefixLoss) Resume() string  { return e.Position }
 
 func prefixPageTo(page prefixread.Page, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
 	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp}

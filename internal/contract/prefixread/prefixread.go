@@ -5,9 +5,10 @@ package prefixread
 import (
 	"context"
 	"fmt"
+	"regexp"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -77,9 +78,15 @@ func (e *LossError) Error() string {
 
 func (e *LossError) Unwrap() error { return e.Loss }
 
+// A program that only dials must not link package fsm, which defines names. A test compares these with it.
+const nameBytesMax = 255
+
+var prefixPattern = regexp.MustCompile(`^([A-Za-z0-9._-]+/)*([A-Za-z0-9._-]+(~(0|[1-9][0-9]{0,3})?)?)?$`)
+
 // CheckPrefix returns api.ErrInvalid unless the name of a log can begin with prefix.
 func CheckPrefix(prefix string) error {
-	if fsm.CheckLogName(prefix) == nil || fsm.CheckLogName(prefix+"0") == nil {
+	hasDotPart := strings.Contains("/"+prefix, "/./") || strings.Contains("/"+prefix, "/../")
+	if len(prefix) <= nameBytesMax && prefixPattern.MatchString(prefix) && !hasDotPart {
 		return nil
 	}
 	return fmt.Errorf("%w: no log's name begins with %.300q; give the first characters of the names, such as account/, without a wildcard",
