@@ -8,6 +8,8 @@
 //   - journals is the same with journal durability: on three journal buckets, or on the disks of three nodes.
 //   - queue sends as much to 12 partitions through Kafka. Its group is away for half of each hour.
 //   - events has 30,000 logs. 50 times a second it reads one, and appends with AppendIf.
+//   - readmodel reads those logs by their prefix: it rebuilds, follows, resumes and idles. It appends -events to the
+//     average log within -age, so a low age takes less CPU time. It compares the rebuild with a read of one log.
 //   - chat creates ten HTTP streams a second, each with three appends, a follower and a time to live of a minute.
 //   - budget is chat with a request budget of $50.
 //   - bulk imports and replays 1 GB.

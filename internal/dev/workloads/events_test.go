@@ -13,29 +13,44 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-const commandsPerSecond = 50
+const (
+	commandsPerSecond  = 50
+	eventStoreRestarts = 15
+	entityPrefix       = "entity/"
+)
 
 // An eventStore has a log for each entity. A command reads the entity's events, and appends one if no other came between.
 type eventStore struct {
 	*world
 	entities []entity
+
+	acknowledgedMu sync.Mutex
+	acknowledged   map[eventID]time.Time // of commands; nil unless a measurement needs it
 }
+
+// An eventID names one event.
+type eventID struct{ entity, lsn int }
 
 type entity struct {
 	turn   chan struct{} // holds a value while a command runs; a mutex would stop the bubble's clock
 	events int           // that were acknowledged
 }
 
-func entityLog(i int) string { return fmt.Sprintf("entity/%06d", i) }
+func entityLog(i int) string { return fmt.Sprintf("%s%06d", entityPrefix, i) }
 
-func runEventStore(t *testing.T, o options) figures {
+func newEventStore(t *testing.T, o options) *eventStore {
 	require.Positive(t, o.logs, "-logs")
-	require.Positive(t, o.probes, "-probes")
 	s := &eventStore{world: newWorld(t, o, needs{}), entities: make([]entity, o.logs)}
 	for i := range s.entities {
 		s.entities[i].turn = make(chan struct{}, 1)
 	}
-	s.live(life{load: s.serve, restart: s.restart, restarts: 15})
+	return s
+}
+
+func runEventStore(t *testing.T, o options) figures {
+	require.Positive(t, o.probes, "-probes")
+	s := newEventStore(t, o)
+	s.live(life{load: s.serve, restart: s.restart, restarts: eventStoreRestarts})
 	logs := s.existing()
 	s.figure("logs", float64(len(logs)))
 	s.figure("events a log", float64(s.appended.Load())/entryBytes/float64(len(logs)))
@@ -91,6 +106,7 @@ func (s *eventStore) command(i int) error {
 		return fmt.Errorf("append to %s: %w", entityLog(i), err)
 	}
 	s.waited("read and append", began)
+	s.noteAcknowledged(eventID{i, next})
 
 	e.events++
 	if next != e.events {
@@ -98,6 +114,14 @@ func (s *eventStore) command(i int) error {
 	}
 	s.appended.Add(entryBytes)
 	return nil
+}
+
+func (s *eventStore) noteAcknowledged(id eventID) {
+	s.acknowledgedMu.Lock()
+	defer s.acknowledgedMu.Unlock()
+	if s.acknowledged != nil {
+		s.acknowledged[id] = time.Now()
+	}
 }
 
 // read checks the events of an entity, and returns the next LSN.
@@ -144,18 +168,6 @@ func (s *eventStore) existing() (logs []int) {
 	return logs
 }
 
-// pauseGC keeps the GETs of compaction out of the traces that follow.
-func (s *eventStore) pauseGC() {
-	require.NoError(s.t, s.operator().SetGCPaused(s.ctx, true))
-	for range 60 {
-		_, idle := s.traced(func() { time.Sleep(2 * time.Second) })
-		if idle.gets == 0 {
-			return
-		}
-	}
-	s.notef("the nodes still read in the background, so the next GETs are too many")
-}
-
 // readAlone reads random logs with pauses between them, records the median read, and returns the times of all.
 func (s *eventStore) readAlone(what string, logs []int) (times durations) {
 	var gets, roundTrips []int
@@ -197,7 +209,7 @@ func (s *eventStore) readAtRate(logs []int) (times durations) {
 
 func (s *eventStore) list(logs []int) {
 	listed := 0
-	for info, err := range s.client.Logs(s.ctx, "entity/") {
+	for info, err := range s.client.Logs(s.ctx, entityPrefix) {
 		require.NoError(s.t, err)
 		require.Less(s.t, listed, len(logs), "the listing has too many logs")
 		i := logs[listed]

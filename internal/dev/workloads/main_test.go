@@ -27,6 +27,9 @@ type options struct {
 	logs     int // of the event store
 	probes   int // how many single reads of the event store each figure rests on
 	bulkMB   int // that bulk imports
+
+	events int           // of the average log, when readmodel begins to read
+	away   time.Duration // for which readmodel's follower stops; its other measurements take a fifth or a tenth as long
 }
 
 // hourlyRestarts returns the number of restarts that leaves at most an hour between two.
@@ -42,6 +45,8 @@ func TestMain(m *testing.M) {
 	flag.IntVar(&flags.restarts, "restarts", -1, "how often a node is killed while a program runs (default: depends on the program)")
 	flag.IntVar(&flags.logs, "logs", 30_000, "how many logs the event store has")
 	flag.IntVar(&flags.probes, "probes", 100, "how many single reads of the event store each figure rests on")
+	flag.IntVar(&flags.events, "events", 20, "how many events readmodel appends to the average log within -age")
+	flag.DurationVar(&flags.away, "away", 10*time.Minute, "for how long the follower of readmodel stops")
 	flag.IntVar(&flags.bulkMB, "bulk", 1000, "how many MB bulk imports")
 	testenv.Prepare()
 	os.Exit(m.Run())
@@ -58,6 +63,7 @@ var programs = []struct {
 	{"journals", runDatabaseOnJournals},
 	{"queue", runQueue},
 	{"events", runEventStore},
+	{"readmodel", runReadModel},
 	{"chat", runChatWithoutBudget},
 	{"budget", runChatWithBudget},
 	{"bulk", runBulk},

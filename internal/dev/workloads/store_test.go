@@ -116,3 +116,11 @@ func (m *memory) size() (objects int, bytes, heap int64) {
 	defer m.mu.Unlock()
 	return m.objects.Len(), m.bytes, m.heap
 }
+
+// sizeOf returns 0 for a missing object.
+func (m *memory) sizeOf(key string) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	o, _ := m.objects.Get(object{key: key})
+	return int64(len(o.body))
+}

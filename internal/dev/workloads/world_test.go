@@ -164,14 +164,19 @@ func (w *world) connect() {
 		w.client = w.operator()
 		return
 	}
+	w.client = w.dialNodes(w.cluster.All()...)
+}
+
+// dialNodes returns a client with the program's token.
+func (w *world) dialNodes(nodes ...int) *wpd.Client {
 	var addrs []string
-	for _, i := range w.cluster.All() {
+	for _, i := range nodes {
 		addrs = append(addrs, w.cluster.Node(i).Addr())
 	}
 	client, err := wpd.Dial(w.ctx, strings.Join(addrs, ","),
 		wpd.WithDialer(w.dial), wpd.WithTLSCA(w.cluster.Credential("ca.crt")), wpd.WithToken(w.token))
 	require.NoError(w.t, err)
-	w.client = client
+	return client
 }
 
 func (w *world) disconnect() {
@@ -217,6 +222,18 @@ func (w *world) traced(f func()) (time.Duration, trace) {
 	w.meter.startTrace()
 	f()
 	return time.Since(began), w.meter.stopTrace()
+}
+
+// pauseGC keeps the GETs of compaction out of the traces that follow.
+func (w *world) pauseGC() {
+	require.NoError(w.t, w.operator().SetGCPaused(w.ctx, true))
+	for range 60 {
+		_, idle := w.traced(func() { time.Sleep(2 * time.Second) })
+		if idle.gets == 0 {
+			return
+		}
+	}
+	w.notef("the nodes still read in the background, so the next GETs are too many")
 }
 
 // runGC does what wpd gc run does.
