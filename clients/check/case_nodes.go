@@ -123,3 +123,20 @@ func stayIdle(t *trial) {
 	p.finishAppends()
 	require.Equal(t, connections, t.proxy.Accepted(), "the number of connections that the library has opened")
 }
+
+// outlastTimeout requires that a writer with waiting entries gives up after the client's timeout, and that a follower does not.
+func outlastTimeout(t *trial) {
+	const timeout = 8 * time.Second // the calls before the outage must succeed within it, also on a busy machine
+	p := t.beginPair(fields{"timeoutMs": timeout.Milliseconds()})
+	t.loseAnswer(p.stored, t.tail(p.stored)+1, p.writer, "append", fields{"entries": entriesOf("unanswered")})
+	results := t.succeeded(t.receive()).Results
+	require.Len(t, results, 1)
+	t.wantError(results[0].Error, "UnknownOutcomeError")
+	t.store(p.stored, "missed")
+
+	t.send(p.follower, "next", fields{"count": 2})
+	require.NoError(t, retry.Sleep(t.ctx, timeout+time.Second))
+	t.proxy.Unblock()
+	t.wantRead(t.receive(), "unanswered", "missed")
+	t.abandon(p.writer)
+}

@@ -50,5 +50,6 @@ var cases = []testCase{
 
 	{name: "nodes: a writer and a follower through kills", run: killNodes, alone: true},
 	{name: "nodes: a writer and a follower at a frozen node", run: freezeNode, alone: true},
+	{name: "nodes: an outage that is longer than the timeout", run: outlastTimeout, alone: true},
 	{name: "nodes: an idle writer and an idle follower", run: stayIdle, alone: true},
 }
