@@ -102,9 +102,14 @@ func (r *Reader) block(ctx context.Context, e fragment.Epoch, parts []indexstore
 	if !found {
 		return &fragment.Index{}, nil
 	}
+	return r.firstBlock(ctx, e, id, b, func() []indexstore.Block { return r.runFrom(e, parts, id, b) })
+}
+
+// firstBlock returns b. If the cache lacks it, one request fetches the blocks that run returns, which begin with b.
+func (r *Reader) firstBlock(ctx context.Context, e fragment.Epoch, id indexstore.PartID, b indexstore.Block, run func() []indexstore.Block) (*fragment.Index, error) {
 	name := func() string { return fmt.Sprintf("%s@%d", id.Keys(e)[0], b.Offset) }
 	x, err := r.cachedIndex(ctx, blockKey(e, id, b), name, func(ctx context.Context) (indexstore.Index, int, error) {
-		x, err := r.readBlocks(ctx, e, id, r.runFrom(e, parts, id, b))
+		x, err := r.readBlocks(ctx, e, id, run())
 		return indexstore.Index{Whole: x}, int(b.Length), err
 	})
 	return x.Whole, err

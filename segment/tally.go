@@ -15,6 +15,7 @@ type tally struct {
 	from, to uint64
 	rows     map[stay][]fragment.Row
 	states   map[fragment.LogID]fragment.LogState
+	recent   recentRows
 	slices   int
 	bytes    int64
 }
@@ -44,6 +45,7 @@ func (t *tally) add(n uint64, d *fragment.Directory) {
 
 func (t *tally) addRow(k stay, r fragment.Row) {
 	t.rows[k] = append(t.rows[k], r)
+	t.recent.add(k, r.N, len(t.rows))
 	t.slices++
 	t.bytes += int64(r.Length)
 }
@@ -124,6 +126,7 @@ func (t *tally) dropBefore(n uint64) {
 func (t *tally) clone() *tally {
 	c := *t
 	c.rows, c.states = maps.Clone(t.rows), maps.Clone(t.states)
+	c.recent = recentRows{from: t.to}
 	return &c
 }
 

@@ -90,10 +90,14 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		byID: make(map[fragment.LogID]*log), grown: make(chan struct{}, 1),
 	}
 	s.logs.newLog = func(m *fsm.Log) *log { return newLog(s, m) }
+	durable := func(f *fragment.Frozen) {
+		s.logs.durable(f)
+		s.reads.Grew()
+	}
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
 			FragmentBytes: cfg.FragmentBytes, FlushInterval: cfg.FlushInterval, CutBytes: cfg.CutBytes, CutAge: cfg.CutAge, CutFragments: cfg.CutFragments,
-			PartialMax: given.partialMax(), Budget: cfg.Budget, Durable: s.logs.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
+			PartialMax: given.partialMax(), Budget: cfg.Budget, Durable: durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
 		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.logs.sealed,

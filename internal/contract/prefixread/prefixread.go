@@ -47,7 +47,7 @@ type Stream interface {
 	Close() error
 }
 
-// Page has about 64 KiB of entries at most, or a single larger one. A page without entries still moves the position.
+// Page has about 128 KiB of entries at most, or a single larger one. A page without entries still moves the position.
 type Page struct {
 	Runs     []Run // in order; a log may have several
 	Position string

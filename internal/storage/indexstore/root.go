@@ -41,7 +41,8 @@ type Position struct {
 	LSN        fragment.LSN
 }
 
-func (p Position) compare(q Position) int {
+// Compare orders positions as cmp.Compare does.
+func (p Position) Compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.Log, q.Log), cmp.Compare(p.Attachment, q.Attachment), cmp.Compare(p.LSN, q.LSN))
 }
 
@@ -78,12 +79,12 @@ func (r *Root) StateParts() []Part {
 // Find returns the block that would have a position. Among row parts, that block has the log's end, and
 // the attachment's first row that ends after the LSN. It reports false if the index has nothing of the log.
 func Find(parts []Part, at Position) (PartID, Block, bool) {
-	i := sort.Search(len(parts), func(i int) bool { return parts[i].Blocks[0].First.compare(at) > 0 })
+	i := sort.Search(len(parts), func(i int) bool { return parts[i].Blocks[0].First.Compare(at) > 0 })
 	if i == 0 {
 		return PartID{}, Block{}, false
 	}
 	p := parts[i-1]
-	j := sort.Search(len(p.Blocks), func(j int) bool { return p.Blocks[j].First.compare(at) > 0 })
+	j := sort.Search(len(p.Blocks), func(j int) bool { return p.Blocks[j].First.Compare(at) > 0 })
 	return p.ID, p.Blocks[j-1], true
 }
 
@@ -199,7 +200,7 @@ func (d *rootDecoder) parts(to uint64) (parts []Part) {
 			x.First.LSN = fragment.LSN(d.number(anyNumber))
 			x.Length = uint32(d.number(fragment.ObjectBytesMax - size))
 			x.Checksum = binary.LittleEndian.Uint32(d.bytes(4))
-			if x.First.compare(last) <= 0 || x.Length < fragment.HeadLen+fragment.FootLen {
+			if x.First.Compare(last) <= 0 || x.Length < fragment.HeadLen+fragment.FootLen {
 				d.fail("the block of log %d is out of order, or too short", x.First.Log)
 				return nil
 			}

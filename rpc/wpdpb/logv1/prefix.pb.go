@@ -85,7 +85,7 @@ func (x *ReadPrefixRequest) GetFollow() bool {
 	return false
 }
 
-// ReadPrefixResponse has about 64 KiB of entries at most, or a single larger one. A response without
+// ReadPrefixResponse has about 128 KiB of entries at most, or a single larger one. A response without
 // entries still moves the position.
 type ReadPrefixResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

@@ -137,7 +137,7 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	if st.next < st.promised {
 		return st.s.awaitPromised(ctx, st.l, first, st.r.Level.MaxLag)
 	}
-	if st.onlySkips() {
+	if st.onlySkips() || st.l.transient {
 		st.ended = true
 		return nil
 	}

@@ -23,6 +23,9 @@ func (s *Service) renewed(identity string, now time.Time) (time.Time, bool) {
 // age returns an upper bound for the staleness of this node's view of a log. If there is no bound, it
 // returns the largest duration.
 func (s *Service) age(l *Log) time.Duration {
+	if l.transient {
+		return math.MaxInt64
+	}
 	now := time.Now()
 	at, ok := s.currentAsOf(l, now)
 	l.mu.Lock()

@@ -42,6 +42,9 @@ type Log struct {
 	txns   atomic.Pointer[fragment.TxnState] // changed under mu
 	holds  atomic.Int32
 
+	transient bool    // see transient.go
+	fetched   []fetch // the slices that a transient log was made with, in order
+
 	mu      sync.Mutex
 	chain   *chains.Chain // of this node, which the log is attached to; nil: none
 	deleted bool

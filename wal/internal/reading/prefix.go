@@ -1,13 +1,485 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// A read of a prefix goes in rounds from one prefixread.Point to the next. A round finds the rows that the chains have
+// gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go). It puts no
+// log into the node's table.
+//
+// A round may return more than lies between its points, because compaction forgets fragment numbers, and because an
+// interrupted round scans the chains again up to their newest ends. So the stream remembers each log's next LSN, and
+// only a stream that began at a position repeats entries.
+
+const (
+	// pageBytes is the size from which a page is full. An entry, a header or a run counts itemBytes more than its content.
+	pageBytes = 64 << 10
+	itemBytes = 24
+	// positionEvery is the least time between a page and an empty one that only moves the position.
+	positionEvery = 5 * time.Second
+	// releaseAfter is how long a stream keeps what it has fetched if Next is not called.
+	releaseAfter = 5 * time.Second
+	// statesAtOnce bounds the logs whose states are looked up at a time.
+	statesAtOnce = 32
+)
+
+// prefixStream implements prefixread.Stream.
+type prefixStream struct {
+	s      *Service
+	scope  prefixread.Scope
+	follow bool
+
+	mu     sync.Mutex // against idle
+	idle   *time.Timer
+	closed bool
+
+	at      prefixread.Position // of the entries that are in pages, with the one being filled
+	inRound bool                // at.To is set
+	text    string              // of the position that the caller has
+	toldAt  time.Time           // when the caller got it
+	pending error               // comes after the last page
+
+	// next has the next LSN of each log that the stream has seen, without most deleted ones.
+	next    map[fragment.LogID]fragment.LSN
+	pruneAt int
+	// synced says that all logs up to this id existed before the chains were last read to their ends.
+	synced fragment.LogID
+
+	catchingUp catchUp
+	held       map[fragment.LogID]struct{} // the logs that wait for a marker, until the stream has caught up
+
+	scan   *prefixScan // nil: to be made
+	loader loader
+	part   *partReader // nil: the next part is to be opened
+}
+
+// catchUp is how far a stream is from its page with CaughtUp.
+type catchUp int
+
+const (
+	resumingRound catchUp = iota // the round began before the stream did
+	firstRound                   // it covers all that was in the bucket when the stream began
+	settling                     // some logs wait for markers, which may be due
+	settledRound                 // it covers those markers
+	caughtUp
 )
 
 // ReadPrefix implements engine.Calls.ReadPrefix.
-func (s *Service) ReadPrefix(context.Context, prefixread.Request, uint64) (prefixread.Stream, error) {
-	return nil, errors.ErrUnsupported
+func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error) {
+	if err := cmp.Or(prefixread.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
+		return nil, err
+	}
+	st := &prefixStream{
+		s: s, follow: r.Follow, scope: prefixread.Scope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
+		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]struct{}), catchingUp: firstRound, loader: newLoader(s),
+	}
+	var err error
+	switch r.From {
+	case "", prefixread.Earliest:
+		err = st.sync(ctx)
+	case prefixread.Tail:
+		err = st.startAtTail(ctx)
+	default:
+		err = st.startAt(ctx, r.From)
+	}
+	if err != nil {
+		return nil, err
+	}
+	st.tell()
+	return st, nil
+}
+
+func (st *prefixStream) startAt(ctx context.Context, text string) (err error) {
+	if st.at, err = st.scope.Decode(text); err != nil {
+		return err
+	}
+	if st.at.Log != 0 {
+		st.inRound = true
+		st.catchingUp = resumingRound
+	}
+	if st.at.LSN != 0 {
+		st.next[st.at.Log] = st.at.LSN
+	}
+	if err := st.sync(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(st.s.checkPoint(ctx, st.at.From), st.s.checkPoint(ctx, st.at.To))
+}
+
+// startAtTail also notes where each log ends. Once compaction has passed the point, nothing else tells that.
+func (st *prefixStream) startAtTail(ctx context.Context) error {
+	if err := st.sync(ctx); err != nil {
+		return err
+	}
+	scan, err := st.newScan(ctx, true)
+	if err != nil {
+		return err
+	}
+	st.at.From = scan.end
+	if !st.follow {
+		return nil
+	}
+	var logs []*fsm.Log
+	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
+		if m.ID <= scan.end.Log {
+			logs = append(logs, m)
+		}
+	})
+	var mu sync.Mutex
+	lookUps, looking := errgroup.WithContext(ctx)
+	lookUps.SetLimit(statesAtOnce)
+	for _, m := range logs {
+		lookUps.Go(func() error {
+			end, err := st.s.knownEnd(looking, m.ID, 0)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				st.next[m.ID] = visibility.Stable(end.txns, m.First, end.lsn)
+			}
+			return unlessDeleted(err)
+		})
+	}
+	if err := lookUps.Wait(); err != nil {
+		return err
+	}
+	return st.forgetGrown(ctx)
+}
+
+// forgetGrown forgets the ends that may lie after the stream's point, because their logs have grown since.
+func (st *prefixStream) forgetGrown(ctx context.Context) error {
+	scan, err := st.newScan(ctx, false)
+	if err != nil {
+		return err
+	}
+	for {
+		rows, err := scan.peek(ctx)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		for _, r := range rows {
+			delete(st.next, r.key.Log)
+		}
+		scan.rows = nil
+	}
+}
+
+func unlessDeleted(err error) error {
+	if errors.Is(err, api.ErrDeleted) {
+		return nil
+	}
+	return err
+}
+
+// Position implements prefixread.Stream.
+func (st *prefixStream) Position() string { return st.text }
+
+// tell makes the stream's position that of the caller.
+func (st *prefixStream) tell() {
+	st.text = st.scope.Encode(st.at)
+	st.toldAt = time.Now()
+}
+
+// Release implements prefixread.Stream.
+func (st *prefixStream) Release() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.dropScan()
+}
+
+func (st *prefixStream) releaseIfIdle() {
+	if st.mu.TryLock() {
+		defer st.mu.Unlock()
+		st.dropScan()
+	}
+}
+
+// dropScan frees all that the round has found. The round goes on at st.at, with a new scan.
+func (st *prefixStream) dropScan() {
+	st.closePart()
+	st.loader.drop()
+	st.scan = nil
+	if st.idle != nil {
+		st.idle.Stop()
+	}
+}
+
+// Close implements prefixread.Stream.
+func (st *prefixStream) Close() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.dropScan()
+	st.closed = true
+	st.next = nil
+	return nil
+}
+
+// pageBuilder is a page that is being filled.
+type pageBuilder struct {
+	prefixread.Page
+	bytes int
+}
+
+// Next implements prefixread.Stream.
+func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.closed {
+		return prefixread.Page{}, api.ErrClosed
+	}
+	var page pageBuilder
+	err := st.pending
+	st.pending = nil
+	if err == nil {
+		err = st.fill(ctx, &page)
+	}
+	st.startIdleTimer()
+	if err == nil || len(page.Runs) > 0 {
+		if ctx.Err() == nil || isLoss(err) {
+			st.pending = err
+		}
+		st.tell()
+		page.Position = st.text
+		return page.Page, nil
+	}
+	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+		st.advance(loss.Loss.Log, loss.Loss.To)
+		st.tell()
+		loss.Position = st.text
+	}
+	return prefixread.Page{}, err
+}
+
+func (st *prefixStream) startIdleTimer() {
+	switch {
+	case st.scan == nil:
+	case st.idle == nil:
+		st.idle = time.AfterFunc(releaseAfter, st.releaseIfIdle)
+	default:
+		st.idle.Reset(releaseAfter)
+	}
+}
+
+// fill goes through rounds until it has something to tell. With an error, the page has what precedes that.
+func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
+	if st.catchingUp == caughtUp && !st.follow {
+		return io.EOF
+	}
+	for {
+		grown, changed := st.s.grown.next(), st.s.meta.Changed()
+		if err := cmp.Or(st.s.tasks.Err(), ctx.Err()); err != nil {
+			return err
+		}
+		if st.catchingUp == settling {
+			if err := st.settle(ctx); err != nil {
+				return err
+			}
+		}
+		waits := st.catchingUp == caughtUp && !st.inRound // only a round that begins here has seen all before the signals
+		scan, err := st.continueRound(ctx, page)
+		if err != nil || scan == nil {
+			return err
+		}
+		page.CaughtUp = st.endRound()
+		if page.CaughtUp || len(page.Runs) > 0 {
+			return nil
+		}
+		if !waits {
+			continue
+		}
+		var due <-chan time.Time
+		if st.scope.Encode(st.at) != st.text {
+			if time.Since(st.toldAt) >= positionEvery {
+				return nil
+			}
+			due = time.After(positionEvery - time.Since(st.toldAt))
+		}
+		stop := scan.keepFollowing()
+		select {
+		case <-grown:
+		case <-changed:
+		case <-due:
+		case <-ctx.Done():
+		case <-st.s.tasks.Context().Done():
+		}
+		stop()
+	}
+}
+
+// continueRound adds to a page. It returns the round's scan if the round has ended, and nil if the page is to be sent first.
+func (st *prefixStream) continueRound(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
+	err = st.s.meta.RetryStale(ctx, func() error {
+		ended, err = st.readParts(ctx, page)
+		if keepsScan := err == nil || isLoss(err) || ctx.Err() != nil; !keepsScan {
+			st.dropScan()
+		}
+		return err
+	})
+	return ended, err
+}
+
+func isLoss(err error) bool { return errs.Has[*prefixread.LossError](err) }
+
+func (st *prefixStream) readParts(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
+	if st.scan == nil {
+		if st.scan, err = st.newScan(ctx, false); err != nil {
+			return nil, err
+		}
+	}
+	if !st.inRound {
+		st.at.To = st.scan.end
+		st.inRound = true
+	}
+	for {
+		if st.part != nil {
+			done, err := st.readPart(ctx, page)
+			if err != nil || !done {
+				return nil, err
+			}
+			st.closePart()
+		}
+		if len(page.Runs) > 0 && st.loader.wouldWait() {
+			return nil, nil
+		}
+		p, err := st.loader.first(ctx, st.nextGroup)
+		if err != nil {
+			return nil, err
+		}
+		if p == nil {
+			return st.scan, nil
+		}
+		if st.part, err = st.openPart(ctx, p); unlessDeleted(err) != nil {
+			return nil, err
+		}
+		st.loader.pop()
+	}
+}
+
+// advance notes that the caller has a log's entries before an LSN.
+func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
+	st.next[log] = max(st.next[log], lsn)
+	st.at.Log = log
+	st.at.LSN = st.next[log]
+}
+
+// endRound reports whether the stream has caught up with this round.
+func (st *prefixStream) endRound() bool {
+	st.dropScan()
+	st.at = prefixread.Position{From: st.at.To}
+	st.inRound = false
+	st.forgetDeleted()
+	switch {
+	case st.catchingUp == caughtUp:
+		return false
+	case st.catchingUp == resumingRound:
+		st.catchingUp = firstRound
+	case st.catchingUp == firstRound && len(st.held) > 0:
+		st.catchingUp = settling
+	default:
+		st.catchingUp = caughtUp
+		st.held = nil
+	}
+	return st.catchingUp == caughtUp
+}
+
+// forgetDeleted looks at all logs whenever their number has doubled.
+func (st *prefixStream) forgetDeleted() {
+	if len(st.next) <= st.pruneAt {
+		return
+	}
+	maps.DeleteFunc(st.next, func(id fragment.LogID, _ fragment.LSN) bool {
+		_, err := st.s.meta.Log(id)
+		return err != nil
+	})
+	st.pruneAt = 2*len(st.next) + 64
+}
+
+// settle waits for the markers that are due, because a transaction is acknowledged before its logs have them.
+// Like AwaitOrphans it gives up after a while, so that a read works without a majority too.
+func (st *prefixStream) settle(ctx context.Context) error {
+	if settle := st.s.settle.Load(); settle != nil {
+		waiting, cancel := context.WithTimeout(ctx, orphansWait)
+		defer cancel()
+		var calls errgroup.Group
+		calls.SetLimit(statesAtOnce)
+		for id := range st.held {
+			calls.Go(func() error { return unlessDeleted((*settle)(waiting, id)) })
+		}
+		if err := calls.Wait(); err != nil && ctx.Err() == nil && !st.s.tasks.Closed() {
+			st.s.meta.Logger.Warn("cannot ask about open transactions; a read of the prefix stops at them", "prefix", st.scope.Prefix, "err", err)
+		}
+	}
+	if err := cmp.Or(ctx.Err(), st.sync(ctx)); err != nil {
+		return err
+	}
+	st.catchingUp = settledRound
+	return nil
+}
+
+// checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
+// The caller has read the chains to their ends.
+func (s *Service) checkPoint(ctx context.Context, p prefixread.Point) error {
+	known := func(m *fsm.State) bool { return p.Epoch <= m.HighestEpoch() && p.Log <= m.HighestLog() }
+	if !s.metadataShow(known) {
+		if err := s.meta.Confirm(ctx); err != nil {
+			return err
+		}
+	}
+	beyond := !s.metadataShow(known)
+	for _, end := range p.Open {
+		c, ok := s.meta.Chain(end.Epoch)
+		beyond = beyond || ok && c.State == fsm.ChainSealed && end.N > c.Seal.At
+	}
+	if beyond {
+		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
+			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.Earliest)
+	}
+	return nil
+}
+
+func (s *Service) metadataShow(cond func(*fsm.State) bool) (ok bool) {
+	s.meta.View(func(m *fsm.State) { ok = cond(m) })
+	return ok
+}
+
+// Grew wakes the streams that follow a prefix. It is called when a chain has a new durable object.
+func (s *Service) Grew() { s.grown.notify() }
+
+// signal is a broadcast that costs one load while no goroutine waits. The zero value is ready.
+type signal struct{ waiting atomic.Pointer[chan struct{}] }
+
+// next returns a channel that the next notify closes.
+func (s *signal) next() <-chan struct{} {
+	for {
+		if c := s.waiting.Load(); c != nil {
+			return *c
+		}
+		c := make(chan struct{})
+		if s.waiting.CompareAndSwap(nil, &c) {
+			return c
+		}
+	}
+}
+
+func (s *signal) notify() {
+	if c := s.waiting.Load(); c != nil && s.waiting.CompareAndSwap(c, nil) {
+		close(*c)
+	}
 }

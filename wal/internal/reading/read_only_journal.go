@@ -124,6 +124,7 @@ func (f *follow) awaitFragment(ctx context.Context, n uint64) error {
 
 // grewLocked wakes awaitFragment.
 func (f *follow) grewLocked() {
+	f.s.Grew()
 	if f.grown != nil {
 		close(f.grown)
 		f.grown = nil

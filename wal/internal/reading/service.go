@@ -60,6 +60,7 @@ type Service struct {
 	reader  *segment.Reader
 	sweep   *sweep
 	follows follows
+	grown   signal                     // of any chain
 	settle  atomic.Pointer[txn.Settle] // nil until the node has started
 
 	summaries summaries

@@ -34,7 +34,7 @@ func (s *Service) Load(ctx context.Context, l *Log) error {
 
 func (s *Service) tryLoad(ctx context.Context, l *Log) error {
 	for {
-		if l.home() != nil {
+		if l.home() != nil || l.transient {
 			return nil // also while that is being sealed, and after a failure
 		}
 		if l.isEvicted() {
@@ -60,12 +60,20 @@ func (s *Service) tryLoad(ctx context.Context, l *Log) error {
 // producers of the extent before. empty reports that the last extent holds nothing, so that the next
 // extent of a detached log may replace it. The state has no Attachment if no chain holds anything of the log.
 func (s *Service) StateOf(ctx context.Context, m *fsm.Log) (state fragment.LogState, empty bool, err error) {
+	return s.stateIn(ctx, m, s.complete)
+}
+
+// viewer returns a view of a chain.
+type viewer func(context.Context, fragment.Epoch) (chains.View, error)
+
+// stateIn is StateOf, as far as the views of the chains know.
+func (s *Service) stateIn(ctx context.Context, m *fsm.Log, view viewer) (state fragment.LogState, empty bool, err error) {
 	end := m.OwnFirst()
 	m = m.Unpacked()
 	for i := len(m.Extents) - 1; i >= 0; i-- {
 		x := m.Extents[i]
 		end = max(end, x.First, x.End)
-		st, ok, err := s.stateOn(ctx, m, x)
+		st, ok, err := s.stateOn(ctx, m, x, view)
 		if err != nil {
 			return fragment.LogState{}, false, err
 		}
@@ -87,8 +95,8 @@ func (s *Service) StateOf(ctx context.Context, m *fsm.Log) (state fragment.LogSt
 // stateOn returns a log's state at the end of its attachment on a chain that is sealed, or from which the
 // log was detached. If the log is still attached there, at another node, it returns the current state, and
 // nothing may be durable yet.
-func (s *Service) stateOn(ctx context.Context, m *fsm.Log, x fsm.Extent) (fragment.LogState, bool, error) {
-	v, err := s.complete(ctx, x.Epoch)
+func (s *Service) stateOn(ctx context.Context, m *fsm.Log, x fsm.Extent, view viewer) (fragment.LogState, bool, error) {
+	v, err := view(ctx, x.Epoch)
 	if err != nil {
 		return fragment.LogState{}, false, err
 	}

@@ -353,6 +353,9 @@ func (st *stream) advance(chunk api.Chunk) {
 
 // fetch returns the batches that next lies in: from memory if they are not uploaded yet.
 func (st *stream) fetch(ctx context.Context, end fragment.LSN) (*fetch, error) {
+	if f := st.l.fetchedAt(st.next); f != nil {
+		return f, nil
+	}
 	batches, uploaded := st.l.recentFrom(st.next)
 	if len(batches) == 0 {
 		if uploaded > st.next {
