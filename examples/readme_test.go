@@ -34,7 +34,7 @@ func requireCopied(t *testing.T, program, expression, replacement string) {
 	require.Contains(t, string(copies), string(formatted))
 }
 
-// TestGoGuide compiles the code of docs/use/go.md and docs/use/snapshots.md. Each block has whole declarations.
+// TestGoGuide compiles the code of docs/use/go.md and the pages that continue it. Each block has whole declarations.
 func TestGoGuide(t *testing.T) {
 	compile(t, `package guide
 
@@ -51,7 +51,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-`+strings.Join(slices.Concat(goBlocks(t, "docs/use/go.md"), goBlocks(t, "docs/use/snapshots.md"), goBlocks(t, "docs/operations/stateless.md")), "\n"))
+`+strings.Join(slices.Concat(goBlocks(t, "docs/use/go.md"), goBlocks(t, "docs/use/snapshots.md"), goBlocks(t, "docs/operations/stateless.md"),
+		goBlocks(t, "docs/use/event-sourcing.md")), "\n"))
 }
 
 // goBlocks returns the Go code blocks of a Markdown file. Its path is relative to the top of the repository.
