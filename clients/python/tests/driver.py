@@ -171,6 +171,8 @@ async def serve(request):
     if "as" in request:
         opened = await open_object(on, request)
         objects[request["as"]] = opened
+        if request["op"] == "writer":
+            return {"stored": str(opened.stored)}
         return {"name": opened.name, "id": str(opened.id)} if isinstance(opened, wpd.Log | wpd.aio.Log) else {}
     match request["op"]:
         case "listLogs":
@@ -214,6 +216,8 @@ async def serve(request):
             await value(on.flush())
         case "flush":
             await value(on.flush())
+        case "ended":
+            await value(on.wait_closed())
         case "next":
             return await take(on, request["count"])
         case "close":

@@ -76,6 +76,10 @@ class Queue:
     def idle(self) -> bool:
         return not self._batches
 
+    @property
+    def has_open_batch(self) -> bool:
+        return self._open is not None
+
     def offer(self, entry: bytes) -> tuple[Batch, int] | None:
         """Adds an entry to the open batch, if it fits there and need not wait. This is the path of most entries."""
         cost = len(entry) + ENTRY_OVERHEAD

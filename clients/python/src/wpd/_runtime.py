@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import queue
 import threading
+import weakref
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from dataclasses import dataclass
@@ -17,6 +18,8 @@ import grpc
 
 from ._errors import Failure
 from ._method import Method, Request, Response
+
+_STATUS_SECONDS = 1
 
 T = TypeVar("T")
 Closable = TypeVar("Closable", bound=contextlib.AbstractAsyncContextManager[Any])
@@ -250,11 +253,17 @@ class _AsyncEvent(Event):
         return self._event.is_set()
 
 
+def _may_be_failed_write(failure: Failure) -> bool:
+    return failure.code == "INTERNAL" and not failure.reason
+
+
 class _AsyncStream(Stream[Response]):
-    def __init__(self, call: Any, calls: set["_AsyncStream[Any]"]) -> None:
+    def __init__(self, call: Any, calls: "weakref.WeakSet[_AsyncStream[Any]]") -> None:
         self._call = call
         self._calls = calls
         self._cancelled = False
+        self._status: Failure | None = None
+        self._status_seen: Event | None = None
         self.sender: asyncio.Task[None] | None = None
         calls.add(self)
 
@@ -270,13 +279,26 @@ class _AsyncStream(Stream[Response]):
             raise
         except grpc.RpcError as error:
             failure = _failure(error)
-        # If a write meets the end of the call, grpc.aio reports INTERNAL until the node's own status has replaced that.
-        for _ in range(50):
-            if failure.code != "INTERNAL" or failure.reason:
-                break
-            await asyncio.sleep(0.01)
-            failure = Failure((await self._call.code()).name, await self._call.details(), await self.trailers())
-        raise failure
+        if self._status_seen and _may_be_failed_write(failure):
+            await self._status_seen.wait(_STATUS_SECONDS)
+        raise self._status or failure
+
+    def watch_status(self) -> None:
+        """If a write meets the end of the call, grpc.aio sets the status INTERNAL, before or after the node's own.
+
+        Only a callback sees both. Without the node's, a writer would take a refusal or a fence for a broken stream.
+        """
+        seen = _AsyncEvent()
+
+        def record(call: Any) -> None:
+            # These do not suspend, because the call is done.
+            status = Failure(run(call.code()).name, run(call.details()) or "", dict(tuple(run(call.trailing_metadata()))))
+            if self._status is None and not _may_be_failed_write(status):
+                self._status = status
+                seen.set()
+
+        self._status_seen = seen
+        self._call.add_done_callback(record)
 
     async def send_all(self, requests: AsyncIterator[Any]) -> None:
         async for request in requests:
@@ -307,7 +329,7 @@ class Asyncio(Runtime):
     event = _AsyncEvent
 
     def __init__(self) -> None:
-        self._calls: set[_AsyncStream[Any]] = set()
+        self._calls: weakref.WeakSet[_AsyncStream[Any]] = weakref.WeakSet()
 
     async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response:
         call = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata)
@@ -321,6 +343,7 @@ class Asyncio(Runtime):
     async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
         call = _stub(node.channel.stream_unary, method)(metadata=node.metadata)
         with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
+            stream.watch_status()
             await stream.outcome(stream.send_all(requests))
             response: Response = await stream.outcome(call)
         return response
@@ -328,6 +351,7 @@ class Asyncio(Runtime):
     def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
         call = node.channel.stream_stream(method.path, None, method.response.FromString)(metadata=node.metadata)
         stream: _AsyncStream[Response] = _AsyncStream(call, self._calls)
+        stream.watch_status()
         stream.sender = asyncio.create_task(stream.send_all(requests))
         return stream
 

@@ -59,9 +59,12 @@ class Writer:
         return Receipt(await self._add(encode_entries(entries), atomic=True))
 
     async def _add(self, entries: list[bytes], *, atomic: bool) -> tuple[Batch, int]:
+        completes_batch = atomic or self._queue.has_open_batch
         place = await self._queue.add(entries, atomic=atomic)
-        # Otherwise a loop of submissions would keep the sender and all other tasks from running until the buffer is full.
-        await self._nodes.runtime.let_others_run()
+        # A loop of submissions must let the sender run before the buffer is full. But if it did so for each new batch,
+        # the sender would take that at once, with a single entry.
+        if completes_batch:
+            await self._nodes.runtime.let_others_run()
         return place
 
     async def flush(self) -> None:

@@ -1,0 +1,250 @@
+"""What clients/check cannot reach through a driver: interrupts, loops that are left, and rare answers of a node."""
+
+import asyncio
+import concurrent.futures
+import itertools
+import os
+import queue
+import signal
+import subprocess
+import sys
+import threading
+import unittest
+
+import grpc
+from support import PATIENCE, SOURCE, FakeNode, abort, calls, ending_of, page, pb
+
+import wpd
+
+OPENED = pb.AppendStreamResponse(opened=pb.StreamOpened(log_id=7, resume="resume"))
+
+
+class Base:
+    def setUp(self):
+        self.node = FakeNode(self)
+        self.endings = queue.SimpleQueue()  # an event for each call that the node leaves waiting
+        self.node.handlers[calls.READ_ENTRIES] = self.follow
+        self.node.handlers[calls.APPEND_STREAM] = self.never_answer
+        self.node.handlers[calls.DELETE_PRODUCER] = lambda requests, context: [pb.DeleteProducerResponse()]
+
+    def hold(self, context):
+        ended = ending_of(context)
+        self.endings.put(ended)
+        ended.wait(PATIENCE)
+
+    def follow(self, requests, context):
+        start = next(requests).value or 1
+        yield page(*range(start, 3), next_lsn=3)
+        self.hold(context)
+
+    def never_answer(self, requests, context):
+        next(requests)
+        yield OPENED
+        next(requests)
+        self.hold(context)
+
+    def held_call(self):
+        return self.endings.get(timeout=PATIENCE)
+
+
+class BlockingTest(Base, unittest.TestCase):
+    def open_log(self):
+        self.client = wpd.connect(self.node.address)
+        self.addCleanup(self.client.close)
+        return self.client.open_log("log")
+
+    def test_leaving_a_loop_ends_the_call(self):
+        reader = self.open_log().read(follow=True)
+        for _ in reader:
+            ended = self.held_call()
+            break
+        self.assertTrue(ended.wait(PATIENCE))
+        self.assertEqual(reader.position, wpd.Position(7, 2, 9))
+        self.assertEqual(next(reader).lsn, 2)
+
+    def test_close_ends_a_loop_in_another_thread(self):
+        reader = self.open_log().read(3, follow=True)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            entries = pool.submit(list, reader)
+            self.held_call()
+            reader.close()
+            self.assertEqual(entries.result(PATIENCE), [])
+
+    def test_ctrl_c_ends_a_program(self):
+        for body in "list(log.read(follow=True))", "log.writer().append(b'x')":
+            program = f"""
+import signal, wpd
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with wpd.connect({self.node.address!r}) as client:
+    log = client.open_log("log")
+    {body}
+"""
+            environment = os.environ | {"PYTHONPATH": str(SOURCE)}
+            with self.subTest(body), subprocess.Popen([sys.executable, "-c", program], env=environment, stderr=subprocess.PIPE) as child:
+                self.held_call()
+                child.send_signal(signal.SIGINT)
+                self.assertEqual(child.communicate(timeout=PATIENCE / 2)[1].splitlines()[-1], b"KeyboardInterrupt")
+        self.assertIn(calls.DELETE_PRODUCER.path, self.node.paths)
+
+    def test_a_read_waits_for_an_open_transaction(self):
+        def read(requests, context):
+            request = next(requests)
+            if request.level.linearizable:
+                return [page(request.value + 1, next_lsn=9)]
+            context.set_trailing_metadata([("wpd-open-transaction", "1")])
+            return [page(1, next_lsn=3)]
+
+        self.node.handlers[calls.READ_ENTRIES] = read
+        self.assertEqual([entry.lsn for entry in self.open_log().read()], [1, 4])
+
+    def test_a_loss_that_overtakes_responses_hides_no_entry(self):
+        def read(requests, context):
+            request = next(requests)
+            yield page(next_lsn=request.value)
+            if request.to_lsn != 3:
+                abort(context, grpc.StatusCode.DATA_LOSS, "DATA_LOSS", from_=3, to=5)
+            yield page(request.value, next_lsn=request.value + 1)
+
+        self.node.handlers[calls.READ_ENTRIES] = read
+        reader = self.open_log().read(1)
+        self.assertEqual([entry.lsn for entry in itertools.islice(reader, 2)], [1, 2])
+        with self.assertRaises(wpd.DataLossError) as caught:
+            next(reader)
+        self.assertEqual((caught.exception.from_lsn, caught.exception.to_lsn), (3, 5))
+
+    def test_a_prefix_read_skips_what_comes_again(self):
+        def response(position, *lsns):
+            entries = [pb.Entry(lsn=lsn, data=b"x") for lsn in lsns]
+            return pb.ReadPrefixResponse(position=position, logs=[pb.PrefixEntries(log="log", log_id=7, entries=entries)])
+
+        def read(requests, context):
+            start = next(requests).from_
+            yield pb.ReadPrefixResponse(position="p0" if start == "earliest" else start)
+            if start == "p1":
+                yield response("p2", 2, 3)
+                return
+            yield response("p1", 1, 2)
+            returned.wait(PATIENCE)
+            context.abort(grpc.StatusCode.UNAVAILABLE, "the node stops")
+
+        returned = threading.Event()
+        self.node.handlers[calls.READ_PREFIX] = read
+        self.open_log()
+        reader = self.client.read_prefix("l")
+        seen = []
+        for entry in reader:
+            seen.append((entry.lsn, reader.position))
+            returned.set()
+        self.assertEqual(seen, [(1, "p0"), (2, "p1"), (3, "p2")])
+
+    def test_a_refusal_after_a_lost_answer_is_unknown(self):
+        def append(requests, context):
+            if self.node.paths.count(calls.APPEND_IF.path) == 1:
+                context.abort(grpc.StatusCode.UNAVAILABLE, "the connection broke")
+            abort(context, grpc.StatusCode.OUT_OF_RANGE, "TRIMMED")
+
+        self.node.handlers[calls.APPEND_IF] = append
+        log = self.open_log()
+        self.assertRaises(wpd.UnknownOutcomeError, log.append_if, 1, [b"x"])
+        self.assertRaises(wpd.TrimmedError, log.append_if, 1, [b"x"])
+
+    def test_a_snapshot_source_is_read_in_the_callers_thread(self):
+        def write(requests, context):
+            sizes.extend(len(request.data) for request in requests)
+            return [pb.WriteSnapshotResponse()]
+
+        def source():
+            for _ in range(3):
+                self.assertIs(threading.current_thread(), threading.main_thread())
+                yield bytes(100 << 10)
+
+        sizes = []
+        self.node.handlers[calls.WRITE_SNAPSHOT] = write
+        self.open_log().save_snapshot(source(), 1)
+        self.assertEqual(sizes, [0, 256 << 10, 44 << 10])
+
+
+class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.client = await wpd.aio.connect(self.node.address)
+        self.addAsyncCleanup(self.client.close)
+        self.log = await self.client.open_log("log")
+
+    async def test_leaving_a_loop_ends_the_call(self):
+        reader = self.log.read(follow=True)
+        async for _ in reader:
+            ended = await asyncio.to_thread(self.held_call)
+            break
+        self.assertTrue(await asyncio.to_thread(ended.wait, PATIENCE))
+
+    async def test_a_cancelled_read_can_go_on(self):
+        reader = self.log.read(follow=True)
+        self.assertEqual([(await anext(reader)).lsn for _ in range(2)], [1, 2])
+        waiting = asyncio.ensure_future(anext(reader))
+        ended = await asyncio.to_thread(self.held_call)
+        waiting.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await waiting
+        self.assertTrue(await asyncio.to_thread(ended.wait, PATIENCE))
+        self.node.handlers[calls.READ_ENTRIES] = lambda requests, context: [page(next(requests).value, next_lsn=4)]
+        self.assertEqual([entry.lsn async for entry in reader], [3])
+
+    async def test_closing_the_client_fails_a_read_without_cancelling_its_task(self):
+        waiting = asyncio.ensure_future(anext(self.log.read(3, follow=True)))
+        await asyncio.to_thread(self.held_call)
+        await self.client.close()
+        with self.assertRaises(wpd.RefusedError) as caught:
+            await waiting
+        self.assertEqual(caught.exception.reason, "CLOSED")
+
+    async def test_a_cancelled_block_leaves_its_entries_unknown(self):
+        async def write():
+            async with self.log.writer() as writer:
+                receipts.append(await writer.submit(b"x"))
+                await writer.flush()
+
+        receipts = []
+        tasks = asyncio.all_tasks()
+        writing = asyncio.create_task(write())
+        await asyncio.to_thread(self.held_call)
+        writing.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await writing
+        with self.assertRaises(wpd.UnknownOutcomeError):
+            await receipts[0]
+        await asyncio.wait_for(asyncio.gather(*asyncio.all_tasks() - tasks, return_exceptions=True), PATIENCE)
+
+    async def test_an_error_that_meets_a_write_keeps_its_reason(self):
+        def fence(requests, context):
+            next(requests)
+            yield OPENED
+            next(requests)
+            abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
+
+        self.node.handlers[calls.APPEND_STREAM] = fence
+        for _ in range(30):
+            with self.assertRaises(wpd.FencedError):
+                async with self.log.writer(term=1) as writer:
+                    await asyncio.gather(*(writer.append(bytes(500 << 10)) for _ in range(20)))
+        self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 30, "a stream was resumed")
+
+    async def test_a_writer_takes_the_place_of_an_abandoned_one(self):
+        def open_stream(requests, context):
+            next(requests)
+            if not deleted:
+                abort(context, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT")
+            yield OPENED
+            self.hold(context)
+
+        def delete(requests, context):
+            deleted.append(next(requests).name)
+            return [pb.DeleteProducerResponse()]
+
+        deleted = []
+        producers = [pb.Producer(name="wpd-temp-1-idle"), pb.Producer(name="wpd-temp-1-busy", time_micros=2**62), pb.Producer(name="zoo")]
+        self.node.handlers[calls.APPEND_STREAM] = open_stream
+        self.node.handlers[calls.DELETE_PRODUCER] = delete
+        self.node.handlers[calls.LIST_PRODUCERS] = lambda requests, context: [pb.ListProducersResponse(producers=producers)]
+        await self.log.writer()
+        self.assertEqual(deleted, ["wpd-temp-1-idle"])

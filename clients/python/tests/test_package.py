@@ -1,0 +1,85 @@
+import inspect
+import os
+import pathlib
+import pickle
+import subprocess
+import sys
+import tempfile
+import unittest
+
+from support import SOURCE, FakeNode, pb
+
+import wpd
+from wpd._encoding import BATCH_BYTES_MAX, encode_batch, encode_entries, messages
+
+
+class PackageTest(unittest.TestCase):
+    def test_both_forms_have_the_same_calls(self):
+        def parameters(member):
+            return [(p.name, p.kind, p.default) for p in inspect.signature(member).parameters.values()] if callable(member) else None
+
+        def surface(kind):
+            return {name: parameters(getattr(kind, name)) for name in dir(kind) if not name.startswith("_")}
+
+        self.assertEqual(parameters(wpd.connect), parameters(wpd.aio.connect))
+        for name in set(wpd.aio.__all__) - {"connect", "Receipt"}:
+            self.assertEqual(surface(getattr(wpd, name)), surface(getattr(wpd.aio, name)), name)
+
+    def test_a_users_own_stubs_can_be_imported(self):
+        stubs = """
+from google.protobuf import descriptor_pb2, descriptor_pool
+file = descriptor_pb2.FileDescriptorProto(name="wpd/log/v1/entry.proto", package="wpd.log.v1", message_type=[{"name": "Entry"}])
+descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
+"""
+        with tempfile.TemporaryDirectory() as folder:
+            package = pathlib.Path(folder, "wpd", "log", "v1")
+            package.mkdir(parents=True)
+            (package / "entry_pb2.py").write_text(stubs)
+            program = "import wpd.log.v1.entry_pb2, wpd; print(wpd.connect.__name__)"
+            output = subprocess.check_output([sys.executable, "-c", program], cwd=folder, env=os.environ | {"PYTHONPATH": str(SOURCE)})
+        self.assertEqual(output.strip(), b"connect")
+
+    def test_a_batch_decodes_to_its_entries(self):
+        entries = [b"x" * size for size in (0, 1, 125, 126, 127, 128, 16383, 16384)]
+        entries += [bytearray(b"mutable"), wpd.NewEntry(b"", key=b"", headers={"a": b"1"})]
+        decoded = pb.AppendStreamRequest.FromString(encode_batch(2**62, encode_entries(entries)))
+        self.assertEqual(decoded.batch, pb.StreamBatch(sequence=2**62, entries=messages(entries, 1000)))
+
+    def test_the_largest_entry_fits_into_a_request(self):
+        self.assertLessEqual(len(encode_batch(2**63, encode_entries([bytes(BATCH_BYTES_MAX - 8)]))), 1 << 20)
+        self.assertRaises(ValueError, encode_entries, [bytes(BATCH_BYTES_MAX - 7)])
+
+    def test_an_entry_keeps_its_key_and_headers_through_pickle(self):
+        headers = [("a", b"1"), ("\udcff", b"2"), ("a", b"3")]
+        [message] = messages([wpd.NewEntry(b"data", b"key", headers)], 1)
+        entry = pickle.loads(pickle.dumps(wpd.PrefixEntry(message, "log", 7)))
+        self.assertEqual((entry.log, entry.log_id, entry.data, entry.key, entry.headers), ("log", 7, b"data", b"key", headers))
+
+    def test_a_wrong_argument_sends_nothing(self):
+        node = FakeNode(self)
+        with wpd.connect(node.address) as client:
+            log = client.open_log("log")
+            node.paths.clear()
+            for error, call in [
+                (ValueError, lambda: wpd.connect("http://" + node.address)),
+                (ValueError, lambda: wpd.connect(node.address, token="secret\n")),
+                (ValueError, lambda: wpd.connect(node.address, tls=wpd.TLS(ca=b"ca.pem"))),
+                (ValueError, lambda: wpd.connect(node.address, timeout=float("nan"))),
+                (ValueError, lambda: client.create_log("a//b")),
+                (TypeError, lambda: client.create_log("a", retention_age=60)),
+                (ValueError, lambda: client.append_atomic([])),
+                (ValueError, lambda: client.read_prefix("a", "")),
+                (TypeError, lambda: log.append_if(1, b"one entry")),
+                (TypeError, lambda: log.append_if(1, ["text"])),
+                (TypeError, lambda: log.append_if(1, [wpd.NewEntry(b"", headers=("ab", "cd"))])),
+                (ValueError, lambda: log.append_if(0, [b""])),
+                (TypeError, lambda: log.trim(True)),
+                (ValueError, lambda: log.writer(term=2**64)),
+                (ValueError, lambda: log.read("latest")),
+                (ValueError, lambda: log.read(5, to=4)),
+                (TypeError, lambda: log.save_snapshot("text", 1)),
+                (wpd.DeletedError, lambda: log.read(wpd.Position(log.id + 1, 1, 0))),
+            ]:
+                with self.subTest(line=call.__code__.co_firstlineno):
+                    self.assertRaises(error, call)
+        self.assertEqual(node.paths, [])
