@@ -1,0 +1,208 @@
+import { unknownOutcome } from "./attempts.js";
+import { pieceBytes } from "./entries.js";
+import { RefusedError, UnknownOutcomeError, WpdError } from "./errors.js";
+import type * as wire from "./generated/wpd/log/v1/entry.js";
+
+/** The log remembers the LSNs of so many batches of a producer. */
+const unansweredMax = 64;
+const batchEntriesMax = 1000;
+/** About what the objects of one append take beside its bytes. */
+const appendOverheadBytes = 512;
+
+/** One call of Writer.append. */
+export interface Append {
+  entry: wire.Entry;
+  size: number;
+  resolve: (lsn: bigint) => void;
+  reject: (error: Error) => void;
+}
+
+interface Batch {
+  appends: Append[];
+  size: number;
+  /** It takes no more appends. */
+  sealed: boolean;
+}
+
+interface SentBatch extends Batch {
+  sequence: bigint;
+  /** On how many streams it was sent. */
+  copies: number;
+}
+
+/**
+ * A writer's appends that have no verdict yet. It forms batches, numbers them, and settles the appends in their order.
+ * It does no I/O.
+ *
+ * A batch that was sent keeps its entries and its sequence until it is answered, or a refusal has voided its copies.
+ */
+export class AppendQueue {
+  /** The memory that the appends take. */
+  bytes = 0;
+  readonly #what: string;
+  readonly #stopOnError: boolean;
+  #unsent: Batch[] = [];
+  #sent: SentBatch[] = [];
+  /** How many of the sent batches the present stream has carried. */
+  #onStream = 0;
+  #nextSequence = 1n;
+  /** The producer's entries up to this sequence are stored, even if their answers are missing. */
+  #storedSequence = 0n;
+  /** Why the batch after storedSequence was refused. It is kept until the earlier batches have their answers. */
+  #refusal: WpdError | undefined;
+
+  constructor(what: string, stopOnError: boolean) {
+    this.#what = what;
+    this.#stopOnError = stopOnError;
+  }
+
+  get empty(): boolean {
+    return this.bytes === 0;
+  }
+
+  add(append: Append): void {
+    this.bytes += append.size + appendOverheadBytes;
+    const last = this.#unsent.at(-1);
+    const fits = last && !last.sealed && last.appends.length < batchEntriesMax && last.size + append.size <= pieceBytes;
+    if (fits) {
+      last.appends.push(append);
+      last.size += append.size;
+    } else {
+      this.#unsent.push({ appends: [append], size: append.size, sealed: false });
+    }
+  }
+
+  /** Begins to number the entries of a newly opened producer. */
+  startAfter(lastSequence: bigint): void {
+    this.#storedSequence = lastSequence;
+    this.#nextSequence = lastSequence + 1n;
+  }
+
+  /** Makes take begin with the oldest unanswered batch again, for a new stream. */
+  rewind(): void {
+    this.#onStream = 0;
+  }
+
+  /** Returns the next batch to send, if there is one and the stream has room. */
+  take(): wire.StreamBatch | undefined {
+    const batch = this.#sent[this.#onStream] ?? this.#numberNext();
+    if (!batch) return undefined;
+    // After a refusal, the stored batches go alone. A second refusal would make the log forget their LSNs.
+    if (this.#refusal && !this.#isStored(batch)) return undefined;
+    this.#onStream++;
+    batch.copies++;
+    return { sequence: batch.sequence, entries: batch.appends.map((append) => append.entry), ifTail: 0n };
+  }
+
+  /** Settles the oldest batch with its answer. */
+  acknowledge({ sequence, fromLsn }: wire.StreamAppended): void {
+    const batch = this.#sent[0];
+    if (batch?.sequence !== sequence) throw new WpdError(`${this.#what}: the node has answered sequence ${sequence} out of turn`);
+    this.#sent.shift();
+    this.#onStream--;
+    if (fromLsn === 0n) {
+      this.#reject(batch, this.#storedWithoutLsn());
+    } else {
+      let lsn = fromLsn;
+      for (const append of batch.appends) append.resolve(lsn++);
+      this.#release(batch);
+    }
+    this.#applyRefusal();
+  }
+
+  /** Notes that the producer's entries up to a sequence are stored. */
+  noteStored(sequence: bigint): void {
+    if (sequence > this.#storedSequence) this.#storedSequence = sequence;
+  }
+
+  /** Notes that the batches after a sequence are not stored and never will be, and why the first of them was refused. */
+  refuseAfter(sequence: bigint, error: WpdError): void {
+    this.noteStored(sequence);
+    this.#refusal = error;
+    this.#applyRefusal();
+  }
+
+  /**
+   * Makes all batches unsent, for a new producer, if none of them can be stored. It reports whether it did.
+   * `streamRefused` says that the present stream has stored nothing after the sequence that was last noted.
+   */
+  takeBack(streamRefused: boolean): boolean {
+    if (!this.#sent.every((batch, index) => this.#isVoid(batch, index, streamRefused))) return false;
+    this.#unsent = [...this.#sent, ...this.#unsent];
+    this.#sent = [];
+    return true;
+  }
+
+  /** Settles all appends of a writer that has ended. `error` goes to those that are certainly not stored. */
+  fail(error: Error, streamRefused: boolean): void {
+    for (const [index, batch] of this.#sent.entries()) {
+      if (this.#isStored(batch)) this.#reject(batch, this.#storedWithoutLsn(error));
+      else if (this.#isVoid(batch, index, streamRefused)) this.#reject(batch, error);
+      else this.#reject(batch, unknownOutcome(this.#what, error));
+    }
+    for (const batch of this.#unsent) this.#reject(batch, error);
+    this.#sent = [];
+    this.#unsent = [];
+  }
+
+  #numberNext(): SentBatch | undefined {
+    if (this.#refusal || this.#sent.length >= unansweredMax) return undefined;
+    const next = this.#unsent.shift();
+    if (!next) return undefined;
+    const batch = { ...next, sequence: this.#nextSequence, copies: 0 };
+    this.#nextSequence += BigInt(batch.appends.length);
+    this.#sent.push(batch);
+    return batch;
+  }
+
+  /** Takes back the refused batch and those after it, once it is the oldest. It throws if the writer must stop. */
+  #applyRefusal(): void {
+    const refusal = this.#refusal;
+    if (!refusal) return;
+    const [refused, ...later] = this.#sent;
+    if (refused && this.#isStored(refused)) return;
+    this.#refusal = undefined;
+    if (!refused) return;
+    this.#sent = [];
+    this.#nextSequence = refused.sequence;
+    this.#unsent = [...later, ...this.#unsent];
+
+    if (refused.appends.length > 1) {
+      // The refusal does not say which entry is at fault, and the others must not fail for it.
+      const singles = refused.appends.map((append) => ({ appends: [append], size: append.size, sealed: true }));
+      this.#unsent = [...singles, ...this.#unsent];
+      return;
+    }
+    this.#reject(refused, refusal);
+    if (this.#stopOnError) throw stopped(this.#what, refusal);
+  }
+
+  #isStored(batch: SentBatch): boolean {
+    return batch.sequence <= this.#storedSequence;
+  }
+
+  /** Reports whether a sent batch is not stored, and never will be. */
+  #isVoid(batch: SentBatch, index: number, streamRefused: boolean): boolean {
+    if (this.#isStored(batch)) return false;
+    const onlyOnThisStream = index < this.#onStream && batch.copies === 1;
+    return this.#refusal !== undefined || (streamRefused && onlyOnThisStream);
+  }
+
+  #storedWithoutLsn(cause?: Error): UnknownOutcomeError {
+    return new UnknownOutcomeError(`${this.#what}: the entry is stored, but its LSN is unknown; do not append it again`, { cause });
+  }
+
+  #reject(batch: Batch, error: Error): void {
+    for (const append of batch.appends) append.reject(error);
+    this.#release(batch);
+  }
+
+  #release(batch: Batch): void {
+    this.bytes -= batch.size + batch.appends.length * appendOverheadBytes;
+  }
+}
+
+/** Returns the error for the appends that follow a refused one, if the writer has stopOnError. */
+export function stopped(what: string, cause: Error): RefusedError {
+  return new RefusedError(`${what}: the writer has stopped after an earlier append failed: ${cause.message}`, "STOPPED", { cause });
+}

@@ -1,0 +1,91 @@
+import { randomUUID } from "node:crypto";
+import { checkFields, checkList, checkName, checkUint64 } from "./arguments.js";
+import { repeat } from "./attempts.js";
+import { type AppendResult, encodeEntries, type NewEntry, pieceBytes, sizeOf, totalSize } from "./entries.js";
+import type * as wire from "./generated/wpd/log/v1/transaction.js";
+import { Log } from "./log.js";
+import type { Nodes } from "./nodes.js";
+import { type DeepPartial, required, transactionService } from "./rpc.js";
+
+/** The entries of an atomic append for one log. */
+export interface AtomicPart {
+  log: Log | string;
+  entries: readonly NewEntry[];
+  /** Refuses the whole append unless this log's tail is this LSN. */
+  ifTail?: bigint | undefined;
+}
+
+const partsMax = 256;
+const entriesMax = 100_000;
+const bytesMax = 10 << 20;
+/** A larger request needs AppendAtomicStream. */
+const unaryBytesMax = 900_000;
+
+/** Makes a client's atomic appends. */
+export class AtomicAppender {
+  readonly #nodes: Nodes;
+  /** Transactional ids that no call uses now. They are reused, because a new one costs a write and a cluster has only so many. */
+  readonly #idle: { id: string; sequence: bigint }[] = [];
+
+  constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+  }
+
+  async append(parts: readonly AtomicPart[], signal: AbortSignal | undefined): Promise<AppendResult[]> {
+    checkList("parts", parts, partsMax);
+    const messages = Array.from(parts, encodePart);
+    const size = totalSize(messages.flatMap((part) => part.entries));
+    if (size > bytesMax) throw new RangeError(`an atomic append may have ${bytesMax} bytes, but has ${size}`);
+
+    const { id, sequence } = this.#idle.pop() ?? { id: `wpd-atomic-${randomUUID()}`, sequence: 1n };
+    const request = { id, sequence, parts: messages };
+    const policy = { what: "append atomically", signal, conclusive: ["TAIL"] };
+    try {
+      const response = await repeat(this.#nodes, policy, async (node, attempts) => {
+        if (size <= unaryBytesMax) return node.unary(transactionService.appendAtomic, request, attempts.signal);
+        const { appended } = await node.upload(transactionService.appendAtomicStream, piecesOf(request), attempts.signal);
+        return required(appended, "the LSNs");
+      });
+      return response.parts.map(({ fromLsn, toLsn }) => ({ fromLsn, toLsn }));
+    } finally {
+      // A late copy of this request does no harm: the cluster refuses a sequence below one that it has committed.
+      this.#idle.push({ id, sequence: sequence + 1n });
+    }
+  }
+}
+
+function encodePart(part: AtomicPart): wire.AtomicPart {
+  checkFields("a part", part, ["log", "entries", "ifTail"]);
+  const { log, entries, ifTail } = part;
+  return {
+    log: log instanceof Log ? "" : checkName("a part's log, unless it is a Log,", log),
+    logId: log instanceof Log ? log.id : 0n,
+    entries: encodeEntries(entries, entriesMax),
+    ifTail: ifTail === undefined ? 0n : checkUint64("ifTail", ifTail),
+    generation: 0n,
+  };
+}
+
+function* piecesOf(request: wire.AppendAtomicRequest): Generator<DeepPartial<wire.AppendAtomicStreamRequest>, void> {
+  const all = request.parts.flatMap((part) => part.entries);
+  const items = all.reduce((sum, entry) => sum + 1 + entry.headers.length, 0);
+  const parts = request.parts.map((part) => ({ ...part, entries: [] }));
+  yield { head: { request: { ...request, parts }, items, contentBytes: totalSize(all, 0) } };
+
+  for (const [part, { entries }] of request.parts.entries()) {
+    let piece: typeof entries = [];
+    let size = 0;
+    for (const entry of entries) {
+      piece.push({ ...entry, data: entry.data.subarray(0, pieceBytes) });
+      size += sizeOf(entry);
+      if (size < pieceBytes) continue;
+      yield { part, entries: piece };
+      piece = [];
+      size = 0;
+      for (let from = pieceBytes; from < entry.data.length; from += pieceBytes) {
+        yield { part, moreData: entry.data.subarray(from, from + pieceBytes) };
+      }
+    }
+    if (piece.length > 0) yield { part, entries: piece };
+  }
+}

@@ -1,0 +1,150 @@
+// The one place that decides whether a call is repeated, when, and at which node.
+import { setTimeout as sleep } from "node:timers/promises";
+import { debuglog } from "node:util";
+import { ignore, onAbort } from "./abort.js";
+import type { Connection } from "./connection.js";
+import { UnavailableError, UnknownOutcomeError } from "./errors.js";
+import { Failure, messageOf } from "./failure.js";
+import type { Nodes } from "./nodes.js";
+import type { Fields, Method } from "./rpc.js";
+
+const debug = debuglog("wpd");
+const firstPauseMs = 25;
+const longestPauseMs = 1000;
+
+/** The attempts of one call. Its owner must call end. */
+export class Attempts {
+  readonly #nodes: Nodes;
+  readonly #what: string;
+  readonly #timeoutMs: number;
+  readonly #controller = new AbortController();
+  readonly #withdrawals: (() => void)[];
+  #timer: NodeJS.Timeout | undefined;
+  #node: Connection | undefined;
+  #failures = 0;
+  #lastFailure: Failure | undefined;
+
+  /** `what` names the call in errors, for example "trim log orders". */
+  constructor(nodes: Nodes, what: string, signal: AbortSignal | undefined, timeoutMs = nodes.timeoutMs) {
+    this.#nodes = nodes;
+    this.#what = what;
+    this.#timeoutMs = timeoutMs;
+    this.#withdrawals = [signal, nodes.closed].map((source) => onAbort(source, (reason) => this.#controller.abort(reason)));
+  }
+
+  /** Aborts when the caller's signal does, the client closes, the time is over, or end is called. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  /** Returns the node for the next attempt. It throws a Failure if it cannot connect. */
+  async node(): Promise<Connection> {
+    this.signal.throwIfAborted();
+    const node = this.#nodes.current;
+    this.#node = node;
+    if (!node.connected) await node.connect(this.signal);
+    this.signal.throwIfAborted();
+    return node;
+  }
+
+  /** Starts the time within which the call must make progress, unless it runs already. */
+  startTimer(): void {
+    if (!this.signal.aborted) this.#timer ??= setTimeout(() => this.#timeOut(), this.#timeoutMs);
+  }
+
+  /** Stops the timer, and forgets earlier failures. */
+  progressed(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#failures = 0;
+    this.#lastFailure = undefined;
+  }
+
+  /** Pauses before the next attempt, or throws the error of a call that has changed nothing. */
+  async retry(thrown: unknown): Promise<void> {
+    this.signal.throwIfAborted();
+    if (!(thrown instanceof Failure)) throw thrown;
+    if (!thrown.temporary) throw thrown.toError(this.#what);
+    debug("%s: will try again after: %s", this.#what, thrown.message);
+    this.#lastFailure = thrown;
+    this.#leaveNode();
+
+    const rounds = Math.floor(this.#failures / this.#nodes.count);
+    this.#failures++;
+    const backoffMs = Math.min(firstPauseMs * 2 ** rounds, longestPauseMs) * (0.5 + Math.random() / 2);
+    const pauseMs = Math.max(backoffMs, Number(thrown.details.retryMicros) / 1000);
+    await sleep(pauseMs, undefined, { signal: this.signal }).catch(ignore); // the next line throws the signal's own reason
+    this.signal.throwIfAborted();
+  }
+
+  /** Cancels the attempt that is under way. */
+  end(reason: Error = ended): void {
+    clearTimeout(this.#timer);
+    for (const withdraw of this.#withdrawals) withdraw();
+    this.#controller.abort(reason);
+  }
+
+  #leaveNode(): void {
+    if (this.#node) this.#nodes.leave(this.#node);
+  }
+
+  #timeOut(): void {
+    const cause = this.#lastFailure;
+    const last = cause?.message ?? `${this.#node?.address ?? "the node"} does not answer`;
+    this.#leaveNode();
+    this.#controller.abort(new UnavailableError(`${this.#what}: no progress for ${this.#timeoutMs} ms: ${last}`, { cause }));
+  }
+}
+
+const ended = new Error("the call has ended");
+
+export interface Policy {
+  /** Names the call in errors. */
+  what: string;
+  signal: AbortSignal | undefined;
+  timeoutMs?: number;
+  /**
+   * Present if the call changes something. It lists the reasons of refusals that also speak for earlier attempts.
+   * After an attempt that may have taken effect, any other end is an UnknownOutcomeError.
+   */
+  conclusive?: readonly string[];
+}
+
+/** Repeats an attempt until it succeeds or is refused, or the time is over. The attempt must be safe to repeat. */
+export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Connection, attempts: Attempts) => Promise<T>): Promise<T> {
+  const attempts = new Attempts(nodes, policy.what, policy.signal, policy.timeoutMs);
+  let inDoubt = false as boolean;
+  try {
+    while (true) {
+      attempts.startTimer();
+      try {
+        return await attempt(await attempts.node(), attempts);
+      } catch (thrown) {
+        if (thrown instanceof Failure && policy.conclusive) {
+          inDoubt = thrown.inDoubt || (inDoubt && !policy.conclusive.includes(thrown.reason));
+        }
+        attempts.startTimer();
+        await attempts.retry(thrown);
+      }
+    }
+  } catch (cause) {
+    throw inDoubt ? unknownOutcome(policy.what, cause) : cause;
+  } finally {
+    attempts.end();
+  }
+}
+
+/** Makes a unary call, and repeats it with the same request. */
+export function call<Request, Response>(
+  nodes: Nodes,
+  method: Method<Request, Response>,
+  request: Fields<Request>,
+  policy: Policy,
+): Promise<Response> {
+  return repeat(nodes, policy, (node, { signal }) => node.unary(method, request, signal));
+}
+
+export function unknownOutcome(what: string, cause: unknown): UnknownOutcomeError {
+  const why = messageOf(cause).replace(`${what}: `, "");
+  return new UnknownOutcomeError(`${what}: it may have taken effect or not: ${why}`, { cause });
+}

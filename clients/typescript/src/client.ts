@@ -1,0 +1,129 @@
+import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkString } from "./arguments.js";
+import { AtomicAppender, type AtomicPart } from "./atomic.js";
+import { call } from "./attempts.js";
+import type { AppendResult } from "./entries.js";
+import { isRefusal, unlessGone } from "./failure.js";
+import type { LogConfig } from "./generated/wpd/log/v1/log.js";
+import { infoOf, Log, type LogInfo } from "./log.js";
+import { type ConnectOptions, Nodes } from "./nodes.js";
+import { PrefixReader, type ReadPrefixOptions } from "./prefix-reader.js";
+import { type DeepPartial, logService, required } from "./rpc.js";
+import type { Writer } from "./writer.js";
+
+/** An existing log keeps its settings. The `wpd` command changes them, and has the others. */
+export interface CreateLogOptions extends CallOptions {
+  /** Opens the log if it exists. */
+  existOk?: boolean | undefined;
+  /** The size of the largest entry, with its headers. The default is 1 MiB. */
+  entryBytesMax?: number | undefined;
+  /** Entries are removed at this age. By default they stay. */
+  retentionMs?: number | undefined;
+  /** The oldest entries are removed when the log has more stored bytes than this. */
+  retentionBytes?: number | undefined;
+}
+
+/** A wrong address should show soon, but each address needs time to prove that its node is frozen. */
+const connectTimeoutPerNodeMs = 5000;
+
+/** Connects to a cluster. `addresses` is a list of HOST:PORT, or one string with commas. */
+export async function connect(addresses: string | readonly string[], options: ConnectOptions = {}): Promise<Client> {
+  const nodes = new Nodes(addresses, options);
+  const timeoutMs = options.timeoutMs ?? nodes.count * connectTimeoutPerNodeMs;
+  try {
+    await call(nodes, logService.hello, {}, { what: "connect", signal: options.signal, timeoutMs });
+  } catch (error) {
+    nodes.close();
+    throw error;
+  }
+  return new Client(nodes);
+}
+
+/** The connection to a cluster. Keep one for the whole program. */
+export class Client {
+  readonly #nodes: Nodes;
+  readonly #atomic: AtomicAppender;
+  readonly #writers = new Set<Writer>();
+
+  /** @internal */
+  constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+    this.#atomic = new AtomicAppender(nodes);
+  }
+
+  /** Creates a log. Without `existOk`, it rejects with an ExistsError if the name is taken. */
+  async createLog(name: string, options: CreateLogOptions = {}): Promise<Log> {
+    checkOptions(options, "existOk", "entryBytesMax", "retentionMs", "retentionBytes");
+    const { signal } = options;
+    const existOk = checkFlag("existOk", options.existOk);
+    const request = { name: checkName("the log's name", name), config: configOf(options) };
+    const policy = { what: `create log ${name}`, signal, conclusive: existOk ? ["EXISTS"] : [] };
+    try {
+      const { log } = await call(this.#nodes, logService.createLog, request, policy);
+      return new Log(this.#nodes, this.#writers, required(log, "the log"));
+    } catch (error) {
+      if (existOk && isRefusal(error, "EXISTS")) return this.openLog(name, { signal });
+      throw error;
+    }
+  }
+
+  /** Returns an existing log, or rejects with a NotFoundError. */
+  async openLog(name: string, options: CallOptions = {}): Promise<Log> {
+    checkOptions(options);
+    const request = { name: checkName("the log's name", name), idOnly: true };
+    const { log } = await call(this.#nodes, logService.getLog, request, { what: `open log ${name}`, signal: options.signal });
+    return new Log(this.#nodes, this.#writers, required(log, "the log"));
+  }
+
+  /** Iterates over the logs whose names begin with the prefix, in the order of their names. */
+  async *listLogs(options: CallOptions & { prefix?: string | undefined } = {}): AsyncGenerator<LogInfo, void> {
+    checkOptions(options, "prefix");
+    const prefix = checkString("prefix", options.prefix ?? "");
+    let after = "";
+    while (true) {
+      const { logs } = await call(this.#nodes, logService.listLogs, { prefix, after }, { what: "list logs", signal: options.signal });
+      const last = logs.at(-1);
+      if (!last) return;
+      yield* logs.map(infoOf);
+      after = last.name;
+    }
+  }
+
+  async deleteLog(name: string, options: CallOptions = {}): Promise<void> {
+    // The id keeps a repeat from deleting a new log of that name.
+    const { id } = await this.openLog(name, options);
+    const policy = { what: `delete log ${name}`, signal: options.signal, conclusive: [] };
+    await call(this.#nodes, logService.deleteLog, { logId: id }, policy).catch(unlessGone);
+  }
+
+  /** Appends to several logs, all or nothing, and returns the LSNs of each part. */
+  async appendAtomic(parts: readonly AtomicPart[], options: CallOptions = {}): Promise<AppendResult[]> {
+    checkOptions(options);
+    return this.#atomic.append(parts, options.signal);
+  }
+
+  /** Returns an iterator over the entries of all logs whose names begin with the prefix. */
+  readPrefix(prefix: string, options: ReadPrefixOptions = {}): PrefixReader {
+    return new PrefixReader(this.#nodes, prefix, options);
+  }
+
+  /** Closes the open writers as Writer.close does, and then ends all other calls with the reason CLOSED. */
+  async close(options: CallOptions = {}): Promise<void> {
+    checkOptions(options);
+    const results = await Promise.allSettled([...this.#writers].map((writer) => writer.close(options)));
+    this.#nodes.close();
+    const failed = results.find((result) => result.status === "rejected");
+    if (failed) throw failed.reason;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+function configOf({ entryBytesMax, retentionMs, retentionBytes }: CreateLogOptions): DeepPartial<LogConfig> {
+  const config: DeepPartial<LogConfig> = {};
+  if (entryBytesMax !== undefined) config.entryBytesMax = checkInteger("entryBytesMax", entryBytesMax, 1, 8 << 20);
+  if (retentionMs !== undefined) config.retentionAgeMicros = BigInt(checkInteger("retentionMs", retentionMs, 1)) * 1000n;
+  if (retentionBytes !== undefined) config.retentionBytes = BigInt(checkInteger("retentionBytes", retentionBytes, 1));
+  return config;
+}

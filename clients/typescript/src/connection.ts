@@ -1,0 +1,179 @@
+import { once } from "node:events";
+import * as grpc from "@grpc/grpc-js";
+import { abortable, ignore, onAbort } from "./abort.js";
+import { Failure } from "./failure.js";
+import { type Fields, logService, type Method } from "./rpc.js";
+
+/** A frozen node accepts connections and never answers. Keepalive begins only once a connection is established. */
+const connectTimeoutMs = 4000;
+
+/** The high-water mark of a stream of objects in Node.js. */
+export const responsesAhead = 16;
+
+export const channelOptions: grpc.ChannelOptions = {
+  "grpc.keepalive_time_ms": 10_000,
+  "grpc.keepalive_timeout_ms": 5000,
+  "grpc.initial_reconnect_backoff_ms": 100,
+  "grpc.max_reconnect_backoff_ms": 1000,
+  "grpc.max_receive_message_length": 64 << 20,
+  "grpc.enable_retries": 0, // the library must know how often it has sent a request
+  "grpc.enable_channelz": 0,
+  "grpc.use_local_subchannel_pool": 1, // so that closing the channel closes its connection
+  "grpc-node.flow_control_window": 2 << 20, // the default of 64 KiB limits a read to that much per round trip
+};
+
+export interface Credentials {
+  channel: grpc.ChannelCredentials;
+  metadata: grpc.Metadata;
+  options: grpc.ChannelOptions;
+}
+
+/** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
+export class Connection {
+  readonly address: string;
+  readonly #credentials: Credentials;
+  #channel: grpc.Client | undefined;
+
+  constructor(address: string, credentials: Credentials) {
+    this.address = address;
+    this.#credentials = credentials;
+  }
+
+  get #client(): grpc.Client {
+    const { channel, options } = this.#credentials;
+    this.#channel ??= new grpc.Client(`dns:${this.address}`, channel, { ...channelOptions, ...options });
+    return this.#channel;
+  }
+
+  get connected(): boolean {
+    return this.#channel?.getChannel().getConnectivityState(false) === grpc.connectivityState.READY;
+  }
+
+  /** Connects with a call that changes nothing. If that fails, the caller knows that its own request was not sent. */
+  async connect(signal: AbortSignal): Promise<void> {
+    const client = this.#client;
+    const deadline = Date.now() + connectTimeoutMs;
+    try {
+      await this.unary(logService.hello, {}, signal, { deadline });
+    } catch (thrown) {
+      // grpc-js would wait for this handshake for ever, even if the node's host is gone.
+      const stuck = Date.now() >= deadline && client === this.#channel && !this.connected;
+      if (stuck) this.close();
+      if (thrown instanceof Failure) thrown.inDoubt = false;
+      throw thrown;
+    }
+  }
+
+  async unary<Request, Response>(
+    method: Method<Request, Response>,
+    request: Fields<Request>,
+    signal: AbortSignal,
+    options: grpc.CallOptions = {},
+  ): Promise<Response> {
+    const { path, encode, decode } = method;
+    return new Promise((resolve, reject) => {
+      const done = this.#callback(resolve, reject);
+      const call = this.#client.makeUnaryRequest(path, encode, decode, method.create(request), this.#credentials.metadata, options, done);
+      cancelOnAbort(call, signal);
+    });
+  }
+
+  /**
+   * Yields the responses, and returns the trailers. It receives at most responsesAhead of them ahead of the caller.
+   * An error overtakes those that wait in the connection behind them.
+   */
+  async *download<Request, Response>(
+    method: Method<Request, Response>,
+    request: Fields<Request>,
+    signal: AbortSignal,
+  ): AsyncGenerator<Response, grpc.Metadata> {
+    const { path, encode, decode } = method;
+    const call = this.#client.makeServerStreamRequest(path, encode, decode, method.create(request), this.#credentials.metadata);
+    const ended = this.#watch(call, signal);
+    let wake = ignore;
+    call.on("readable", () => wake());
+    call.on("end", () => wake());
+    try {
+      // `for await` would drop the responses that were received before an error.
+      while (!call.readableEnded) {
+        const response = call.read() as Response | null;
+        if (response) yield response;
+        else await new Promise<void>((resolve) => (wake = resolve));
+      }
+    } finally {
+      call.cancel();
+    }
+    const end = await ended;
+    if (end instanceof Failure) throw end;
+    return end;
+  }
+
+  /** Sends the requests as fast as the node takes them. If their source throws, it cancels the call. */
+  async upload<Request, Response>(
+    method: Method<Request, Response>,
+    requests: Iterator<Fields<Request>> | AsyncIterator<Fields<Request>>,
+    signal: AbortSignal,
+  ): Promise<Response> {
+    const { path, encode, decode } = method;
+    return new Promise((resolve, reject) => {
+      const call = this.#client.makeClientStreamRequest(path, encode, decode, this.#credentials.metadata, this.#callback(resolve, reject));
+      cancelOnAbort(call, signal);
+      const ended = new AbortController();
+      call.once("status", () => ended.abort());
+
+      const send = async () => {
+        while (true) {
+          const next = await abortable(Promise.resolve(requests.next()), ended.signal);
+          if (next.done) break;
+          if (!call.write(method.create(next.value))) await once(call, "drain", { signal: ended.signal });
+        }
+        call.end();
+      };
+      send().catch((thrown: unknown) => {
+        if (thrown instanceof Error) reject(thrown); // no effect if the call has ended first
+        else reject(new Error(`the source has thrown ${String(thrown)}`, { cause: thrown }));
+        call.cancel();
+      });
+    });
+  }
+
+  /** Opens a stream in both directions. Responses go to `receive` at once, so that an error rarely overtakes them. */
+  duplex<Request, Response>(method: Method<Request, Response>, receive: (response: Response) => void, signal: AbortSignal) {
+    const call = this.#client.makeBidiStreamRequest(method.path, method.encode, method.decode, this.#credentials.metadata);
+    const status = this.#watch(call, signal);
+    call.on("data", receive);
+    const drained = new Promise((resolve) => call.once("end", resolve));
+    return {
+      send: (request: Request) => void call.write(request),
+      ended: drained.then(() => status),
+    };
+  }
+
+  close(): void {
+    this.#channel?.close();
+    this.#channel = undefined;
+  }
+
+  #callback<Response>(resolve: (response: Response) => void, reject: (failure: Failure) => void): grpc.requestCallback<Response> {
+    return (error, response) => {
+      if (error) reject(new Failure(this.address, error));
+      else resolve(response as Response);
+    };
+  }
+
+  /** Returns a stream's trailers, or its failure. */
+  #watch(call: grpc.ClientReadableStream<unknown>, signal: AbortSignal): Promise<grpc.Metadata | Failure> {
+    cancelOnAbort(call, signal);
+    call.on("error", ignore); // the status has the same facts
+    return new Promise((resolve) => {
+      call.once("status", (end: grpc.StatusObject) => {
+        resolve(end.code === grpc.status.OK ? end.metadata : new Failure(this.address, end));
+      });
+    });
+  }
+}
+
+function cancelOnAbort(call: grpc.Call, signal: AbortSignal): void {
+  const withdraw = onAbort(signal, () => call.cancel());
+  call.once("status", withdraw);
+}

@@ -1,0 +1,130 @@
+// Entries and positions as users see them, and their conversion from and to messages.
+import { checkFields, checkList, checkUint64, copyBytes, wrongType } from "./arguments.js";
+import type * as wire from "./generated/wpd/log/v1/entry.js";
+
+/** A string stands for its UTF-8. */
+export type Bytes = string | Uint8Array;
+
+/** An entry to append: its data alone, or with a key and headers. An Entry that was read is one too. */
+export type NewEntry =
+  | Bytes
+  | {
+      data: Bytes;
+      /** For compaction by key, and for Kafka consumers. */
+      key?: Bytes | undefined;
+      /** Names may repeat in a list, and their order is kept. */
+      headers?: Readonly<Record<string, Bytes>> | readonly (readonly [name: Bytes, value: Bytes])[] | undefined;
+    };
+
+/** The name is a Buffer only if it is not UTF-8. */
+export type Header = [name: string | Buffer, value: Buffer];
+
+export interface Entry {
+  lsn: bigint;
+  /** When it was appended. */
+  time: Date;
+  key: Buffer | undefined;
+  headers: Header[];
+  data: Buffer;
+}
+
+/** Where to read on. With the id and the incarnation, a read notices that the log was replaced or recovered. */
+export interface Position {
+  logId: bigint;
+  nextLsn: bigint;
+  incarnation: bigint;
+}
+
+/** The appended entries have the LSNs [fromLsn, toLsn). */
+export interface AppendResult {
+  fromLsn: bigint;
+  toLsn: bigint;
+}
+
+/** The most that the entries of one message may have by sizeOf. A node takes 1 MiB, with the other fields. */
+export const messageBytesMax = (1 << 20) - 1024;
+
+/** The size of message that a node handles best. */
+export const pieceBytes = 256 << 10;
+
+const keyHeader = "kafka.key";
+const empty = Buffer.alloc(0);
+const entryFields = ["data", "key", "headers", "lsn", "time", "log", "logId"];
+
+/** Checks an entry and copies its bytes, so that the caller may reuse them and each repeat sends the same. */
+export function encodeEntry(entry: NewEntry): wire.Entry {
+  const message: wire.Entry = { data: empty, headers: [], lsn: 0n, timeMicros: 0n, valueBytes: 0n };
+  if (typeof entry !== "object" || entry instanceof Uint8Array) {
+    message.data = copyBytes("an entry", entry);
+    return message;
+  }
+  checkFields("an entry", entry, entryFields);
+  message.data = copyBytes("an entry's data", entry.data);
+  if (entry.key !== undefined) message.headers.push({ key: keyHeader, value: copyBytes("an entry's key", entry.key), binaryKey: empty });
+  for (const header of listHeaders(entry.headers)) message.headers.push(encodeHeader(header));
+  return message;
+}
+
+function listHeaders(headers: unknown): unknown[] {
+  if (headers === undefined) return [];
+  if (typeof headers !== "object" || headers === null) throw wrongType("headers", "an object or a list of [name, value]", headers);
+  return Symbol.iterator in headers ? [...(headers as Iterable<unknown>)] : Object.entries(headers);
+}
+
+function encodeHeader(header: unknown): wire.Header {
+  if (!Array.isArray(header) || header.length !== 2) throw wrongType("a header", "[name, value]", header);
+  const name: unknown = header[0];
+  const value = copyBytes("a header's value", header[1]);
+  if (typeof name === "string") return { key: name, value, binaryKey: empty };
+  return { key: "", value, binaryKey: copyBytes("a header's name", name) };
+}
+
+export function encodeEntries(entries: readonly NewEntry[], max: number): wire.Entry[] {
+  checkList("entries", entries, max);
+  return Array.from(entries, (entry) => encodeEntry(entry));
+}
+
+/** Returns the bytes of the data and headers, plus an overhead for the entry and for each header. */
+export function sizeOf(entry: wire.Entry, overhead = 12): number {
+  let size = entry.data.length + overhead;
+  for (const { key, binaryKey, value } of entry.headers) {
+    size += Buffer.byteLength(key) + binaryKey.length + value.length + overhead;
+  }
+  return size;
+}
+
+export function totalSize(entries: readonly wire.Entry[], overhead?: number): number {
+  return entries.reduce((sum, entry) => sum + sizeOf(entry, overhead), 0);
+}
+
+export function decodeEntry(message: wire.Entry): Entry {
+  let key: Buffer | undefined;
+  const headers: Header[] = [];
+  for (const header of message.headers) {
+    if (key === undefined && header.key === keyHeader) key = header.value;
+    else headers.push([header.binaryKey.length > 0 ? header.binaryKey : header.key, header.value]);
+  }
+  return { lsn: message.lsn, time: new Date(Number(message.timeMicros) / 1000), key, headers, data: message.data };
+}
+
+/** Checks a position. An LSN alone stands for a position in the given log, whose incarnation is not checked. */
+export function toPosition(name: string, value: bigint | Position, logId: bigint): Position {
+  if (typeof value !== "object") return { logId, nextLsn: checkUint64(name, value), incarnation: 0n };
+  checkFields(name, value, ["logId", "nextLsn", "incarnation"]);
+  return {
+    logId: checkUint64(`${name}.logId`, value.logId),
+    nextLsn: checkUint64(`${name}.nextLsn`, value.nextLsn),
+    incarnation: checkUint64(`${name}.incarnation`, value.incarnation, 0n),
+  };
+}
+
+/** What the library's parts need to know of a log. */
+export interface LogRef {
+  readonly name: string;
+  readonly id: bigint;
+}
+
+/** Names the log of a position in a request. If it is another log, the name makes the node refuse the call. */
+export function targetOf(log: LogRef, position: Position): { log: string; logId: bigint } {
+  return { log: position.logId === log.id ? "" : log.name, logId: position.logId };
+}

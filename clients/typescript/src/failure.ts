@@ -1,0 +1,82 @@
+import { status, type StatusObject } from "@grpc/grpc-js";
+import * as errors from "./errors.js";
+import { Error as Details, ErrorReason } from "./generated/wpd/log/v1/error.js";
+
+const temporaryCodes = [status.UNAVAILABLE, status.UNKNOWN, status.INTERNAL, status.CANCELLED, status.DEADLINE_EXCEEDED];
+const unknownReasons = ["UNSPECIFIED", "UNCERTAIN", "MOVED"];
+const redirectReasons = ["MOVED", "ELSEWHERE"];
+
+/** The end of one attempt of a call at one node. Users get it only as the cause of another error. */
+export class Failure extends Error {
+  readonly details: Details;
+  /** As in the trailer wpd-reason. It is UNSPECIFIED if the error is from gRPC or a proxy, or has a newer reason. */
+  readonly reason: string;
+  /** The same call may succeed later, or at another node. */
+  readonly temporary: boolean;
+  /** The attempt may have taken effect. */
+  inDoubt: boolean;
+  readonly #text: string;
+
+  constructor(address: string, end: StatusObject) {
+    const [encoded] = end.metadata.get("wpd-error-bin");
+    const details = encoded instanceof Buffer ? Details.decode(encoded) : Details.create();
+    super(`${address}: ${details.message || `${status[end.code]}: ${end.details}`}`);
+    this.details = details;
+    this.reason = reasonOf(details, end.code);
+    this.#text = details.message || this.message;
+    this.inDoubt = unknownReasons.includes(this.reason);
+
+    // grpc-js reports so that a node has closed the connection for too many pings.
+    const closedForPings = end.code === status.RESOURCE_EXHAUSTED && end.details.includes("excess pings");
+    this.temporary = temporaryCodes.includes(end.code) || redirectReasons.includes(this.reason) || closedForPings;
+  }
+
+  /** Returns the user's error for a call that has changed nothing. `what` names the call. */
+  toError(what: string): errors.WpdError {
+    const message = `${what}: ${this.#text}`;
+    switch (this.reason) {
+      case "NOT_FOUND":
+        return new errors.NotFoundError(message);
+      case "EXISTS":
+        return new errors.ExistsError(message);
+      case "DELETED":
+        return new errors.DeletedError(message);
+      case "FENCED":
+        return new errors.FencedError(message);
+      case "TAIL":
+        return new errors.TailMismatchError(message, this.details.tail);
+      case "TRIMMED":
+        return new errors.TrimmedError(message, this.details.first);
+      case "DATA_LOSS":
+        return new errors.DataLossError(message, this.details.from, this.details.to, this.details.resume || undefined);
+      case "UNSPECIFIED":
+        return new errors.UnavailableError(message, { cause: this });
+      case "UNIMPLEMENTED":
+        return new errors.RefusedError(`${message}; if the node runs an earlier release, upgrade it`, this.reason);
+      default:
+        return new errors.RefusedError(message, this.reason);
+    }
+  }
+}
+
+function reasonOf(details: Details, code: status): string {
+  if (code === status.UNIMPLEMENTED) return "UNIMPLEMENTED";
+  const name = ErrorReason[details.reason] as string | undefined;
+  return name?.replace("ERROR_REASON_", "") ?? "UNSPECIFIED";
+}
+
+/** Reports whether an error is a refusal with one of the reasons. */
+export function isRefusal(error: unknown, ...reasons: string[]): error is errors.RefusedError {
+  return error instanceof errors.RefusedError && reasons.includes(error.reason);
+}
+
+/** Returns the message of anything that can be thrown. */
+export function messageOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown);
+}
+
+/** Rethrows the error of a deletion, unless a repeat has found the thing gone, which an earlier attempt may have done. */
+export function unlessGone(error: unknown): void {
+  const gone = error instanceof errors.UnknownOutcomeError && isRefusal(error.cause, "NOT_FOUND", "DELETED");
+  if (!gone) throw error;
+}

@@ -1,0 +1,24 @@
+export { connect } from "./client.js";
+export type { Client, CreateLogOptions } from "./client.js";
+export type { CallOptions } from "./arguments.js";
+export type { AtomicPart } from "./atomic.js";
+export type { AppendResult, Entry, Header, NewEntry, Position } from "./entries.js";
+export type { Log, LogInfo } from "./log.js";
+export type { ConnectOptions } from "./nodes.js";
+export type { PrefixEntry, PrefixReader, ReadPrefixOptions } from "./prefix-reader.js";
+export type { Reader, ReadOptions } from "./reader.js";
+export type { SaveSnapshotOptions, Snapshot } from "./snapshots.js";
+export type { Writer, WriterOptions } from "./writer.js";
+export {
+  DataLossError,
+  DeletedError,
+  ExistsError,
+  FencedError,
+  NotFoundError,
+  RefusedError,
+  TailMismatchError,
+  TrimmedError,
+  UnavailableError,
+  UnknownOutcomeError,
+  WpdError,
+} from "./errors.js";

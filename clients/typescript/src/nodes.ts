@@ -1,0 +1,103 @@
+import { isIPv4 } from "node:net";
+import * as grpc from "@grpc/grpc-js";
+import { type CallOptions, checkFields, checkInteger, checkOptions, checkString, copyBytes, wrongType } from "./arguments.js";
+import { Connection, type Credentials } from "./connection.js";
+import type { Bytes } from "./entries.js";
+import { RefusedError } from "./errors.js";
+
+export interface ConnectOptions extends CallOptions {
+  /** A token's secret. Without TLS, it is sent only to the loopback. */
+  token?: string | undefined;
+  /** `true` trusts the authorities that Node.js trusts. `ca`, `cert` and `key` are PEM text, not paths. */
+  tls?: boolean | { ca?: Bytes | undefined; cert?: Bytes | undefined; key?: Bytes | undefined; serverName?: string | undefined } | undefined;
+  /** How long a call is repeated without progress before it fails. The default is a minute. */
+  timeoutMs?: number | undefined;
+}
+
+/** The nodes of a client. All calls go to one of them until it fails. */
+export class Nodes {
+  readonly timeoutMs: number;
+  readonly #connections: Connection[];
+  readonly #closing = new AbortController();
+  #index = 0;
+
+  constructor(addresses: string | readonly string[], options: ConnectOptions) {
+    checkOptions(options, "token", "tls", "timeoutMs");
+    this.timeoutMs = checkInteger("timeoutMs", options.timeoutMs ?? 60_000, 1, 2 ** 31 - 1);
+    const list = parseAddresses(addresses);
+    const credentials = credentialsOf(options);
+    const remote = list.find((address) => !isLoopback(address));
+    if (options.token !== undefined && !options.tls && remote !== undefined) {
+      throw new TypeError(`a token for ${remote} needs the option tls: without it, tokens are sent only to the loopback`);
+    }
+    this.#connections = list.map((address) => new Connection(address, credentials));
+  }
+
+  get count(): number {
+    return this.#connections.length;
+  }
+
+  get current(): Connection {
+    return this.#connections[this.#index] as Connection;
+  }
+
+  /** Aborts when the client closes. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Goes on to the next node, unless another call has left this one already. */
+  leave(node: Connection): void {
+    if (node === this.current) this.#index = (this.#index + 1) % this.count;
+  }
+
+  close(): void {
+    this.#closing.abort(new RefusedError("the client is closed", "CLOSED"));
+    for (const connection of this.#connections) connection.close();
+  }
+}
+
+function parseAddresses(addresses: unknown): string[] {
+  const list: unknown = typeof addresses === "string" ? addresses.split(",") : addresses;
+  if (!Array.isArray(list)) throw wrongType("addresses", "a string or an array", addresses);
+  if (list.length === 0) throw new RangeError("addresses must have at least one HOST:PORT");
+  return list.map((item) => {
+    const address = checkString("an address", item).trim();
+    const port = Number(/^(?:[\w.-]+|\[[\w:.%]+\]):(\d+)$/.exec(address)?.[1]);
+    const valid = port >= 1 && port <= 65535;
+    if (!valid) throw wrongType("an address", "HOST:PORT, such as 127.0.0.1:7070", address);
+    return address;
+  });
+}
+
+function isLoopback(address: string): boolean {
+  const host = address.slice(0, address.lastIndexOf(":"));
+  return host === "localhost" || host === "[::1]" || (isIPv4(host) && host.startsWith("127."));
+}
+
+function credentialsOf({ token, tls = false }: ConnectOptions): Credentials {
+  const metadata = new grpc.Metadata();
+  if (token !== undefined) {
+    // The message does not show the value, which is a secret.
+    const secret = typeof token === "string" ? token.trim() : "";
+    if (!/^[!-~]+$/.test(secret)) throw new TypeError("token must be a string of printable ASCII characters, without spaces");
+    metadata.set("authorization", `Bearer ${secret}`);
+  }
+  if (tls === false) return { channel: grpc.credentials.createInsecure(), metadata, options: {} };
+
+  const settings = tls === true ? {} : tls;
+  checkFields("tls", settings, ["ca", "cert", "key", "serverName"]);
+  const { ca, cert, key, serverName } = settings;
+  if ((cert === undefined) !== (key === undefined)) throw new TypeError("tls.cert and tls.key must be given together");
+  const options: grpc.ChannelOptions = {};
+  if (serverName !== undefined) options["grpc.ssl_target_name_override"] = checkString("tls.serverName", serverName);
+  const channel = grpc.credentials.createSsl(pem("tls.ca", ca), pem("tls.key", key), pem("tls.cert", cert));
+  return { channel, metadata, options };
+}
+
+function pem(name: string, value: Bytes | undefined): Buffer | null {
+  if (value === undefined) return null;
+  const text = copyBytes(name, value);
+  if (!text.includes("-----BEGIN ")) throw new TypeError(`${name} must be PEM text; if you have a path, read the file`);
+  return text;
+}

@@ -1,0 +1,85 @@
+import { ignore, onAbort } from "./abort.js";
+
+/**
+ * Iterates over the items of pages. An async generator would do, but is slow for small items, and its `return` waits
+ * for a pending `next`, which for an idle follower never ends.
+ */
+export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, undefined> {
+  readonly #signal: AbortSignal | undefined;
+  readonly #controller = new AbortController();
+  #pages: AsyncGenerator<Item[], void> | undefined;
+  #page: Item[] = [];
+  #index = 0;
+  #fetching: Promise<void> | undefined;
+  #withdraw = ignore;
+  #closed = false;
+
+  /** @internal */
+  constructor(signal: AbortSignal | undefined) {
+    this.#signal = signal;
+  }
+
+  /** @internal Yields pages, which may be empty. It is asked for the next one only when all items were taken. */
+  protected abstract pages(signal: AbortSignal): AsyncGenerator<Item[], void>;
+
+  /** @internal Is called just before the program gets an item. */
+  protected abstract onItem(item: Item, lastOfPage: boolean): void;
+
+  async next(): Promise<IteratorResult<Item, undefined>> {
+    while (!this.#closed) {
+      if (this.#signal?.aborted) {
+        await this.close();
+        throw this.#signal.reason;
+      }
+      if (this.#index < this.#page.length) {
+        const value = this.#page[this.#index++] as Item;
+        this.onItem(value, this.#index === this.#page.length);
+        return { done: false, value };
+      }
+      this.#fetching ??= this.#fetch();
+      await this.#fetching;
+    }
+    return { done: true, value: undefined };
+  }
+
+  async return(): Promise<IteratorResult<Item, undefined>> {
+    await this.close();
+    return { done: true, value: undefined };
+  }
+
+  /** Ends the read, also while a loop waits for it. Leaving a `for await` loop does the same. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#page = [];
+    this.#withdraw();
+    this.#controller.abort();
+    await this.#pages?.return();
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #fetch(): Promise<void> {
+    if (!this.#pages) {
+      this.#withdraw = onAbort(this.#signal, (reason) => this.#controller.abort(reason));
+      this.#pages = this.pages(this.#controller.signal);
+    }
+    try {
+      const result = await this.#pages.next();
+      this.#page = result.value ?? [];
+      this.#index = 0;
+      if (result.done) await this.close();
+    } catch (error) {
+      if (this.#closed) return; // close has caused it
+      await this.close();
+      throw error;
+    } finally {
+      this.#fetching = undefined;
+    }
+  }
+}

@@ -1,0 +1,138 @@
+import { type CallOptions, checkFlag, checkOptions, checkString } from "./arguments.js";
+import { Attempts } from "./attempts.js";
+import { responsesAhead } from "./connection.js";
+import { decodeEntry, type Entry } from "./entries.js";
+import { Failure, isRefusal } from "./failure.js";
+import type * as wire from "./generated/wpd/log/v1/entry.js";
+import type { ReadPrefixResponse } from "./generated/wpd/log/v1/prefix.js";
+import type { Nodes } from "./nodes.js";
+import { PageIterator } from "./page-iterator.js";
+import { prefixService } from "./rpc.js";
+import { checkMaxValueBytes, readValue, splitAtValues } from "./values.js";
+
+export interface ReadPrefixOptions extends CallOptions {
+  /** "earliest", which is the default, "tail", or the position of an earlier reader of this prefix. */
+  from?: string | undefined;
+  /** Waits for new entries and new logs. */
+  follow?: boolean | undefined;
+  /** The size of the largest value that is read into memory. The default is 64 MiB. */
+  maxValueBytes?: number | undefined;
+}
+
+export interface PrefixEntry extends Entry {
+  /** The log's name. */
+  log: string;
+  /** A log that is created again under the name has another id, and begins at LSN 1. */
+  logId: bigint;
+}
+
+interface Item {
+  log: string;
+  logId: bigint;
+  entry: wire.Entry;
+}
+
+/** Iterates once over the entries of many logs. Each log's entries come in order, and none comes twice. */
+export class PrefixReader extends PageIterator<PrefixEntry> {
+  readonly #nodes: Nodes;
+  readonly #prefix: string;
+  readonly #follow: boolean;
+  readonly #maxValueBytes: number;
+  /** The last LSN that was passed on, by log id. A resumed call may repeat entries. */
+  readonly #lastLsns = new Map<bigint, bigint>();
+  #position: string;
+  /** The position after the last entry of the page. */
+  #pageEnd = "";
+
+  /** @internal */
+  constructor(nodes: Nodes, prefix: string, options: ReadPrefixOptions) {
+    checkOptions(options, "from", "follow", "maxValueBytes");
+    super(options.signal);
+    this.#nodes = nodes;
+    this.#prefix = checkString("prefix", prefix);
+    this.#position = checkString("from", options.from ?? "earliest");
+    this.#follow = checkFlag("follow", options.follow);
+    this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);
+  }
+
+  /** Where a later reader can go on. That reader misses no entry, but may get some of this one's again. */
+  get position(): string {
+    return this.#position;
+  }
+
+  /** @internal */
+  protected override onItem(_: PrefixEntry, lastOfPage: boolean): void {
+    if (lastOfPage) this.#position = this.#pageEnd;
+  }
+
+  /** @internal */
+  protected override async *pages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
+    const attempts = new Attempts(this.#nodes, `read the prefix "${this.#prefix}"`, signal);
+    let lossMet = false;
+    try {
+      while (true) {
+        const from = this.#position;
+        let responses = 0;
+        try {
+          const node = await attempts.node();
+          const request = { prefix: this.#prefix, from, follow: this.#follow };
+          for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
+            responses++;
+            if (responses > 1) attempts.progressed();
+            yield* this.#pagesOf(response, attempts.signal);
+          }
+          return;
+        } catch (thrown) {
+          // The position in a loss lies after all responses, also those that the error has overtaken.
+          // So the loss counts only when a repeat meets it so soon that no response had to wait.
+          const isLoss = thrown instanceof Failure && thrown.reason === "DATA_LOSS";
+          const metAtOnce = responses < responsesAhead || this.#position === from;
+          const gotAllBefore = lossMet && metAtOnce;
+          lossMet ||= isLoss;
+          if (isLoss && !gotAllBefore) continue;
+          if (!this.#follow) attempts.startTimer();
+          await attempts.retry(thrown);
+        }
+      }
+    } finally {
+      attempts.end();
+    }
+  }
+
+  async *#pagesOf(response: ReadPrefixResponse, signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
+    const items = this.#newItems(response);
+    for (const part of splitAtValues(items, ({ entry }) => entry.valueBytes > 0n)) {
+      const last = part.at(-1) as Item;
+      if (last.entry.valueBytes > 0n && !(await this.#loadValue(last, signal))) continue;
+      this.#pageEnd = last === items.at(-1) ? response.position : this.#position;
+      yield part.map(({ log, logId, entry }) => Object.assign(decodeEntry(entry), { log, logId }));
+    }
+    this.#position = response.position;
+  }
+
+  #newItems(response: ReadPrefixResponse): Item[] {
+    const items: Item[] = [];
+    for (const { log, logId, entries } of response.logs) {
+      let lastLsn = this.#lastLsns.get(logId) ?? 0n;
+      for (const entry of entries) {
+        if (entry.lsn <= lastLsn) continue;
+        items.push({ log, logId, entry });
+        lastLsn = entry.lsn;
+      }
+      this.#lastLsns.set(logId, lastLsn);
+    }
+    return items;
+  }
+
+  /** Reports whether the value still exists. The read of a prefix passes over all that is trimmed or deleted. */
+  async #loadValue(item: Item, signal: AbortSignal): Promise<boolean> {
+    const source = { name: item.log, logId: item.logId, incarnation: 0n, maxValueBytes: this.#maxValueBytes };
+    try {
+      item.entry = { ...item.entry, data: await readValue(this.#nodes, source, item.entry, signal) };
+      return true;
+    } catch (error) {
+      if (isRefusal(error, "TRIMMED", "DELETED")) return false;
+      throw error;
+    }
+  }
+}

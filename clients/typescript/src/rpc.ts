@@ -1,0 +1,67 @@
+// The gRPC methods that the library calls.
+import { BinaryWriter } from "@bufbuild/protobuf/wire";
+import { WpdError } from "./errors.js";
+import { CursorServiceDefinition } from "./generated/wpd/log/v1/cursor.js";
+import { EntryServiceDefinition } from "./generated/wpd/log/v1/entry.js";
+import { type DeepPartial, LogServiceDefinition, type MessageFns } from "./generated/wpd/log/v1/log.js";
+import { PrefixServiceDefinition } from "./generated/wpd/log/v1/prefix.js";
+import { TransactionServiceDefinition } from "./generated/wpd/log/v1/transaction.js";
+import { TransferServiceDefinition } from "./generated/wpd/log/v1/transfer.js";
+
+export type { DeepPartial };
+
+/** Some fields of a request. The method alone decides its type. */
+export type Fields<Request> = NoInfer<DeepPartial<Request>>;
+
+export interface Method<Request, Response> {
+  path: string;
+  create: (fields: DeepPartial<Request>) => Request;
+  encode: (request: Request) => Buffer;
+  decode: (bytes: Buffer) => Response;
+}
+
+interface Definition<Request, Response> {
+  name: string;
+  requestType: MessageFns<Request>;
+  responseType: MessageFns<Response>;
+}
+
+type Methods<Definitions> = {
+  [Name in keyof Definitions]: Definitions[Name] extends Definition<infer Request, infer Response> ? Method<Request, Response> : never;
+};
+
+// One encoder serves all messages, because a new one would grow its buffer anew for each batch.
+const encoder = new BinaryWriter();
+
+function methodsOf<Definitions extends object>(service: { fullName: string; methods: Definitions }): Methods<Definitions> {
+  const methods: Record<string, Method<unknown, unknown>> = {};
+  for (const [key, definition] of Object.entries(service.methods)) {
+    const { name, requestType, responseType } = definition as Definition<unknown, unknown>;
+    methods[key] = {
+      path: `/${service.fullName}/${name}`,
+      create: (fields) => requestType.create(fields),
+      encode: (request) => encode(requestType, request),
+      decode: (bytes) => responseType.decode(bytes),
+    };
+  }
+  return methods as Methods<Definitions>;
+}
+
+function encode<Request>(type: MessageFns<Request>, request: Request): Buffer {
+  encoder.finish(); // drops what an encoding that failed has left
+  const bytes = type.encode(request, encoder).finish();
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+export const cursorService = methodsOf(CursorServiceDefinition);
+export const entryService = methodsOf(EntryServiceDefinition);
+export const logService = methodsOf(LogServiceDefinition);
+export const prefixService = methodsOf(PrefixServiceDefinition);
+export const transactionService = methodsOf(TransactionServiceDefinition);
+export const transferService = methodsOf(TransferServiceDefinition);
+
+/** Returns a field that a node always sets. */
+export function required<T>(value: T | undefined, name: string): T {
+  if (value === undefined) throw new WpdError(`the node's answer lacks ${name}`);
+  return value;
+}
