@@ -1,171 +1,101 @@
 // Counts lines by their first word, with a primary and replicas on one wpd log. See ../README.md.
-import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ClientDuplexStream, credentials, type ServiceError, status } from "@grpc/grpc-js";
-import { Status } from "./generated/status.js";
-import * as entry from "./generated/wpd/log/v1/entry.js";
-import { Error as Details, ErrorReason } from "./generated/wpd/log/v1/error.js";
-import { CreateLogRequest, LogServiceClient, ReadFrom } from "./generated/wpd/log/v1/log.js";
-import * as transfer from "./generated/wpd/log/v1/transfer.js";
+import { connect, FencedError, type Log, type Position, type ReadOptions, RefusedError, TrimmedError, type Writer } from "@wpd-io/client";
 
-const unansweredMax = 64; // the log remembers the LSNs of so many batches
 const snapshotEvery = 1000n; // entries
-const pieceBytes = 256 << 10;
-const keepalive = { "grpc.keepalive_time_ms": 10_000, "grpc.keepalive_timeout_ms": 5000 };
-const retryable = [status.UNAVAILABLE, status.UNKNOWN, status.INTERNAL, status.CANCELLED, status.DEADLINE_EXCEEDED];
 
-function connect(address: string) {
-  const logs = new LogServiceClient(address, credentials.createInsecure(), keepalive);
-  const shared = { channelOverride: logs.getChannel() };
-  const entries = new entry.EntryServiceClient(address, credentials.createInsecure(), shared);
-  const transfers = new transfer.TransferServiceClient(address, credentials.createInsecure(), shared);
-  return { logs, entries, transfers };
-}
-type Node = ReturnType<typeof connect>;
-
-/** Returns what the node said about a failure, which is nothing if the connection broke. */
-function detailsOf(failure: ServiceError): Details {
-  const [encoded] = failure.metadata.get("grpc-status-details-bin");
-  const details = encoded instanceof Buffer ? Status.decode(encoded).details : [];
-  const ours = details.find((detail) => detail.typeUrl.endsWith("/wpd.log.v1.Error"));
-  return ours ? Details.decode(ours.value) : Details.create();
-}
-
-/** The state that results from the log's entries before nextLsn. */
+/** The state that results from the log's entries before its position. */
 class Counters {
   counts = new Map<string, number>();
-  nextLsn = 0n; // 0: a snapshot must be restored first
-  snapshotLsn = 0n;
-  logId = 0n;
-  incarnation = 0n;
+  position: Position = { logId: 0n, nextLsn: 1n, incarnation: 0n };
+  snapshotLsn = 1n;
 
-  constructor(readonly log: string) {}
+  constructor(readonly log: Log) {}
 
-  apply(event: string, lsn: bigint, data: Buffer): void {
-    const [word] = data.toString().split(" ", 1);
+  apply(event: string, lsn: bigint, line: string): void {
+    const [word] = line.split(" ", 1);
     const count = (this.counts.get(word) ?? 0) + 1;
     this.counts.set(word, count);
-    this.nextLsn = lsn + 1n;
+    this.position.nextLsn = lsn + 1n;
     console.log(`${event} ${lsn} ${word} ${count}`);
   }
 
-  async restore(node: Node): Promise<void> {
-    const call = node.transfers.readSnapshot(transfer.ReadSnapshotRequest.create({ log: this.log }));
-    const pieces = (await call.toArray()) as transfer.ReadSnapshotResponse[];
-    const [head] = pieces;
-    const text = Buffer.concat(pieces.map((piece) => piece.data)).toString();
-    this.counts = new Map(Object.entries(JSON.parse(text || "{}") as Record<string, number>));
-    this.nextLsn = this.snapshotLsn = head.nextLsn;
-    this.logId = head.logId;
-    this.incarnation = head.incarnation;
-    console.log(`restored ${this.nextLsn}`);
+  async restore(): Promise<void> {
+    const { position, data } = await this.log.readSnapshot();
+    const counts = data ? ((await json(data)) as Record<string, number>) : {};
+    this.counts = new Map(Object.entries(counts));
+    this.position = position;
+    this.snapshotLsn = position.nextLsn;
+    console.log(`restored ${position.nextLsn}`);
   }
 
-  async save(node: Node, generation: bigint): Promise<void> {
-    const data = Buffer.from(JSON.stringify(Object.fromEntries(this.counts)));
-    this.snapshotLsn = this.nextLsn;
-    const failure = await new Promise<ServiceError | null>((resolve) => {
-      const call = node.transfers.writeSnapshot(resolve);
-      const { logId, nextLsn, incarnation } = this;
-      call.write(transfer.WriteSnapshotRequest.create({ logId, nextLsn, incarnation, generation, keep: 2, trim: true }));
-      for (let from = 0; from < data.length; from += pieceBytes) {
-        const to = from + pieceBytes;
-        call.write(transfer.WriteSnapshotRequest.create({ data: data.subarray(from, to), last: to >= data.length }));
-      }
-      call.end();
-    });
-    // No repeat, which a proxy's limit could break for ever: the next snapshot replaces this one.
-    if (failure) console.error(`the snapshot of ${data.length} bytes may not be saved: ${failure.message}`);
-  }
-
-  /** Applies the entries before toLsn or, without that, all entries for ever. */
-  async follow(node: Node, toLsn = 0n): Promise<void> {
-    if (this.nextLsn === 0n) await this.restore(node);
-    if (toLsn > 0n && toLsn <= this.nextLsn) return;
-    const start = { logId: this.logId, from: ReadFrom.READ_FROM_LSN, value: this.nextLsn, level: { incarnation: this.incarnation } };
-    const call = node.entries.readEntries(entry.ReadEntriesRequest.create({ ...start, toLsn, follow: true }));
-    for await (const response of call as AsyncIterable<entry.ReadEntriesResponse>) {
-      for (const { lsn, data } of response.entries) this.apply("applied", lsn, data);
-      this.nextLsn = response.nextLsn;
-      this.incarnation = response.incarnation;
-    }
-  }
-}
-
-/** Appends the lines of stdin. It outlives its streams, and sends unanswered batches again on the next one. */
-class Primary {
-  resume = "";
-  input: "unread" | "reading" | "ended" = "unread";
-  sequenceBefore = 0n; // plus a line's number is that line's sequence
-  unanswered: entry.StreamBatch[] = [];
-  events = new EventEmitter();
-  stream?: ClientDuplexStream<entry.AppendStreamRequest, entry.AppendStreamResponse>; // only while it is open
-
-  constructor(readonly counters: Counters, readonly term: bigint) {}
-
-  async sendInput(): Promise<void> {
-    this.input = "reading";
-    let sequence = this.sequenceBefore + 1n;
-    for await (const line of createInterface({ input: process.stdin })) {
-      if (this.unanswered.length === unansweredMax) await once(this.events, "answered");
-      const batch = entry.StreamBatch.create({ sequence: sequence++, entries: [{ data: Buffer.from(line) }] });
-      this.unanswered.push(batch);
-      this.stream?.write({ batch });
-    }
-    this.input = "ended";
-    this.stream?.end();
-  }
-
-  /** Says what became of the unanswered lines. Only the error tells: grpc-js drops unread answers when it arrives. */
-  reportUnanswered({ resume, lastSequence }: Details): void {
-    const answered = this.unanswered[0].sequence - 1n;
-    const stored = (lastSequence && lastSequence > answered ? lastSequence : answered) - this.sequenceBefore;
-    if (resume && lastSequence !== undefined) console.log(`refused ${stored + 1n}`);
-    else console.error(`the first ${stored} lines are stored, and later ones may be`);
-  }
-
-  async run(node: Node): Promise<void> {
-    const { counters, term, resume } = this;
-    if (!resume) await createLog(node, counters.log);
-    const stream = node.entries.appendStream();
-    stream.write({ open: entry.StreamOpen.create({ log: counters.log, producer: "primary", exclusive: true, term, resume }) });
-    let generation = 0n;
-    try {
-      for await (const { opened, appended } of stream as AsyncIterable<entry.AppendStreamResponse>) {
-        if (opened) {
-          this.resume = opened.resume; // so the next stream does not fence this one's batches
-          generation = opened.generation;
-          if (this.input === "unread") {
-            await counters.follow(node, opened.tailLsn);
-            console.log("ready");
-            this.sequenceBefore = opened.lastSequence;
-            void this.sendInput();
-          }
-          this.stream = stream;
-          for (const batch of this.unanswered) stream.write({ batch });
-          if (this.input === "ended") stream.end();
-        } else if (appended) {
-          const [batch] = this.unanswered.splice(0, 1);
-          this.events.emit("answered");
-          counters.apply("acked", appended.fromLsn, batch.entries[0].data);
-          if (counters.nextLsn >= counters.snapshotLsn + snapshotEvery) await counters.save(node, generation);
+  /** Restores the newest snapshot and applies the entries after it. It starts again if a trim overtakes it. */
+  async replay(options: ReadOptions): Promise<void> {
+    for (;;) {
+      try {
+        await this.restore();
+        for await (const entry of this.log.read({ ...options, from: this.position })) {
+          this.apply("applied", entry.lsn, entry.data.toString());
         }
+        return;
+      } catch (error) {
+        if (!(error instanceof TrimmedError)) throw error;
+        console.error(error.message);
+        await sleep(200);
       }
-    } finally {
-      this.stream = undefined;
-      stream.cancel();
+    }
+  }
+
+  /** Saves the state as it is now, once the previous save has ended. A failure is no harm: the next snapshot replaces this one. */
+  async save(writer: Writer, previous: Promise<void>): Promise<void> {
+    const state = JSON.stringify(Object.fromEntries(this.counts));
+    const position = { ...this.position };
+    this.snapshotLsn = position.nextLsn;
+    await previous;
+    try {
+      await this.log.saveSnapshot(state, { position, writer, trim: true, keep: 2, signal: AbortSignal.timeout(10_000) });
+    } catch (error) {
+      console.error(`the snapshot before LSN ${position.nextLsn} may not be saved: ${String(error)}`);
     }
   }
 }
 
-function createLog(node: Node, name: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    node.logs.createLog(CreateLogRequest.create({ name }), (failure) => {
-      if (failure && detailsOf(failure).reason !== ErrorReason.ERROR_REASON_EXISTS) reject(failure);
-      else resolve();
-    });
-  });
+async function runPrimary(counters: Counters, term: bigint): Promise<void> {
+  // Fence first and read then, so that no entry can arrive after the read.
+  const writer = await counters.log.writer({ producer: "primary", term, stopOnError: true });
+  void writer.done.then((error) => error && fail(error));
+  await counters.replay({ linearizable: true });
+  console.log("ready");
+
+  let saving = Promise.resolve();
+  async function append(line: string, number: number): Promise<void> {
+    try {
+      counters.apply("acked", await writer.append(line), line);
+    } catch (error) {
+      if (error instanceof RefusedError && error.reason === "LIMIT") console.log(`refused ${number}`);
+      fail(error);
+    }
+    if (counters.position.nextLsn >= counters.snapshotLsn + snapshotEvery) saving = counters.save(writer, saving);
+  }
+
+  let lines = 0;
+  let appending = Promise.resolve();
+  for await (const line of createInterface({ input: process.stdin })) {
+    await saving; // so that snapshots cannot pile up
+    await writer.ready();
+    lines++;
+    appending = append(line, lines);
+  }
+  await appending; // appends end in their order
+  await saving;
+}
+
+function fail(error: unknown): never {
+  console.error(String(error));
+  const fenced = error instanceof FencedError || (error instanceof Error && error.cause instanceof FencedError);
+  process.exit(fenced ? 4 : 1);
 }
 
 const args = process.argv.slice(2);
@@ -173,30 +103,13 @@ if (!/^(primary \d+|replica)$/.test(args.slice(2).join(" "))) {
   console.error("usage: run ADDRESS[,ADDRESS...] LOG (primary TERM | replica)");
   process.exit(1);
 }
-const [addressList, log, role, term] = args;
-const addresses = addressList.split(",");
-const counters = new Counters(log);
-const primary = role === "primary" ? new Primary(counters, BigInt(term)) : undefined;
+const [addresses, name, role, term] = args;
 
-for (let attempt = 0; ; attempt++) {
-  const address = addresses[attempt % addresses.length];
-  const node = connect(address);
-  try {
-    await (primary ? primary.run(node) : counters.follow(node));
-    process.exit(0);
-  } catch (thrown) {
-    if (!(thrown instanceof Error && "metadata" in thrown)) throw thrown;
-    const failure = thrown as ServiceError;
-    const error = detailsOf(failure);
-    console.error(`${address}: ${failure.message}`);
-    if (primary && error.resume) primary.resume = error.resume;
-    if (error.reason === ErrorReason.ERROR_REASON_TRIMMED) {
-      counters.nextLsn = 0n;
-    } else if (!retryable.includes(failure.code)) {
-      if (primary?.unanswered.length) primary.reportUnanswered(error);
-      process.exit(error.reason === ErrorReason.ERROR_REASON_FENCED ? 4 : 1);
-    }
-    node.logs.close();
-    await sleep(Math.max(200, Number(error.retryMicros) / 1000));
-  }
+try {
+  const client = await connect(addresses);
+  if (role === "primary") await runPrimary(new Counters(await client.createLog(name, { existOk: true })), BigInt(term));
+  else await new Counters(await client.openLog(name)).replay({ follow: true });
+  await client.close();
+} catch (error) {
+  fail(error);
 }
