@@ -69,6 +69,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	front.HandleTransfers(n.transfers, n.router)
 	front.HandleCursors(func() api.Cursors { return n.cursors })
 	front.HandleLogs(n.router)
+	front.HandlePrefixes(n.router)
 	front.HandleWriters(n.router)
 	n.closers = append(n.closers, func(context.Context) error {
 		front.Wait()

@@ -176,8 +176,17 @@ type valueLine struct {
 
 // lineOf returns what to encode for an entry.
 func lineOf(e wpd.Entry, largeValues bool) any {
-	if size, large := e.LargeValue(); large && largeValues {
-		return valueLine{LSN: e.LSN, Time: e.Time, Headers: jsonlines.HeadersOf(largevalue.OwnHeaders(e.Headers)), Bytes: size}
+	if value, large := lineOfValue(e); large && largeValues {
+		return value
 	}
 	return jsonlines.EntryOf(e)
+}
+
+// lineOfValue reports whether an entry stands for a large value, and returns its line then.
+func lineOfValue(e wpd.Entry) (_ valueLine, large bool) {
+	size, large := e.LargeValue()
+	if !large {
+		return valueLine{}, false
+	}
+	return valueLine{LSN: e.LSN, Time: e.Time, Headers: jsonlines.HeadersOf(largevalue.OwnHeaders(e.Headers)), Bytes: size}, true
 }

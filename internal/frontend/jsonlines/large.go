@@ -17,8 +17,13 @@ const partBytes = 48 << 10
 // WriteLarge writes the same line as an encoder does for EntryOf(e), in parts. The encoder would
 // hold the whole line, which can be six times as large as the entry.
 func WriteLarge(w io.Writer, e wpd.Entry) error {
+	return writeInParts(w, Entry{LSN: e.LSN, Time: e.Time}, e)
+}
+
+// writeInParts writes one object with the fields of head, and then the key, headers and data of e.
+func writeInParts(w io.Writer, head any, e wpd.Entry) error {
 	p := &partWriter{w: w}
-	p.value(Entry{LSN: e.LSN, Time: e.Time}, 0, len("}\n"))
+	p.value(head, 0, len("}\n"))
 	if key, ok := e.Key(); ok {
 		p.b.WriteByte(',')
 		p.field("key", key)

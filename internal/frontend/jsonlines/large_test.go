@@ -35,5 +35,12 @@ func TestLargeEntryIsTheSameLine(t *testing.T) {
 		require.NoError(t, WriteLarge(&got, e))
 		require.True(t, bytes.Equal(want.Bytes(), got.Bytes()), "entry %d", i)
 		require.Less(t, got.largest, 8*partBytes)
+
+		source := Source{Log: "account/1", LogID: 9}
+		want.Reset()
+		got.Reset()
+		require.NoError(t, NewEncoder(&want).Encode(PrefixEntry{source, EntryOf(e)}))
+		require.NoError(t, WriteLargeFrom(&got, source, e))
+		require.True(t, bytes.Equal(want.Bytes(), got.Bytes()), "entry %d with its log", i)
 	}
 }

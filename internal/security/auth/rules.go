@@ -168,6 +168,7 @@ var rules = map[string]rule{
 
 	"GET /v1/entries/{name...}":  onLog(Read, "name"),
 	"POST /v1/entries/{name...}": onLog(Append, "name"),
+	"GET /v1/entries":            onPrefix(Read, "prefix"),
 	"GET /v1/logs":               inHandler,
 
 	"POST /v1/writer/{name...}": onLog(Append, "name"),
@@ -219,7 +220,7 @@ type rule struct {
 	kind   ruleKind
 	need   Permission // any one of these
 	fields []string   // that may name the log
-	prefix bool     // the field has a prefix of names: see onPrefix
+	prefix bool       // the field has a prefix of names: see onPrefix
 	waits  bool
 }
 

@@ -1,0 +1,254 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// A read of a prefix that does not follow ends after so many bytes, or after this time.
+	prefixResponseBytes = 4 << 20
+	prefixResponseTime  = 10 * time.Second
+	// prefixStallTime is how long a write may wait for the client before the stream frees what it has fetched ahead.
+	prefixStallTime = time.Second
+)
+
+// HandlePrefixes adds the route that reads all logs under a prefix.
+func (s *Server) HandlePrefixes(logs prefixread.Reader) {
+	s.Handle("GET /v1/entries", func(w http.ResponseWriter, r *http.Request) error { return s.getPrefix(w, r, logs) })
+}
+
+// prefixRequest is the query of GET /v1/entries.
+type prefixRequest struct {
+	prefixread.Request
+	events bool // the response is server-sent events
+}
+
+func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, err error) {
+	query, err := parseParameters(rawQuery, "prefix", "from", "follow", "live")
+	if err != nil {
+		return q, err
+	}
+	if q.Follow, err = parseSwitch(query, "follow"); err != nil {
+		return q, err
+	}
+	q.Prefix = query.Get("prefix")
+	q.events = query.Has("live")
+	switch {
+	case !query.Has("prefix"):
+		return q, badRequest("the parameter prefix is missing; want /v1/entries?prefix=P for the logs whose names begin with P, or /v1/entries/NAME for one log")
+	case q.events && query.Get("live") != liveEvents:
+		return q, badRequest("live is %.40q; want %s, or the parameter follow for JSON Lines", query.Get("live"), liveEvents)
+	case q.events && query.Has("follow") && !q.Follow:
+		return q, badRequest("live=%s always follows; leave out one of live and follow", liveEvents)
+	}
+	q.Follow = q.Follow || q.events
+	if query.Has("from") {
+		if q.From, err = syntax.ParsePrefixStart(query.Get("from")); err != nil {
+			return q, badRequest("from is %.80q; %v", query.Get("from"), err)
+		}
+	}
+	if id := header.Get("Last-Event-ID"); id != "" && q.events { // an EventSource reconnects with its first URL
+		if q.From, err = positionOfEventID(id); err != nil {
+			return q, err
+		}
+	}
+	return q, prefixread.CheckPrefix(q.Prefix)
+}
+
+// prefixRead is a response of GET /v1/entries.
+type prefixRead struct {
+	s       *Server
+	request prefixRequest
+	stream  prefixread.Stream
+	out     *prefixWriter
+	hold    *listenerbudget.Hold
+
+	position jsonlines.PrefixPosition // behind the last page that was written whole
+}
+
+// getPrefix serves the logs under a prefix as the JSON Lines of wpd read --prefix -o json, or as server-sent events.
+func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs prefixread.Reader) error {
+	q, err := parsePrefixRequest(r.URL.RawQuery, r.Header)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	defer context.AfterFunc(s.ctx, func() { cancel(errShutdown) })()
+
+	late := time.AfterFunc(callTimeout, func() { cancel(errPrefixLate) })
+	stream, err := logs.ReadPrefix(ctx, q.Request)
+	late.Stop()
+	if err != nil {
+		return causeOr(ctx, err)
+	}
+	defer stream.Close() //nolint:errcheck // it only frees
+	p := &prefixRead{s: s, request: q, stream: stream, hold: s.holdResponse(ctx)}
+	defer p.hold.Release()
+	p.position.Position = stream.Position()
+	p.out = &prefixWriter{w: w, r: r, events: q.events, onStall: stream.Release}
+	switch {
+	case r.Method == http.MethodHead:
+		p.out.begin()
+		return nil
+	case q.Follow:
+		err = p.follow(ctx)
+	default:
+		err = p.sendPages(ctx)
+	}
+	if err != nil {
+		return p.fail(r, err)
+	}
+	_ = p.out.end() // fails only if the client has left
+	return nil
+}
+
+var errPrefixLate = fmt.Errorf("%w: the read of the prefix has made no progress for %v", api.ErrUnavailable, callTimeout)
+
+// causeOr returns why ctx has ended, or err if it has not.
+func causeOr(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// sendPages sends entries until the read has caught up or the response is full, and then their position.
+func (p *prefixRead) sendPages(ctx context.Context) error {
+	began := time.Now()
+	for !p.position.CaughtUp && p.out.size() < prefixResponseBytes && time.Since(began) < prefixResponseTime {
+		page, err := p.next(ctx, callTimeout)
+		if err != nil {
+			return err
+		}
+		if err := p.writePage(ctx, page); err != nil {
+			return err
+		}
+	}
+	return p.out.position(p.position)
+}
+
+// follow sends each page with its position. It waits through an outage.
+func (p *prefixRead) follow(ctx context.Context) error {
+	// A client that starts at the tail needs a position at once, or a reconnection would skip entries.
+	if err := p.sendPosition(); err != nil {
+		return err
+	}
+	began := time.Now()
+	sent := began
+	for !p.request.events || time.Since(began) < eventsTimeMax {
+		page, err := p.next(ctx, heartbeat-time.Since(sent))
+		switch {
+		case err == nil:
+			err = p.writePage(ctx, page)
+		case errors.Is(err, errPrefixLate): // the logs are idle
+			err = nil
+		case ctx.Err() == nil && retries.FollowEntries.Retries(err):
+			p.stream.Release()
+			err = retries.FollowEntries.Sleep(ctx, 0)
+		}
+		if err != nil {
+			return causeOr(ctx, err)
+		}
+		// Appends to other logs move the position too. That can wait for the heartbeat, which keeps proxies from closing the connection.
+		if len(page.Runs) > 0 || page.CaughtUp || time.Since(sent) >= heartbeat {
+			if err := p.sendPosition(); err != nil {
+				return err
+			}
+			sent = time.Now()
+		}
+	}
+	return p.sendPosition()
+}
+
+// next returns the stream's next page, or errPrefixLate if there is none in time.
+func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.Page, error) {
+	if ctx.Err() != nil { // a stream that has fetched ahead need not look at it
+		return prefixread.Page{}, context.Cause(ctx)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, wait, errPrefixLate)
+	defer cancel()
+	page, err := p.stream.Next(ctx)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		err = causeOr(ctx, err)
+	}
+	return page, err
+}
+
+// writePage writes the entries of a page, and moves the position behind them.
+func (p *prefixRead) writePage(ctx context.Context, page prefixread.Page) error {
+	if err := p.reserve(ctx, page); err != nil {
+		return err
+	}
+	if err := p.out.page(page); err != nil {
+		return err
+	}
+	p.position.Position = page.Position
+	p.position.CaughtUp = p.position.CaughtUp || page.CaughtUp
+	return nil
+}
+
+// reserve holds the memory that a page takes until the client has read it.
+func (p *prefixRead) reserve(ctx context.Context, page prefixread.Page) error {
+	lines := 0
+	for _, run := range page.Runs {
+		for _, m := range run.Entries {
+			lines += lineBytes + len(run.Name) + lineBytesMax(m.Entry)
+		}
+	}
+	entries := lines / escapedBytes
+	need := entries + min(p.out.buffer.Len()+lines, prefixBufferBytesMax)
+	p.hold.Shrink(need)
+	if p.hold.TryTake(need - p.hold.Bytes()) {
+		return nil
+	}
+	p.stream.Release()
+	p.hold.Release()
+	wait, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if p.hold.Take(wait, need) != nil {
+		return causeOr(ctx, errResponsesFull)
+	}
+	return nil
+}
+
+// sendPosition sends the position and all before it. An idle follower then holds no memory for responses.
+func (p *prefixRead) sendPosition() error {
+	defer p.hold.Release()
+	if err := p.out.position(p.position); err != nil {
+		return err
+	}
+	return p.out.flush()
+}
+
+// fail ends the response with an error. It returns the error if that can still be the response's status.
+func (p *prefixRead) fail(r *http.Request, err error) error {
+	p.stream.Release()
+	var failure prefixFailure
+	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+		failure.Resume = loss.Position
+	}
+	switch {
+	case p.out.broken: // the client has left or stalled
+		return nil
+	case p.out.size() == 0 && failure.Resume != "":
+		p.out.w.Header().Set("Stream-Next-Offset", failure.Resume)
+		return err
+	case p.out.size() == 0:
+		return err
+	}
+	failure.Status, failure.Error = p.s.describe(r, err)
+	_ = p.out.fail(p.position, failure) // fails only if the client has left
+	return nil
+}
