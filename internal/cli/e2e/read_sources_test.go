@@ -79,6 +79,7 @@ var otherRows = []string{
 	"--cursor fails --exec cat --batch 3",
 	"--cursor follows --follow --timeout 5s",
 	"--at now",
+	"--prefix t",
 	"--addr $ADDR --limit 1",
 	"--bucket $BUCKET --limit 1",
 	"--data-dir=",

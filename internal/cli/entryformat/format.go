@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd"
@@ -44,6 +45,8 @@ type Writer struct {
 	json   *json.Encoder
 	// separator, unless empty, puts each entry's key in front of its line.
 	Separator Separator
+	// Source, unless nil, is the log of the next entry. Lines and objects then name it.
+	Source *jsonlines.Source
 }
 
 // NewWriter writes to w. With settle, a last line that had no newline
@@ -56,9 +59,9 @@ func NewWriter(w *bufio.Writer, format string, settle bool) *Writer {
 func (x *Writer) Write(e wpd.Entry) error {
 	switch x.format {
 	case "json":
-		return x.json.Encode(jsonlines.EntryOf(e))
+		return x.json.Encode(x.object(jsonlines.EntryOf(e)))
 	case "yaml":
-		return output.YAML(x.w, jsonlines.EntryOf(e))
+		return output.YAML(x.w, x.object(jsonlines.EntryOf(e)))
 	case "length":
 		var n [4]byte
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))
@@ -74,10 +77,21 @@ func (x *Writer) Write(e wpd.Entry) error {
 	return err
 }
 
+// object returns what to encode for an entry.
+func (x *Writer) object(e jsonlines.Entry) any {
+	if x.Source != nil {
+		return jsonlines.PrefixEntry{Source: *x.Source, Entry: e}
+	}
+	return e
+}
+
 // beginLine writes what precedes an entry's data. The next write returns its errors again.
 func (x *Writer) beginLine(e wpd.Entry) {
 	if x.owed {
 		_ = x.w.WriteByte('\n')
+	}
+	if x.Source != nil {
+		_, _ = fmt.Fprintf(x.w, "%s\t%d\t%d\t", x.Source.Log, x.Source.LogID, e.LSN)
 	}
 	if x.Separator != "" {
 		_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))

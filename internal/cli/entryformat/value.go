@@ -40,12 +40,12 @@ func (x *Writer) writeValueObject(e wpd.Entry, copyTo func(io.Writer) error) err
 	var err error
 	end := "\"\n"
 	if x.format == "json" {
-		err = jsonlines.NewEncoder(&start).Encode(object)
+		err = jsonlines.NewEncoder(&start).Encode(x.object(object))
 		start.Truncate(max(0, start.Len()-len("}\n")))
 		start.WriteString(`,"data_b64":"`)
 		end = "\"}\n"
 	} else {
-		err = output.YAML(&start, object)
+		err = output.YAML(&start, x.object(object))
 		start.WriteString(`data_b64: "`)
 	}
 	if err != nil {

@@ -25,6 +25,7 @@ import (
 // readCommand is what the flags of wpd read and wpd tail say.
 type readCommand struct {
 	from, until, format  string
+	prefix               string
 	to, limit            uint64
 	follow, linearizable bool
 	strict               bool
@@ -59,7 +60,7 @@ func NewCommand() *cobra.Command {
 	var c readCommand
 	cmd := &cobra.Command{
 		Use:   "read LOG",
-		Short: "Read the entries of a log",
+		Short: "Read the entries of a log, or of all logs under a prefix",
 		Long: `Write the entries of a log to stdout, in order, up to its current end. With --follow,
 keep writing new entries as they arrive, until the log is closed over HTTP.
 
@@ -77,7 +78,7 @@ then names the newest log of that name; NAME@ID or @ID selects a specific one. T
 command knows deletions and trims as of the bucket's newest checkpoint, so it may still
 return entries that were removed since.
 
-` + readFilterLong + readCursorLong + readFormatsLong,
+` + readPrefixLong + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
   wpd read orders --from -100 --format json | jq .data
   wpd read orders --from 2026-01-31T00:00:00Z --until 2026-02-01T00:00:00Z
@@ -85,17 +86,22 @@ return entries that were removed since.
   wpd read orders --where 'json.total > 100 && headers["region"] == "eu"'
   wpd read orders --from -1h --where 'text.contains("refund")' --count
   wpd read orders --cursor billing --follow --exec ./bill.sh
+  wpd read --prefix account/ --follow -o json
   wpd read --bucket file:///var/lib/wpd/objects orders`,
-		Args:              cobra.ExactArgs(1),
+		Args:              logOrPrefix,
 		ValidArgsFunction: complete.Logs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("prefix") {
+				return c.runPrefix(cmd)
+			}
 			return c.run(cmd)
 		},
 	}
 	c.addFlags(cmd)
 	connect.AddBucketAtFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m")
+	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m; with --prefix: earliest, tail or a position")
+	f.StringVar(&c.prefix, "prefix", "", "read all logs whose names begin with this text, instead of LOG")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")
 	return cmd
 }

@@ -16,13 +16,14 @@ type countJSON struct {
 	MissingField uint64 `json:"missing_field"`
 	NotJSON      uint64 `json:"not_json"`
 	Failed       uint64 `json:"failed"`
+	Position     string `json:"position,omitempty"` // with --prefix
 }
 
 // printCount prints the result of --count.
 func (o *readOutput) printCount() error {
 	c := o.counts
 	if o.streams.WantsObjects() {
-		return o.streams.Object(countJSON{c.Matched, c.Scanned, c.ScannedBytes, c.MissingField, c.NotJSON, c.Failed})
+		return o.streams.Object(countJSON{c.Matched, c.Scanned, c.ScannedBytes, c.MissingField, c.NotJSON, c.Failed, o.position})
 	}
 	_, err := fmt.Fprintln(o.streams.Out, c.Matched)
 	return err

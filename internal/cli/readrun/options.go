@@ -13,7 +13,7 @@ import (
 
 // Options says what to read, and how to write it. Messages name the flags of wpd read.
 type Options struct {
-	Name         string // of the log or topic, as the user has written it
+	Name         string // of the log or topic, or the prefix, as the user has written it
 	From         cmdline.Place
 	To           wpd.LSN   // 0: no end
 	Until        time.Time // zero: no end

@@ -39,7 +39,8 @@ type readOutput struct {
 	incomplete error              // why a read with --strict fails at its end
 	lastNote   func()             // says what comes after the summary; may be nil
 
-	values largeValues
+	values   largeValues
+	position string // in a read of a prefix: where it goes on, with all entries before it written
 
 	counts wpd.FilterCounts
 	count  uint64
@@ -215,10 +216,15 @@ func (o *readOutput) resume(at wpd.LSN) string {
 // partly keeps an error from saying that nothing was done after entries were printed: a
 // script that tries again on that would get them twice.
 func (o *readOutput) partly(next wpd.LSN, err error) error {
+	return o.partlyThen(o.resume(next), err)
+}
+
+// partlyThen is partly with the flags that resume the read.
+func (o *readOutput) partlyThen(resume string, err error) error {
 	if code, _ := exit.Classify(err); code != exit.Unavailable || o.count == 0 {
 		return err
 	}
-	return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), o.resume(next)+" goes on behind them")
+	return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), resume+" goes on behind them")
 }
 
 // partialReadError ended a read that had printed entries.

@@ -25,6 +25,15 @@ type largeValues struct {
 	skipsLost    bool    // the read goes on after a value that has lost a part, even if it has met no loss before
 	failed       wpd.LSN // the value that has ended the read; 0: none
 	begun        bool    // the output may have a part of it
+	log          string  // of the current value, if the read has several
+}
+
+// describe names the value at an LSN in a message.
+func (v *largeValues) describe(lsn wpd.LSN) string {
+	if v.log != "" {
+		return fmt.Sprintf("the large value at LSN %d of log %s", lsn, v.log)
+	}
+	return fmt.Sprintf("the large value at LSN %d", lsn)
 }
 
 // startsAtWhatIsLeft reports whether the user has asked for no entry that is trimmed. Retention
@@ -124,7 +133,7 @@ func (o *readOutput) writeLarge(e wpd.Entry) error {
 	if v.skipsLost || o.losses > 0 { // the output cannot take back the beginning of a value, so it is checked first
 		err = v.copy(e, func(copyTo func(io.Writer) error) error { return copyTo(io.Discard) })
 		if errs.Has[*wpd.DataLossError](err) {
-			return o.lost(fmt.Errorf("the large value at LSN %d is left out: %w", e.LSN, err))
+			return o.lost(fmt.Errorf("%s is left out: %w", v.describe(e.LSN), err))
 		}
 	}
 	if err == nil {
@@ -140,7 +149,7 @@ func (o *readOutput) writeLarge(e wpd.Entry) error {
 		o.count++
 	case v.skipsTrimmed && !v.begun && errs.Has[*wpd.TrimmedError](err):
 		o.progress.Clear()
-		_, err = fmt.Fprintf(o.streams.Err, "warning: the large value at LSN %d is left out, because its beginning is trimmed\n", e.LSN)
+		_, err = fmt.Fprintf(o.streams.Err, "warning: %s is left out, because its beginning is trimmed\n", v.describe(e.LSN))
 	default:
 		v.failed = e.LSN
 	}

@@ -1,0 +1,89 @@
+package readcmd
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/readrun"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
+)
+
+const readPrefixLong = `With --prefix in place of LOG, the command reads every log whose name begins with that text,
+including logs that are created later. Each log's entries come in order, and there is no order
+between logs. A line begins with the log's name, its id and the LSN, each followed by a tab.
+JSON has log and log_id. The formats length and raw have only the data.
+
+--from is then earliest, tail, or a position, which the command prints on stderr when it ends.
+With JSON, stdout has lines such as {"position":"…","caught_up":true} between the entries and
+at the end. A read from a position may repeat entries. --limit may end after the last position,
+so it does not suit paging. --where is applied by the command, so all entries travel.
+
+`
+
+const ownPosition = "a prefix has no cursors; store the position that the command prints, and give it as --from"
+
+// notWithPrefix has the flags that only the read of one log can honour, with what to do instead.
+var notWithPrefix = []struct{ flag, why string }{
+	{"to", "each log has its own LSNs"},
+	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
+	{"linearizable", "a read of a prefix has what was in the bucket when it began, and a journal log's entries get there later"},
+	{"max-lag", "a read of a prefix has what was in the bucket when it began, at any node"},
+	{"strict", "a read of a prefix does not learn of open transactions or expired tombstones"},
+	{"cursor", ownPosition},
+	{"exec", ownPosition},
+	{"batch", ownPosition},
+	{"skip-lost", "a read of a prefix always continues after lost entries"},
+	{"at", "a read of a prefix needs a server or --data-dir, and cannot read a backup copy"},
+}
+
+// logOrPrefix checks the arguments of wpd read.
+func logOrPrefix(cmd *cobra.Command, args []string) error {
+	switch {
+	case !cmd.Flags().Changed("prefix"):
+		return cobra.ExactArgs(1)(cmd, args)
+	case len(args) > 0:
+		return fmt.Errorf("--prefix and the log %q exclude each other; give one of them", args[0])
+	}
+	return nil
+}
+
+// parsePrefix is parse for a read of a prefix. It also returns where the read starts.
+func (c *readCommand) parsePrefix(cmd *cobra.Command) (s readrun.Options, from string, err error) {
+	for _, not := range notWithPrefix {
+		if cmd.Flags().Changed(not.flag) {
+			return s, "", fmt.Errorf("--%s does not work with --prefix: %s", not.flag, not.why)
+		}
+	}
+	if connect.OfflineURL(cmd) != "" {
+		return s, "", errors.New("--prefix needs a server or --data-dir: a direct read from the bucket takes one log")
+	}
+	if err := prefixread.CheckPrefix(c.prefix); err != nil {
+		return s, "", err
+	}
+	if from, err = syntax.ParsePrefixStart(c.from); err != nil {
+		return s, "", fmt.Errorf("--from is %q; %w", c.from, err)
+	}
+	rest := *c
+	rest.from = "earliest" // parse knows only the starts of a log
+	s, err = rest.parse(cmd, time.Now())
+	s.Name = c.prefix
+	return s, from, err
+}
+
+func (c *readCommand) runPrefix(cmd *cobra.Command) error {
+	s, from, err := c.parsePrefix(cmd)
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	ctx, client, done, err := connect.Client(cmd)
+	if err != nil {
+		return err
+	}
+	return readrun.FromPrefix(ctx, client, done, from, &s)
+}
