@@ -179,21 +179,44 @@ func TestReadPrefixWithValuesAndLosses(t *testing.T) {
 		require.Equal(t, "account/1", entries[0].Log)
 		require.Equal(t, base64.StdEncoding.EncodeToString([]byte(whole)), entries[0].DataB64)
 
-		objects, err := filepath.Glob(filepath.Join(home, "objects", "chains", "*", "*"))
-		require.NoError(t, err)
-		for _, path := range objects {
-			data, err := os.ReadFile(path)
-			require.NoError(t, err)
-			if bytes.Contains(data, []byte("the missing one")) {
-				require.NoError(t, os.Remove(path))
-			}
-		}
+		removeChainObjects(t, home, "the missing one")
 		code, stdout, stderr := readPrefix(w, "--format", "raw")
 		require.Equal(t, exit.DataLoss, code, stderr)
 		require.Equal(t, whole+"last", stdout)
 		require.Contains(t, stderr, "log account/1: ")
 		require.Empty(t, w.OK("read", "--prefix", "account/", "--from", saidPosition(t, stderr)))
 	})
+}
+
+func TestReadPrefixLeavesOutAValueWithALostChunk(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		home := t.TempDir()
+		w := base.NewEmbedded(home)
+		w.OK("log", "create", "account/1", "--entry-bytes-max", "263")
+		_, start := prefixObjects(t, w.OK("read", "--prefix", "account/", "-o", "json"))
+		w.OK("append", "account/1", "--format", "value", clitest.InputFile(t, strings.Repeat("x", 600)+"the end"))
+		appendTo(w, "account/1", "last\n")
+		removeChainObjects(t, home, "the end")
+		for _, from := range []string{"earliest", start.Position} {
+			code, stdout, stderr := readPrefix(w, "--from", from, "--format", "raw")
+			require.Equal(t, exit.DataLoss, code, stderr)
+			require.Equal(t, "last", stdout)
+			require.Regexp(t, `the large value at LSN \d+ of log account/1 is left out`, stderr)
+		}
+	})
+}
+
+// removeChainObjects removes the objects of an embedded node's chains that contain a text.
+func removeChainObjects(t *testing.T, home, text string) {
+	objects, err := filepath.Glob(filepath.Join(home, "objects", "chains", "*", "*"))
+	require.NoError(t, err)
+	for _, path := range objects {
+		data, err := os.ReadFile(path)
+		require.NoError(t, err)
+		if bytes.Contains(data, []byte(text)) {
+			require.NoError(t, os.Remove(path))
+		}
+	}
 }
 
 func TestReadPrefixNeedsAGrant(t *testing.T) {
@@ -212,7 +235,7 @@ func TestReadPrefixNeedsAGrant(t *testing.T) {
 
 		follower := reader.Go("read", "--prefix", "account/", "--follow")
 		require.Contains(t, follower.Line(), "account/1")
-		with(rootFile).OK("token", "revoke", "reader", "--yes")
+		with(rootFile).OK("token", "revoke", "reader")
 		code, _ := follower.End()
 		require.Equal(t, exit.NotAllowed, code, follower.Said())
 		require.Empty(t, with(rootFile).OK("read", "--prefix", "account/", "--from", saidPosition(t, follower.Said())))
