@@ -148,6 +148,12 @@ with wpd.connect({self.node.address!r}) as client:
         self.assertRaises(wpd.UnknownOutcomeError, log.append_if, 1, [b"x"])
         self.assertRaises(wpd.TrimmedError, log.append_if, 1, [b"x"])
 
+    def test_exist_ok_needs_no_permission_to_create(self):
+        self.node.handlers[calls.CREATE_LOG] = lambda requests, context: abort(context, grpc.StatusCode.PERMISSION_DENIED, "NOT_ALLOWED")
+        self.open_log()
+        self.assertEqual(self.client.create_log("log", exist_ok=True).id, 7)
+        self.assertRaises(wpd.RefusedError, self.client.create_log, "log")
+
     def test_a_snapshot_source_is_read_in_the_callers_thread(self):
         def write(requests, context):
             sizes.extend(len(request.data) for request in requests)

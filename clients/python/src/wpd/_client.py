@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from . import _atomic
 from . import _checks as check
 from ._encoding import messages
-from ._errors import ExistsError
+from ._errors import NotFoundError, RefusedError
 from ._generated import calls, pb
 from ._log import VALUE_BYTES, Log
 from ._nodes import Nodes
@@ -64,12 +64,13 @@ class Client:
         request = pb.CreateLogRequest(name=check.log_name(name), config=config)
         try:
             response = await self._nodes.change(f"create log {name!r}", calls.CREATE_LOG, request, final=["EXISTS"] if exist_ok else [])
-        except ExistsError:
-            if not exist_ok:
-                raise
-        else:
-            return Log(self._nodes, response.log, self._writers)
-        return await self.open_log(name)
+        except RefusedError as error:
+            # A token may allow to use a log, but not to create it.
+            if exist_ok and error.reason in ("EXISTS", "NOT_ALLOWED"):
+                with contextlib.suppress(NotFoundError):
+                    return await self.open_log(name)
+            raise
+        return Log(self._nodes, response.log, self._writers)
 
     async def open_log(self, name: str) -> Log:
         """Returns the handle of an existing log."""

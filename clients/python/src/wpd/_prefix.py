@@ -44,8 +44,9 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
             log_id = run.log_id
             last = self._last_lsns.get(log_id, 0)
             entries += [PrefixEntry(message, log, log_id) for message in run.entries if message.lsn > last]
-            self._last_lsns[log_id] = max(last, run.entries[-1].lsn)
         self._take(entries)
+        for run in response.logs:
+            self._last_lsns[run.log_id] = max(self._last_lsns.get(run.log_id, 0), run.entries[-1].lsn)
         self._before = self._after
         self._after = response.position
 

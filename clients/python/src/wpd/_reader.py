@@ -56,7 +56,11 @@ class BaseReader(ABC, Generic[Item, Place]):
         """Waits until an entry is ready, and returns False at the end. Only one large value is in memory at a time."""
         while not self._ready and not self._ended:
             if not self._held:
-                await self._receive()
+                try:
+                    await self._receive()
+                except BaseException:  # Ctrl-C may have dropped a response, so the read must resume from its position
+                    self._download.hang_up()
+                    raise
                 continue
             if self._held[0]._message.value_bytes:
                 await self._release_value()
