@@ -1,0 +1,100 @@
+package server_test
+
+import (
+	"bytes"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc/server"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal"
+)
+
+func newPrefixWorld(t *testing.T) *world {
+	e, mem := newEngine(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
+	s := serve(t, server.Config{Logs: e.startRouter(t)})
+	return &world{served: s, engine: e, mem: mem, client: s.logs()}
+}
+
+// untilCaughtUp checks the first response of a call, and returns the entries of the later ones by their log.
+func untilCaughtUp(t *testing.T, stream logv1.PrefixService_ReadPrefixClient) map[string][]*logv1.Entry {
+	response, err := stream.Recv()
+	require.NoError(t, err)
+	require.Empty(t, response.GetLogs())
+	require.False(t, response.GetCaughtUp())
+	entries := make(map[string][]*logv1.Entry)
+	for !response.GetCaughtUp() {
+		require.Regexp(t, `^[A-Za-z0-9_-]+$`, response.GetPosition())
+		response, err = stream.Recv()
+		require.NoError(t, err)
+		for _, log := range response.GetLogs() {
+			entries[log.GetLog()] = append(entries[log.GetLog()], log.GetEntries()...)
+		}
+	}
+	return entries
+}
+
+func TestSlowPrefixFollower(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newPrefixWorld(t)
+		want := make(map[string][]string)
+		for _, name := range []string{"a/1", "a/2"} {
+			id, producer := w.create(name)
+			want[name] = w.fill(id, &producer, 150, 30_000)
+		}
+		wantAll := func(stream logv1.PrefixService_ReadPrefixClient) {
+			got := make(map[string][]string)
+			for name, entries := range untilCaughtUp(t, stream) {
+				for _, e := range entries {
+					got[name] = append(got[name], string(e.GetData()))
+				}
+			}
+			require.Equal(t, want, got)
+		}
+		slow, err := logv1.NewPrefixServiceClient(w.narrow()).ReadPrefix(t.Context(), &logv1.ReadPrefixRequest{Prefix: "a/", Follow: true})
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 1, w.metric("wpd_rpc_stalled_reads_total"))
+		require.EqualValues(t, 1, w.metric("wpd_rpc_read_streams"))
+		require.Zero(t, w.engine.logs.Prefetched(), "what was fetched ahead is given up")
+
+		fast, err := logv1.NewPrefixServiceClient(w.conn()).ReadPrefix(t.Context(), &logv1.ReadPrefixRequest{Prefix: "a/"})
+		require.NoError(t, err)
+		wantAll(fast)
+		_, err = fast.Recv()
+		require.ErrorIs(t, err, io.EOF)
+		wantAll(slow)
+	})
+}
+
+// A client in another language gets the size of a large value, and none of wpd's own headers.
+func TestPrefixHasTheSizeOfALargeValue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e, _ := newEngine(t, wal.Config{})
+		router := e.startRouter(t)
+		client := wpd.NewClient(router)
+		t.Cleanup(func() { require.NoError(t, client.Close()) })
+		log, err := client.Create(t.Context(), "a", wpd.LogConfig{})
+		require.NoError(t, err)
+		writer, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		const size = 3 << 20
+		lsn, err := writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, size)), []fragment.Header{{Key: "own"}})
+		require.NoError(t, err)
+
+		s := serve(t, server.Config{Logs: router})
+		stream, err := logv1.NewPrefixServiceClient(s.conn()).ReadPrefix(t.Context(), &logv1.ReadPrefixRequest{})
+		require.NoError(t, err)
+		entries := untilCaughtUp(t, stream)["a"]
+		require.Len(t, entries, 1)
+		require.EqualValues(t, lsn, entries[0].GetLsn())
+		require.EqualValues(t, size, entries[0].GetValueBytes())
+		require.Len(t, entries[0].GetHeaders(), 1)
+	})
+}
