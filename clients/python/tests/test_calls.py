@@ -225,14 +225,16 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
         def fence(requests, context):
             next(requests)
             yield OPENED
-            next(requests)
-            abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
+            for sequence in [next(requests).batch.sequence for _ in range(answered)]:
+                yield pb.AppendStreamResponse(appended=pb.StreamAppended(sequence=sequence, from_lsn=sequence))
+            abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=answered)
 
         self.node.handlers[calls.APPEND_STREAM] = fence
-        for _ in range(30):
-            with self.assertRaises(wpd.FencedError):
-                async with self.log.writer(term=1) as writer:
-                    await asyncio.gather(*(writer.append(bytes(500 << 10)) for _ in range(20)))
+        for answered in range(1, 31):
+            async with self.log.writer(term=1) as writer:
+                results = await asyncio.gather(*(writer.append(bytes(150 << 10)) for _ in range(64)), return_exceptions=True)
+            self.assertEqual(results[:answered], list(range(1, answered + 1)))
+            self.assertEqual({type(result) for result in results[answered:]}, {wpd.FencedError})
         self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 30, "a stream was resumed")
 
     async def test_a_writer_takes_the_place_of_an_abandoned_one(self):

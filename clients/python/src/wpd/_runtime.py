@@ -310,8 +310,12 @@ class _AsyncStream(Stream[Response]):
             await self._call.done_writing()
 
     async def receive(self) -> Response | None:
-        response = await self.outcome(self._call.read())
-        return None if response is grpc.aio.EOF else response
+        # After a failed write, read() would leave responses unread, and the node's status comes only after those.
+        try:
+            response: Response = await self.outcome(anext(aiter(self._call)))
+        except StopAsyncIteration:
+            return None
+        return response
 
     async def trailers(self) -> dict[str, str | bytes]:
         return dict(tuple(await self._call.trailing_metadata() or ()))
