@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/stretchr/testify/require"
@@ -69,11 +70,15 @@ func manyLogNames() []string {
 
 func (s *suite) createManyLogs() error {
 	var creating errgroup.Group
-	creating.SetLimit(64)
+	creating.SetLimit(16)
 	for _, name := range manyLogNames() {
 		creating.Go(func() error {
-			_, err := s.cluster.Client.Create(s.ctx, name, wpd.LogConfig{})
-			return err
+			for {
+				_, err := s.cluster.Client.CreateOrOpen(s.ctx, name, wpd.LogConfig{})
+				if !errors.Is(err, wpd.ErrUncertain) || s.ctx.Err() != nil { // a busy machine can cause an election
+					return err
+				}
+			}
 		})
 	}
 	return creating.Wait()

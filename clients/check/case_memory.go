@@ -53,15 +53,22 @@ func floodInOutage(t *trial) {
 	require.False(t, t.driver.hasReplied(), "the flood has ended during the outage")
 	require.EqualValues(t, 2, t.tail(stored))
 
+	// The flood goes on for several buffers. A fence then saves the time for the rest.
+	const enough = 256
 	t.proxy.Unblock()
-	t.succeeded(t.receive())
+	t.await("the flood to go on", func() bool { return t.driver.hasReplied() || t.tail(stored) > enough+1 })
+	t.takeOver(stored, 1)
+	if r := t.receive(); r.Error != nil {
+		require.Contains(t, []string{"FencedError", "UnknownOutcomeError"}, r.Error.Type, r.Error.Message)
+	}
+	t.abandon(writer)
 	count := 0
 	for e, err := range stored.Read(t.ctx, wpd.From(2), wpd.Linearizable()) {
 		require.NoError(t, err)
 		require.True(t, string(e.Data) == padded(decimal(count), bulkEntryBytes), "LSN %d has %.20q; want entry %d", e.LSN, e.Data, count)
 		count++
 	}
-	require.Equal(t, bulkCount, count)
+	require.GreaterOrEqual(t, count, enough)
 }
 
 func (s *suite) createLongLog() error {

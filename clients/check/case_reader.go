@@ -131,11 +131,7 @@ func readLargeValues(t *trial) {
 	bigEntry := string(randomBytes(4<<20 + 1)) // above the size of a message that gRPC accepts by default
 	value := randomBytes(6 << 20)
 	t.store(stored, "before")
-	w, err := stored.Writer(t.ctx)
-	require.NoError(t, err)
-	lsn, err := w.AppendValue(t.ctx, bytes.NewReader(value), []wpd.Header{{Key: "type", Value: []byte("video")}})
-	require.NoError(t, err)
-	require.NoError(t, w.Close())
+	lsn := t.storeValue(stored, value, []wpd.Header{{Key: "type", Value: []byte("video")}})
 	require.Greater(t, lsn, wpd.LSN(2), "the value has no chunks")
 	t.store(stored, bigEntry)
 	log := t.openLog(t.connect(nil), stored)

@@ -44,6 +44,9 @@ var cases = []testCase{
 	{name: "reader: cursors", run: readWithCursor},
 	{name: "reader: memory of a slow one", run: readSlowly, alone: true},
 
+	{name: "prefix: from the start, the tail and a position", run: readPrefixInSteps},
+	{name: "prefix: following through broken connections", run: followPrefix},
+
 	{name: "snapshots: save, restore and trim", run: saveAndRestore},
 	{name: "snapshots: a fenced writer", run: saveAsFencedWriter},
 	{name: "snapshots: broken transfers", run: breakTransfers},

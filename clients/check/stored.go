@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"crypto/rand"
 	"fmt"
 	"strings"
@@ -69,6 +70,16 @@ func (t *trial) store(log *wpd.Log, data ...string) {
 	_, err = last.Wait(t.ctx)
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
+}
+
+// storeValue appends a large value, and returns its LSN.
+func (t *trial) storeValue(log *wpd.Log, value []byte, headers []wpd.Header) wpd.LSN {
+	w, err := log.Writer(t.ctx)
+	require.NoError(t, err)
+	lsn, err := w.AppendValue(t.ctx, bytes.NewReader(value), headers)
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	return lsn
 }
 
 // takeOver fences the log's writers with this term.

@@ -197,13 +197,17 @@ func (t *trial) next(reader object, count int) reply {
 	return r
 }
 
-// readAll reads until the reader ends or fails. A library may report a failure when the reader is opened, or at its first entry.
+// readAll reads until the reader ends or fails.
 func (t *trial) readAll(log object, options fields) reply {
-	reader, r := t.tryOpen(log, "read", options)
-	if r.Error != nil {
-		return r
+	return t.drain(t.tryOpen(log, "read", options))
+}
+
+// drain takes the result of tryOpen, because a library may report a failure when the reader is opened, or at its first entry.
+func (t *trial) drain(reader object, opened reply) reply {
+	if opened.Error != nil {
+		return opened
 	}
-	r = t.try(reader, "next", fields{"count": 1 << 30})
+	r := t.try(reader, "next", fields{"count": 1 << 30})
 	require.True(t, r.Done || r.Error != nil, "the reader has neither ended nor failed")
 	return r
 }
