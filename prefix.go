@@ -25,7 +25,7 @@ type PrefixEntry struct {
 	LogID LogID  // a log that is created again under the name has another id
 }
 
-// PrefixPage has about 64 KiB of entries at most, or a single larger one. It may have none, and only move the position.
+// PrefixPage has about 128 KiB of entries at most, or a single larger one. It may have none, and only move the position.
 // A read model applies the entries and stores the position in one transaction. The caller may keep and change all of it.
 type PrefixPage struct {
 	Entries []PrefixEntry

@@ -36,6 +36,7 @@ var logScans = map[string]string{
 	"internal/frontend/console/search.go":    "a search by name; among many logs, refreshes reuse its result",
 	"internal/service/cursors/all.go":        "only while a shard of cursors waits for a loss to be accepted",
 	"internal/service/preview/other_keys.go": "the preview of an erasure",
+	"wal/internal/reading/prefix_scan.go":    "a read of a prefix lists its logs when it starts, or has fallen behind a cut",
 }
 
 var scanCalls = []string{`.Logs("")`, "fsm.ScanLogs(", "LogsAndTrash("}

@@ -1,0 +1,132 @@
+package node_test
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// prefixLSNs reads the prefix "p/" until it has caught up, and returns the LSNs by log and the position.
+func prefixLSNs(t *testing.T, c *wpd.Client, from string) (lsns map[string][]wpd.LSN, position string) {
+	t.Helper()
+	r, err := c.ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: from})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, r.Close()) }()
+	lsns = make(map[string][]wpd.LSN)
+	for {
+		page, err := r.Next(t.Context())
+		if err == io.EOF {
+			return lsns, r.Position()
+		}
+		require.NoError(t, err)
+		for _, e := range page.Entries {
+			lsns[e.Log] = append(lsns[e.Log], e.LSN)
+		}
+	}
+}
+
+func updateLSNs(updates []update) (lsns []wpd.LSN) {
+	for _, u := range updates {
+		lsns = append(lsns, u.LSN)
+	}
+	return lsns
+}
+
+// The reader is away while entries are appended and cleaned, and compaction drops their rows.
+func TestPrefixReadFindsEntriesThatOnlyABaseHas(t *testing.T) {
+	inCleaning(t, trashCycle, func(c *cleaning) {
+		t := c.T
+		idle, busy := c.create("p/idle", api.LogConfig{Compaction: alwaysDue}), c.create("p/busy", api.LogConfig{Compaction: alwaysDue})
+		idle.fill(2)
+		busy.fill(2)
+		_, position := prefixLSNs(t, c.node.Client(), "")
+		idle.fill(3)
+		busy.fill(3)
+		c.gc()
+		c.collectInBackground()
+		require.Empty(t, c.objectsWith("replaced"))
+		cleaned := updateLSNs(survivors(busy.all))
+		busy.put("new", "not cleaned")
+
+		want := map[string][]wpd.LSN{"p/idle": cleaned, "p/busy": append(cleaned, 11)}
+		got, _ := prefixLSNs(t, c.node.Client(), "")
+		require.Equal(t, want, got)
+		got, position = prefixLSNs(t, c.node.Client(), position)
+		require.Equal(t, want, got)
+
+		c.create("other", api.LogConfig{}).fill(1)
+		c.collectInBackground()
+		got, _ = prefixLSNs(t, c.node.Client(), position)
+		require.NotContains(t, got, "p/idle", "a base that the reader has does not come again")
+	})
+}
+
+func TestPrefixReadThroughTrimsForksAndTheTrash(t *testing.T) {
+	inCleaning(t, trashCycle, func(c *cleaning) {
+		t := c.T
+		outside, trimmed, deleted := c.create("outside", api.LogConfig{}), c.create("p/trimmed", api.LogConfig{}), c.create("p/deleted", api.LogConfig{})
+		outside.fill(1)
+		deleted.fill(1)
+		_, position := prefixLSNs(t, c.node.Client(), "")
+
+		trimmed.fill(2)
+		require.NoError(t, trimmed.log().Trim(t.Context(), 4))
+		outside.fork("p/fork")
+		require.NoError(t, c.node.Client().Delete(t.Context(), "p/deleted"))
+		deleted.undo("p/restored", deleted.all).put("k", "its own")
+		c.create("p/deleted", api.LogConfig{}).put("k", "in a new log")
+
+		want := map[string][]wpd.LSN{"p/trimmed": {4}, "p/fork": {1, 2}, "p/restored": {1, 2, 3}, "p/deleted": {1}}
+		for _, compacted := range []bool{false, true} {
+			for _, from := range []string{"", position} {
+				got, _ := prefixLSNs(t, c.node.Client(), from)
+				require.Equal(t, want, got, "compacted: %v, from %q", compacted, from)
+			}
+			c.collectInBackground()
+		}
+
+		c.recoverFrom(c.mem)
+		_, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: position})
+		require.ErrorContains(t, err, "another incarnation")
+		got, _ := prefixLSNs(t, c.node.Client(), "")
+		require.Equal(t, want, got, "after a recovery")
+	})
+}
+
+func TestReadOnlyInstanceFollowsAPrefix(t *testing.T) {
+	withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		writer.put(t, "p/a", "1")
+		r, err := reader.Client().ReadPrefix(ctx, "p/", wpd.PrefixOptions{Follow: true})
+		require.NoError(t, err)
+		expect := func(log, data string) {
+			t.Helper()
+			var page wpd.PrefixPage
+			for len(page.Entries) == 0 {
+				page, err = r.Next(ctx)
+				require.NoError(t, err)
+			}
+			require.Len(t, page.Entries, 1)
+			require.Equal(t, []string{log, data}, []string{page.Entries[0].Log, string(page.Entries[0].Data)})
+		}
+		expect("p/a", "1")
+		writer.put(t, "p/b", "2")
+		expect("p/b", "2")
+		writer.kill()
+		writer = b.writer()
+		writer.put(t, "p/a", "3")
+		expect("p/a", "3")
+
+		writer.put(t, "p/b", "4")
+		got, _ := prefixLSNs(t, writer.Client(), r.Position())
+		require.Equal(t, map[string][]wpd.LSN{"p/b": {2}}, got, "the writer takes the position too")
+		require.NoError(t, r.Close())
+	})
+}
