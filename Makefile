@@ -2,8 +2,8 @@
 build:
 	CGO_ENABLED=0 go build -trimpath -buildvcs=auto -o bin/wpd ./cmd/wpd
 
-# Archives, deb and rpm packages, licenses and checksums in dist/. deploy/package/build lists the
-# variables, for example: make dist PLATFORMS=linux/amd64.
+# Archives, deb and rpm packages, client libraries, licenses and checksums in dist/. deploy/package/build
+# lists the variables, for example: make dist PLATFORMS=linux/amd64.
 dist:
 	deploy/package/build
 

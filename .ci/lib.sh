@@ -75,3 +75,31 @@ check_alerts() {
   promtool check rules deploy/prometheus/alerts.yaml
   promtool test rules deploy/prometheus/alerts_test.yaml
 }
+
+# tool_python puts a Python with the client library's dependencies and tools on PATH, and sets python_env to its folder.
+tool_python() {
+  local file=clients/python/environment.yml
+  python_env=$wpd_cache/tools/python-$(cksum <"$file" | cut -d ' ' -f 1)
+  if [ ! -e "$python_env/installed" ]; then
+    if ! command -v micromamba >/dev/null; then
+      echo "Python's tools come from conda-forge: install micromamba, and run this again" >&2
+      exit 1
+    fi
+    micromamba create -y -q -p "$python_env" -f "$file" >/dev/null
+    touch "$python_env/installed"
+  fi
+  export PATH=$python_env/bin:$PATH
+}
+
+# link_node_modules DIR gives a copy of an npm project the packages of its lock file, from the cache.
+link_node_modules() {
+  local packages
+  packages=$wpd_cache/node/$(cksum <"$1/package-lock.json" | cut -d ' ' -f 1)
+  if [ ! -e "$packages/installed" ]; then
+    mkdir -p "$packages"
+    cp "$1/package.json" "$1/package-lock.json" "$packages"
+    (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund >&2)
+    touch "$packages/installed"
+  fi
+  ln -s "$packages/node_modules" "$1/node_modules"
+}
