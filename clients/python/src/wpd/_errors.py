@@ -93,10 +93,14 @@ class Failure(Exception):
         return self.code in _BROKEN_CODES or self.reason in ("MOVED", "ELSEWHERE")
 
     @property
+    def unsent(self) -> bool:
+        """Whether the call has failed for lack of a connection."""
+        return self.code == "UNAVAILABLE" and str(self).startswith(_UNSENT_PREFIXES)
+
+    @property
     def in_doubt(self) -> bool:
         """Whether the call may have taken effect."""
-        unsent = self.code == "UNAVAILABLE" and str(self).startswith(_UNSENT_PREFIXES)
-        return self.reason in ("", "UNCERTAIN", "MOVED", "STORED") and not unsent
+        return self.reason in ("", "UNCERTAIN", "MOVED", "STORED") and not self.unsent
 
     def to_error(self, what: str) -> WpdError:
         """Returns the error for a failure that is final."""

@@ -1,5 +1,6 @@
 """The connections of a client, and the repetition of calls at the next node."""
 
+import contextlib
 import logging
 import random
 import re
@@ -105,6 +106,11 @@ class Nodes:
         if node is self.current:
             self._current = (self._current + 1) % len(self._all)
 
+    async def await_connection(self, timeout: float) -> None:
+        """Waits until the current node answers. Older releases of gRPC get on with a reconnection only during a call."""
+        with contextlib.suppress(Failure):  # the next call tells why
+            await self.runtime.unary(self.current, calls.HELLO, pb.HelloRequest(), timeout, wait=True)
+
     async def ask(self, what: str, method: Method[Request, Response], request: Request) -> Response:
         """Makes a call that changes nothing, or whose change does not matter if the call fails."""
         return await Retry(self, what).unary(method, request)
@@ -174,9 +180,11 @@ class Retry:
         self._report(failure, now)
         pause = max(self._pause * random.uniform(0.5, 1), failure.detail.retry_micros / 1e6)
         self._pause = min(2 * self._pause, _PAUSE_MAX)
-        await self._nodes.closing.wait(pause if patient else min(pause, self._deadline - now))
         if patient:
             self._deadline = None
+        else:
+            pause = min(pause, self._deadline - now)
+        await (self._nodes.await_connection(pause) if failure.unsent else self._nodes.closing.wait(pause))
 
     def _report(self, failure: Failure, now: float) -> None:
         if self._warn_at is None:

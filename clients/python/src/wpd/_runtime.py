@@ -65,7 +65,10 @@ class Runtime(ABC):
     event: Callable[[], Event]
 
     @abstractmethod
-    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response: ...
+    async def unary(
+        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
+    ) -> Response:
+        """With wait, the call waits for a connection instead of failing without one."""
 
     @abstractmethod
     def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]: ...
@@ -180,9 +183,13 @@ class Blocking(Runtime):
     grpc = grpc
     event = _ThreadEvent
 
-    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response:
+    async def unary(
+        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
+    ) -> Response:
         try:
-            response: Response = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata)
+            response: Response = _stub(node.channel.unary_unary, method)(
+                request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait
+            )
         except grpc.RpcError as error:
             raise _failure(error) from None
         return response
@@ -335,8 +342,10 @@ class Asyncio(Runtime):
     def __init__(self) -> None:
         self._calls: weakref.WeakSet[_AsyncStream[Any]] = weakref.WeakSet()
 
-    async def unary(self, node: Node, method: Method[Request, Response], request: Request, timeout: float) -> Response:
-        call = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata)
+    async def unary(
+        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
+    ) -> Response:
+        call = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait)
         with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
             response: Response = await stream.outcome(call)
         return response
