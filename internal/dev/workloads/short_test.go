@@ -46,6 +46,12 @@ var shortRuns = []struct {
 		"listing: GETs":                         8,
 		"bytes of packs written ÷ appended":     5,
 	}},
+	{"readmodel", runReadModel, options{setup: embedded, age: 20 * time.Second, restarts: 1, logs: 300, events: 3, away: 10 * time.Second}, figures{
+		"rebuild: GETs":                    700,
+		"rebuild: bytes read ÷ stored":     1.2,
+		"resumption after a restart: GETs": 400,
+		"idle followers: requests":         0,
+	}},
 	{"budget", runChatWithBudget, options{setup: stateless, age: 40 * time.Second}, figures{
 		"$ a month: appends":         56,
 		"$ a month: all but backups": 90,
