@@ -15,7 +15,7 @@ import (
 )
 
 // check compares the repaired cluster with the model.
-func (l *life) check() {
+func (l *life) check(beforeDamage bookmark) {
 	l.doing = "the restart after the repair" // which empties the caches
 	l.must(errors.Join(l.stop(), l.start()))
 	l.doing = "the check"
@@ -35,6 +35,7 @@ func (l *life) check() {
 	for _, t := range l.topics {
 		l.checkEntries("", t, l.verifyBoth)
 	}
+	l.checkPrefix(beforeDamage)
 	l.checkTrash()
 	l.checkErased()
 	for _, p := range l.probes() {
@@ -212,7 +213,7 @@ func (l *life) checkEntries(where string, t *topic, verify func() []verification
 		l.logf("read %s from LSN %d: %v, lost %v", g.name, r.first, slices.Sorted(maps.Keys(r.entries)), r.lost)
 		l.checkBytes(where, g, r)
 		named := func(e *entry) bool {
-			if slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= e.lsn && e.lsn < lost[1] }) {
+			if r.hasLost(e.lsn) {
 				return true
 			}
 			noted := t.compacted && !slices.ContainsFunc(verify(), func(v verification) bool { return !v.accepts(g, e) })

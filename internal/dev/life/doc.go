@@ -2,7 +2,8 @@
 //
 // A seed draws some features and uses them, while a model notes what each log should hold. It then damages up to three
 // objects or the data directory, and lets the timers run on. An operator follows the advice of each error. In the end
-// the node must serve every entry of which an intact copy was left, and name every other one.
+// the node must serve every entry of which an intact copy was left, and name every other one. A read of all
+// logs in one call must agree with that, from the start and from a position that was taken before the damage.
 //
 // Every fourth seed keeps journals in buckets. It also loses, empties and changes those, and overlaps its starts.
 //

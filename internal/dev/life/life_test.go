@@ -57,7 +57,7 @@ func TestLife(t *testing.T) {
 		for _, kind := range damageKinds {
 			require.Positive(t, all.counts["damage: "+kind.name], "no seed has damaged: %s", kind.name)
 		}
-		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, packsMerged, keptByMembers, ackedInOverlap, lostWithMembers} {
+		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, packsMerged, keptByMembers, ackedInOverlap, lostWithMembers, prefixResumed, prefixRefused, prefixLoss} {
 			require.Positive(t, all.counts[what], "in no seed: %s", what)
 		}
 	}
@@ -94,6 +94,7 @@ func (l *life) live() {
 	l.must(l.start())
 	l.work()
 	l.pause(settleTime)
+	beforeDamage := l.markTail()
 	for range l.rnd.IntN(4) { // entries need no time to be safe
 		l.must(l.appendTo(l.anyLog(l.anyTopic(takesAppends))))
 	}
@@ -102,7 +103,7 @@ func (l *life) live() {
 	}
 	l.letTimersRun()
 	l.repair()
-	l.check()
+	l.check(beforeDamage)
 }
 
 // settleTime is how long an acknowledged change of the metadata may take to reach the bucket. An abandoned

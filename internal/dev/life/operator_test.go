@@ -367,6 +367,11 @@ type reading struct {
 	lost    [][2]wpd.LSN
 }
 
+// hasLost reports whether the read has named an LSN as lost.
+func (r reading) hasLost(lsn wpd.LSN) bool {
+	return slices.ContainsFunc(r.lost, func(lost [2]wpd.LSN) bool { return lost[0] <= lsn && lsn < lost[1] })
+}
+
 // read reads a log from its start, and past lost entries.
 func (l *life) read(name string) (reading, error) {
 	r := reading{entries: map[wpd.LSN]string{}}
@@ -387,12 +392,18 @@ func (l *life) read(name string) (reading, error) {
 			return l.read(name)
 		case err != nil:
 			return r, err
-		case e.IsTombstone():
-			key, _ := e.Key()
-			r.entries[e.LSN] = tombstoneOf(string(key))
 		default:
-			r.entries[e.LSN] = string(e.Data)
+			r.entries[e.LSN] = dataOf(e)
 		}
 	}
 	return r, nil
+}
+
+// dataOf returns an entry's data as the model has it.
+func dataOf(e wpd.Entry) string {
+	if e.IsTombstone() {
+		key, _ := e.Key()
+		return tombstoneOf(string(key))
+	}
+	return string(e.Data)
 }
