@@ -20,6 +20,8 @@
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A client deletes, trims and misconfigures a log, and restores it from the trash. Each backup gives a log back to the running cluster.
 // A consumer commits a cursor that holds back retention.
+// Two clients follow a prefix through changing nodes. They stall, and resume from old positions with the state that they had
+// there. Ordinary reads must confirm each entry that they get, and each gap: see prefix.go and prefix_audit.go.
 // Kafka clients produce and consume, also in a group and in transactions; see package kafkaload.
 // With two seeds in three, all logs and topics are encrypted. Some logs are erased.
 // Logs change between bucket and journal durability.
@@ -34,6 +36,9 @@
 //
 // A run with lulls restarts all nodes several times, with minutes between the faults in which nothing is appended.
 // Its followers and Writers stay open throughout, and must get no error: see lulls.go.
+//
+// A run with moves has only followers of a prefix, and logs that move all the time while one link is slow. A node then
+// knows a log's later chain further than its earlier one, which storms bring about too rarely: see prefix_moves.go.
 //
 // A run with contention has a quiet tenant beside busy neighbours, on links with a rate and a queue, and then adds one
 // fault. The tenant's calls must be answered within a bound, and every slot must come back: see contention.go.

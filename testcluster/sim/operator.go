@@ -44,13 +44,17 @@ func (w *world) moveIdleLogs(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, operatorPause/2) {
 		w.onSomeNode(ctx, rnd, moves, func(ctx context.Context, n *node.Node) error {
 			to := name(rnd.IntN(len(w.keepers)))
-			_, err := n.MoveLog(ctx, oneOf(rnd, inputs, results), to)
-			if errors.Is(err, wpd.ErrNotFound) { // it would pass for a missing object
-				return fmt.Errorf("%s may have been removed: %v", to, err)
-			}
-			return err
+			return moveLog(ctx, n, oneOf(rnd, inputs, results), to)
 		})
 	}
+}
+
+func moveLog(ctx context.Context, n *node.Node, log, to string) error {
+	_, err := n.MoveLog(ctx, log, to)
+	if errors.Is(err, wpd.ErrNotFound) { // it would pass for a missing object
+		return fmt.Errorf("%s may have been removed: %v", to, err)
+	}
+	return err
 }
 
 // onSomeNode tries an action on a random node, and reports whether it succeeded. Faults may

@@ -136,6 +136,9 @@ func TestSimulation(t *testing.T) {
 		for _, what := range []string{"whole cycle", packMerges, "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, undone, restoredLogs, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
+		for _, what := range []string{prefixMidRound, prefixTailStarts, prefixStalls, prefixRepeats, prefixGaps} {
+			require.GreaterOrEqual(t, all.space[what], all.seeds, what)
+		}
 	}
 	figures.Record(t, figures.Seeds, all.seeds)
 	figures.Record(t, figures.Minutes, int(all.time.Minutes()))

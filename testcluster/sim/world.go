@@ -92,6 +92,7 @@ type world struct {
 	purges     purges
 	consumer   *consumer
 	table      *table
+	prefixes   *prefixClients
 	relay      *relay
 	copier     *copier
 	bucket     *blobtest.Mem
@@ -367,6 +368,9 @@ func (w *world) finishClients() {
 	}
 	w.countEncrypted(last)
 	w.forks.end(last)
+	if err := w.prefixes.end(last); err != nil {
+		w.Errorf("the followers of a prefix, at the end: %v", err)
+	}
 	if w.zones != nil && !w.Failed() {
 		w.zones.end()
 	}
@@ -410,6 +414,9 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	if w.consumer, err = newConsumer(ctx, w); err != nil {
 		w.Fatalf("create log %s and its cursor: %v", consumed, err)
 	}
+	if w.prefixes, err = newPrefixClients(ctx, w, prefixesInStorms); err != nil {
+		w.Fatalf("create the accounts: %v", err)
+	}
 	for _, name := range logs {
 		if _, err := testcluster.OpenLog(ctx, w.Client(), name); err != nil {
 			w.Errorf("create log %s: %v", name, err)
@@ -438,6 +445,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	start(2, w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp)
 	start(8, w.forks.run, w.consumer.run, w.table.write, w.table.replay)
 	start(20, (&undoer{forks: forks{w: w, client: w.Dial("undoer")}}).run)
+	start(30, w.prefixes.clients()...)
 	w.startWorkloads(ctx, all)
 	if w.zones != nil {
 		all.Go(func() { w.zones.countFallbacks(ctx) })
