@@ -1,28 +1,12 @@
+import { type Append, type Batch, BatchBuilder, encodeRequest, split } from "./append-batch.js";
 import { unknownOutcome } from "./attempts.js";
-import { pieceBytes } from "./entries.js";
 import { RefusedError, UnknownOutcomeError, WpdError } from "./errors.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 
 /** The log remembers the LSNs of so many batches of a producer. */
 const unansweredMax = 64;
-const batchEntriesMax = 1000;
 /** About what the objects of one append take beside its bytes. */
-const appendOverheadBytes = 512;
-
-/** One call of Writer.append. */
-export interface Append {
-  entry: wire.Entry;
-  size: number;
-  resolve: (lsn: bigint) => void;
-  reject: (error: Error) => void;
-}
-
-interface Batch {
-  appends: Append[];
-  size: number;
-  /** It takes no more appends. */
-  sealed: boolean;
-}
+const appendOverheadBytes = 256;
 
 interface SentBatch extends Batch {
   sequence: bigint;
@@ -41,8 +25,10 @@ export class AppendQueue {
   bytes = 0;
   readonly #what: string;
   readonly #stopOnError: boolean;
-  #unsent: Batch[] = [];
+  /** The appends are in sent, unsent and builder, from the oldest to the newest. */
   #sent: SentBatch[] = [];
+  #unsent: Batch[] = [];
+  #builder = new BatchBuilder();
   /** How many of the sent batches the present stream has carried. */
   #onStream = 0;
   #nextSequence = 1n;
@@ -60,16 +46,11 @@ export class AppendQueue {
     return this.bytes === 0;
   }
 
-  add(append: Append): void {
-    this.bytes += append.size + appendOverheadBytes;
-    const last = this.#unsent.at(-1);
-    const fits = last && !last.sealed && last.appends.length < batchEntriesMax && last.size + append.size <= pieceBytes;
-    if (fits) {
-      last.appends.push(append);
-      last.size += append.size;
-    } else {
-      this.#unsent.push({ appends: [append], size: append.size, sealed: false });
-    }
+  /** `size` is the entry's sizeOf. */
+  add(entry: wire.Entry, size: number, append: Append): void {
+    if (!this.#builder.fits(size)) this.#finishBatch();
+    this.#builder.add(entry, size, append);
+    this.bytes += size + appendOverheadBytes;
   }
 
   /** Begins to number the entries of a newly opened producer. */
@@ -83,15 +64,15 @@ export class AppendQueue {
     this.#onStream = 0;
   }
 
-  /** Returns the next batch to send, if there is one and the stream has room. */
-  take(): wire.StreamBatch | undefined {
+  /** Returns the request with the next batch, if there is one and the stream has room. */
+  take(): Buffer | undefined {
     const batch = this.#sent[this.#onStream] ?? this.#numberNext();
     if (!batch) return undefined;
     // After a refusal, the stored batches go alone. A second refusal would make the log forget their LSNs.
     if (this.#refusal && !this.#isStored(batch)) return undefined;
     this.#onStream++;
     batch.copies++;
-    return { sequence: batch.sequence, entries: batch.appends.map((append) => append.entry), ifTail: 0n };
+    return encodeRequest(batch, batch.sequence);
   }
 
   /** Settles the oldest batch with its answer. */
@@ -140,13 +121,19 @@ export class AppendQueue {
       else if (this.#isVoid(batch, index, streamRefused)) this.#reject(batch, error);
       else this.#reject(batch, unknownOutcome(this.#what, error));
     }
+    this.#finishBatch();
     for (const batch of this.#unsent) this.#reject(batch, error);
     this.#sent = [];
     this.#unsent = [];
   }
 
+  #finishBatch(): void {
+    if (!this.#builder.empty) this.#unsent.push(this.#builder.finish());
+  }
+
   #numberNext(): SentBatch | undefined {
     if (this.#refusal || this.#sent.length >= unansweredMax) return undefined;
+    if (this.#unsent.length === 0) this.#finishBatch();
     const next = this.#unsent.shift();
     if (!next) return undefined;
     const batch = { ...next, sequence: this.#nextSequence, copies: 0 };
@@ -169,8 +156,7 @@ export class AppendQueue {
 
     if (refused.appends.length > 1) {
       // The refusal does not say which entry is at fault, and the others must not fail for it.
-      const singles = refused.appends.map((append) => ({ appends: [append], size: append.size, sealed: true }));
-      this.#unsent = [...singles, ...this.#unsent];
+      this.#unsent = [...split(refused), ...this.#unsent];
       return;
     }
     this.#reject(refused, refusal);
@@ -199,6 +185,7 @@ export class AppendQueue {
 
   #release(batch: Batch): void {
     this.bytes -= batch.size + batch.appends.length * appendOverheadBytes;
+    if (this.empty) this.#builder = new BatchBuilder(); // an idle writer keeps no large buffer
   }
 }
 

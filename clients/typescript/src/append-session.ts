@@ -1,6 +1,8 @@
 import { Deferred, onAbort } from "./abort.js";
-import type { Append, AppendQueue } from "./append-queue.js";
+import type { Append } from "./append-batch.js";
+import type { AppendQueue } from "./append-queue.js";
 import { Attempts } from "./attempts.js";
+import { pieceBytes } from "./entries.js";
 import { UnavailableError } from "./errors.js";
 import { Failure } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
@@ -36,8 +38,10 @@ export class AppendSession {
   #producer: string;
   #resume = "";
   /** Is set while a stream is open. */
-  #send: ((request: wire.AppendStreamRequest) => void) | undefined;
-  #sendScheduled = false;
+  #send: ((request: Buffer) => void) | undefined;
+  /** The size of the entries that were added in this turn of the event loop. */
+  #addedBytes = 0;
+  #lastSize = 0;
   /** A refusal that lacked last_sequence. The next stream's opened has it. */
   #refusal: Failure | undefined;
   #streamRefused = false;
@@ -61,14 +65,21 @@ export class AppendSession {
     return result;
   }
 
-  add(append: Append): void {
-    this.#queue.add(append);
+  /** This turn of the event loop has filled a batch: another entry like the last would not fit. */
+  get batchDue(): boolean {
+    return this.#addedBytes + this.#lastSize > pieceBytes;
+  }
+
+  add(entry: wire.Entry, size: number, append: Append): void {
+    this.#queue.add(entry, size, append);
     this.#attempts.startTimer();
-    if (this.#sendScheduled) return;
+    const sendScheduled = this.#addedBytes > 0;
+    this.#addedBytes += size;
+    this.#lastSize = size;
+    if (sendScheduled) return;
     // The appends of one turn of the event loop share a batch.
-    this.#sendScheduled = true;
     setImmediate(() => {
-      this.#sendScheduled = false;
+      this.#addedBytes = 0;
       this.#sendBatches();
     });
   }
@@ -109,13 +120,14 @@ export class AppendSession {
       }
     };
     const stream = node.duplex(entryService.appendStream, receive, this.#attempts.signal);
-    stream.send({ open: { log: "", logId, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume } });
+    const open = { log: "", logId, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume };
+    stream.send(entryService.appendStream.encode({ open }));
     const end = await stream.ended;
     this.#send = undefined;
     throw end instanceof Failure ? end : new UnavailableError(`${what}: ${node.address} has ended the stream without an error`);
   }
 
-  #onOpened(opened: wire.StreamOpened, send: (request: wire.AppendStreamRequest) => void): void {
+  #onOpened(opened: wire.StreamOpened, send: (request: Buffer) => void): void {
     if (this.#resume === "") this.#queue.startAfter(opened.lastSequence);
     this.#queue.noteStored(opened.lastSequence);
     this.#resume = opened.resume;
@@ -146,9 +158,9 @@ export class AppendSession {
 
   #sendBatches(): void {
     while (this.#send && !this.#attempts.signal.aborted) {
-      const batch = this.#queue.take();
-      if (!batch) return;
-      this.#send({ batch });
+      const request = this.#queue.take();
+      if (!request) return;
+      this.#send(request);
     }
   }
 

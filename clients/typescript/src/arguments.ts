@@ -73,8 +73,14 @@ export function checkList(name: string, value: unknown, max: number): void {
   if (value.length < 1 || value.length > max) throw new RangeError(`${name} must have 1 to ${max} items, but has ${value.length}`);
 }
 
-/** Returns a copy of bytes, or a string as UTF-8. */
-export function copyBytes(name: string, value: unknown): Buffer {
-  if (typeof value === "string" || value instanceof Uint8Array) return Buffer.from(value);
+/** Returns the same memory as a Buffer. */
+export function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/** Returns bytes without copying them, or a string as UTF-8. */
+export function checkBytes(name: string, value: unknown): Buffer {
+  if (value instanceof Uint8Array) return asBuffer(value);
+  if (typeof value === "string") return Buffer.from(value);
   throw wrongType(name, "a string or a Uint8Array", value);
 }

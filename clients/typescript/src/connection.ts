@@ -137,14 +137,14 @@ export class Connection {
     });
   }
 
-  /** Opens a stream in both directions. Responses go to `receive` at once, so that an error rarely overtakes them. */
+  /** Opens a stream that takes encoded requests. Responses go to `receive` at once, so that an error rarely overtakes them. */
   duplex<Request, Response>(method: Method<Request, Response>, receive: (response: Response) => void, signal: AbortSignal) {
-    const call = this.#client.makeBidiStreamRequest(method.path, method.encode, method.decode, this.#credentials.metadata);
+    const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, this.#credentials.metadata);
     const status = this.#watch(call, signal);
     call.on("data", receive);
     const drained = new Promise((resolve) => call.once("end", resolve));
     return {
-      send: (request: Request) => void call.write(request),
+      send: (request: Buffer) => void call.write(request),
       ended: drained.then(() => status),
     };
   }

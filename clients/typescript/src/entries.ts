@@ -1,6 +1,6 @@
 // Entries and positions as users see them, and their conversion from and to messages.
-import { checkFields, checkList, checkUint64, copyBytes, wrongType } from "./arguments.js";
-import type * as wire from "./generated/wpd/log/v1/entry.js";
+import { checkBytes, checkFields, checkList, checkUint64, wrongType } from "./arguments.js";
+import * as wire from "./generated/wpd/log/v1/entry.js";
 
 /** A string stands for its UTF-8. */
 export type Bytes = string | Uint8Array;
@@ -51,16 +51,16 @@ const keyHeader = "kafka.key";
 const empty = Buffer.alloc(0);
 const entryFields = ["data", "key", "headers", "lsn", "time", "log", "logId"];
 
-/** Checks an entry and copies its bytes, so that the caller may reuse them and each repeat sends the same. */
+/** Checks an entry. The message shares the caller's bytes. */
 export function encodeEntry(entry: NewEntry): wire.Entry {
   const message: wire.Entry = { data: empty, headers: [], lsn: 0n, timeMicros: 0n, valueBytes: 0n };
   if (typeof entry !== "object" || entry instanceof Uint8Array) {
-    message.data = copyBytes("an entry", entry);
+    message.data = checkBytes("an entry", entry);
     return message;
   }
   checkFields("an entry", entry, entryFields);
-  message.data = copyBytes("an entry's data", entry.data);
-  if (entry.key !== undefined) message.headers.push({ key: keyHeader, value: copyBytes("an entry's key", entry.key), binaryKey: empty });
+  message.data = checkBytes("an entry's data", entry.data);
+  if (entry.key !== undefined) message.headers.push({ key: keyHeader, value: checkBytes("an entry's key", entry.key), binaryKey: empty });
   for (const header of listHeaders(entry.headers)) message.headers.push(encodeHeader(header));
   return message;
 }
@@ -74,14 +74,15 @@ function listHeaders(headers: unknown): unknown[] {
 function encodeHeader(header: unknown): wire.Header {
   if (!Array.isArray(header) || header.length !== 2) throw wrongType("a header", "[name, value]", header);
   const name: unknown = header[0];
-  const value = copyBytes("a header's value", header[1]);
+  const value = checkBytes("a header's value", header[1]);
   if (typeof name === "string") return { key: name, value, binaryKey: empty };
-  return { key: "", value, binaryKey: copyBytes("a header's name", name) };
+  return { key: "", value, binaryKey: checkBytes("a header's name", name) };
 }
 
+/** Checks and copies entries, so that the caller may reuse its bytes and each repeat sends the same. */
 export function encodeEntries(entries: readonly NewEntry[], max: number): wire.Entry[] {
   checkList("entries", entries, max);
-  return Array.from(entries, (entry) => encodeEntry(entry));
+  return Array.from(entries, (entry) => wire.Entry.decode(wire.Entry.encode(encodeEntry(entry)).finish()));
 }
 
 /** Returns the bytes of the data and headers, plus an overhead for the entry and for each header. */

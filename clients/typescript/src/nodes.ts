@@ -1,6 +1,6 @@
 import { isIPv4 } from "node:net";
 import * as grpc from "@grpc/grpc-js";
-import { type CallOptions, checkFields, checkInteger, checkOptions, checkString, copyBytes, wrongType } from "./arguments.js";
+import { type CallOptions, checkBytes, checkFields, checkInteger, checkOptions, checkString, wrongType } from "./arguments.js";
 import { Connection, type Credentials } from "./connection.js";
 import type { Bytes } from "./entries.js";
 import { RefusedError } from "./errors.js";
@@ -92,12 +92,24 @@ function credentialsOf({ token, tls = false }: ConnectOptions): Credentials {
   const options: grpc.ChannelOptions = {};
   if (serverName !== undefined) options["grpc.ssl_target_name_override"] = checkString("tls.serverName", serverName);
   const channel = grpc.credentials.createSsl(pem("tls.ca", ca), pem("tls.key", key), pem("tls.cert", cert));
+  unrefHandshakes(channel);
   return { channel, metadata, options };
+}
+
+/** grpc-js never ends a TLS handshake with a frozen node, and that socket would keep the program from exiting. */
+function unrefHandshakes(credentials: grpc.ChannelCredentials): void {
+  const create = credentials._createSecureConnector.bind(credentials);
+  credentials._createSecureConnector = (...args) => {
+    const connector = create(...args);
+    const connect = connector.connect.bind(connector);
+    connector.connect = (socket) => connect(socket.unref()); // grpc-js refs the connection while it has calls
+    return connector;
+  };
 }
 
 function pem(name: string, value: Bytes | undefined): Buffer | null {
   if (value === undefined) return null;
-  const text = copyBytes(name, value);
+  const text = checkBytes(name, value);
   if (!text.includes("-----BEGIN ")) throw new TypeError(`${name} must be PEM text; if you have a path, read the file`);
   return text;
 }

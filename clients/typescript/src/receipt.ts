@@ -1,4 +1,5 @@
 import { ignore, onAbort } from "./abort.js";
+import type { Append } from "./append-batch.js";
 
 /** The failed appends of a writer since its last flush. */
 export class Failures {
@@ -7,18 +8,38 @@ export class Failures {
   unobserved = 0;
 }
 
+interface Owner {
+  readonly failures: Failures;
+}
+
 /**
  * The promise of an append. A program may keep it and await it much later, or drop it and call flush. So its rejection
  * does not count as unhandled. It notes instead whether the program has looked at it, and close reports the others.
  */
-export class Receipt extends Promise<bigint> {
+export class Receipt extends Promise<bigint> implements Append {
+  readonly resolve: (lsn: bigint) => void;
+  readonly #reject: (error: Error) => void;
+  readonly #owner: Owner;
   #observed = false;
   #countedIn: Failures | undefined;
   /** The receipt whose outcome this one passes on. */
   #source: Receipt | undefined;
 
+  // `then` makes plain promises, so nothing else calls the constructor.
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
+  }
+
+  constructor(owner: Owner) {
+    let resolveThis: (lsn: bigint) => void = ignore;
+    let rejectThis: (error: Error) => void = ignore;
+    super((resolve, reject) => {
+      resolveThis = resolve;
+      rejectThis = reject;
+    });
+    this.resolve = resolveThis;
+    this.#reject = rejectThis;
+    this.#owner = owner;
   }
 
   // `await`, `catch` and Promise.all call this too.
@@ -37,18 +58,18 @@ export class Receipt extends Promise<bigint> {
 
   /** Returns a receipt with the same outcome, unless the signal aborts first. The append itself goes on. */
   until(signal: AbortSignal, toError: (reason: Error) => Error): Receipt {
-    const limited = new Receipt((resolve, reject) => {
-      const withdraw = onAbort(signal, (reason) => reject(toError(reason)));
-      void super.then(resolve, reject).finally(withdraw);
-    });
+    const limited = new Receipt(this.#owner);
+    const withdraw = onAbort(signal, (reason) => limited.#reject(toError(reason)));
+    void super.then(limited.resolve, limited.#reject).finally(withdraw);
     limited.#source = this;
     void limited.settled();
     return limited;
   }
 
-  /** Must be called when the receipt is rejected. */
-  noteFailure(error: Error, failures: Failures): void {
+  reject(error: Error): void {
+    const { failures } = this.#owner;
     void this.settled();
+    this.#reject(error);
     failures.first ??= error;
     if (this.#observed) return;
     failures.unobserved++;

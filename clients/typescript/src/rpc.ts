@@ -1,5 +1,5 @@
 // The gRPC methods that the library calls.
-import { BinaryWriter } from "@bufbuild/protobuf/wire";
+import { asBuffer } from "./arguments.js";
 import { WpdError } from "./errors.js";
 import { CursorServiceDefinition } from "./generated/wpd/log/v1/cursor.js";
 import { EntryServiceDefinition } from "./generated/wpd/log/v1/entry.js";
@@ -30,9 +30,6 @@ type Methods<Definitions> = {
   [Name in keyof Definitions]: Definitions[Name] extends Definition<infer Request, infer Response> ? Method<Request, Response> : never;
 };
 
-// One encoder serves all messages, because a new one would grow its buffer anew for each batch.
-const encoder = new BinaryWriter();
-
 function methodsOf<Definitions extends object>(service: { fullName: string; methods: Definitions }): Methods<Definitions> {
   const methods: Record<string, Method<unknown, unknown>> = {};
   for (const [key, definition] of Object.entries(service.methods)) {
@@ -40,17 +37,11 @@ function methodsOf<Definitions extends object>(service: { fullName: string; meth
     methods[key] = {
       path: `/${service.fullName}/${name}`,
       create: (fields) => requestType.create(fields),
-      encode: (request) => encode(requestType, request),
+      encode: (request) => asBuffer(requestType.encode(request).finish()),
       decode: (bytes) => responseType.decode(bytes),
     };
   }
   return methods as Methods<Definitions>;
-}
-
-function encode<Request>(type: MessageFns<Request>, request: Request): Buffer {
-  encoder.finish(); // drops what an encoding that failed has left
-  const bytes = type.encode(request, encoder).finish();
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 export const cursorService = methodsOf(CursorServiceDefinition);

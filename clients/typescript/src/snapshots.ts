@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { ignore } from "./abort.js";
-import { type CallOptions, checkFlag, checkInteger, checkOptions, copyBytes, wrongType } from "./arguments.js";
+import { type CallOptions, checkBytes, checkFlag, checkInteger, checkOptions, wrongType } from "./arguments.js";
 import { Attempts, repeat } from "./attempts.js";
 import { type Bytes, type LogRef, pieceBytes, type Position, targetOf, toPosition } from "./entries.js";
 import { UnavailableError } from "./errors.js";
@@ -36,7 +36,7 @@ type WriteRequest = DeepPartial<wire.WriteSnapshotRequest>;
 
 export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSource, options: SaveSnapshotOptions): Promise<void> {
   const head = headOf(log, options);
-  const chunks = typeof source === "string" || source instanceof Uint8Array ? [copyBytes("the snapshot", source)] : source;
+  const chunks = typeof source === "string" || source instanceof Uint8Array ? [Buffer.from(source)] : source;
   if (!isIterable(chunks)) throw wrongType("the snapshot", "a string, a Uint8Array, or an iterable of those", chunks);
   const what = `save a snapshot of log ${log.name}`;
   const repeatable = Array.isArray(chunks);
@@ -104,7 +104,7 @@ async function* piecesOf(chunks: Iterable<Bytes> | AsyncIterable<Bytes>): AsyncG
   let piece = Buffer.allocUnsafe(pieceBytes);
   let filled = 0;
   for await (const chunk of chunks) {
-    let rest = chunk instanceof Uint8Array ? chunk : copyBytes("a chunk of the snapshot", chunk);
+    let rest = checkBytes("a chunk of the snapshot", chunk);
     while (rest.length > 0) {
       const part = rest.subarray(0, pieceBytes - filled);
       piece.set(part, filled);

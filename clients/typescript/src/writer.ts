@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { abortable, Deferred, ignore, onAbort } from "./abort.js";
 import { AppendQueue, stopped } from "./append-queue.js";
 import { AppendSession } from "./append-session.js";
@@ -28,6 +29,8 @@ export class Writer {
   readonly log: LogRef;
   /** @internal */
   generation = 0n;
+  /** @internal */
+  failures = new Failures();
   readonly #what: string;
   readonly #stopOnError: boolean;
   readonly #maxBufferBytes: number;
@@ -41,7 +44,6 @@ export class Writer {
   #refusal: Error | undefined;
   /** Of the last append in the queue. The queue settles it after all others. */
   #lastReceipt: Receipt | undefined;
-  #failures = new Failures();
   #room: Deferred | undefined;
   #closing: Promise<void> | undefined;
 
@@ -84,26 +86,16 @@ export class Writer {
    * The signal ends only the wait, with an UnknownOutcomeError. It does not withdraw the entry.
    */
   append(entry: NewEntry, options?: CallOptions): Promise<bigint> {
-    let resolve: (lsn: bigint) => void = ignore;
-    let rejectReceipt: (error: Error) => void = ignore;
-    const receipt = new Receipt((resolver, rejecter) => {
-      resolve = resolver;
-      rejectReceipt = rejecter;
-    });
-    const reject = (error: Error) => {
-      receipt.noteFailure(error, this.#failures);
-      rejectReceipt(error);
-    };
-
+    const receipt = new Receipt(this);
     try {
       if (options !== undefined) checkOptions(options);
       const message = encodeEntry(entry);
       const size = sizeOf(message);
       options?.signal?.throwIfAborted();
       this.#admit(size);
-      this.#session.add({ entry: message, size, resolve, reject });
+      this.#session.add(message, size, receipt);
     } catch (thrown) {
-      reject(thrown as Error);
+      receipt.reject(thrown as Error);
       if (this.#stopOnError) this.#stop(stopped(this.#what, thrown as Error));
       return receipt;
     }
@@ -116,6 +108,8 @@ export class Writer {
   async ready(options?: CallOptions): Promise<void> {
     if (options !== undefined) checkOptions(options);
     options?.signal?.throwIfAborted();
+    // A loop that only awaits ready would otherwise send nothing until it has filled the buffer.
+    if (this.#session.batchDue) await nextTurn();
     while (!this.#refusal && !this.#hasRoom) {
       this.#room ??= new Deferred();
       await abortable(this.#room.promise, options?.signal);
@@ -127,8 +121,8 @@ export class Writer {
   async flush(options: CallOptions = {}): Promise<void> {
     checkOptions(options);
     await abortable(this.#drained(), options.signal);
-    const { first } = this.#failures;
-    this.#failures = new Failures();
+    const { first } = this.failures;
+    this.failures = new Failures();
     if (first) throw first;
   }
 
@@ -146,8 +140,8 @@ export class Writer {
     await abortable(this.#closing, options.signal).catch(ignore); // the signal only shortens the cleanup
     this.#open.delete(this);
 
-    const { first, unobserved } = this.#failures;
-    this.#failures = new Failures();
+    const { first, unobserved } = this.failures;
+    this.failures = new Failures();
     if (first && unobserved > 0) throw first;
   }
 
@@ -161,7 +155,7 @@ export class Writer {
 
   #admit(size: number): void {
     if (size > messageBytesMax) {
-      throw new RangeError(`an entry with its headers may have ${messageBytesMax} bytes, but has ${size}; split it`);
+      throw new RangeError(`an entry may have ${messageBytesMax} bytes, with 12 more for itself and each header, but has ${size}; split it`);
     }
     if (this.#refusal) throw this.#refusal;
     if (this.#queue.bytes >= this.#maxBufferBytes) {
