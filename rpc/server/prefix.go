@@ -31,7 +31,9 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		}
 		defer source.Close() //nolint:errcheck // it only frees memory
 		page := prefixread.Page{Position: source.Position()}
+		sentEntries := false
 		for {
+			sentEntries = sentEntries || len(page.Runs) > 0
 			if err := x.s.sendPage(stream, prefixPageTo(page, convert), source.Release); err != nil {
 				return err
 			}
@@ -40,15 +42,21 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 				return err
 			}
 			page, err = source.Next(ctx)
-			if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+			switch loss, lost := errors.AsType[*prefixread.LossError](err); {
+			case lost && sentEntries:
+				return errLossIsNext
+			case lost:
 				return prefixLoss{loss}
-			}
-			if err != nil {
+			case err != nil:
 				return err
 			}
 		}
 	})
 }
+
+// errLossIsNext takes the place of a loss in a call that has sent entries. Some gRPC libraries drop unread responses when
+// an error arrives, and a client that went on behind the loss would skip their entries.
+var errLossIsNext = &api.BusyError{What: "lost entries come next; call again from the last position to learn which"}
 
 // prefixLoss gives rpc.ToError the details of a loss.
 type prefixLoss struct{ *prefixread.LossError }

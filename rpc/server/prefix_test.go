@@ -3,10 +3,13 @@ package server_test
 import (
 	"bytes"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -70,6 +73,40 @@ func TestSlowPrefixFollower(t *testing.T) {
 		_, err = fast.Recv()
 		require.ErrorIs(t, err, io.EOF)
 		wantAll(slow)
+	})
+}
+
+// A client whose library drops unread responses at an error must not skip them with the loss's position.
+func TestPrefixLossComesInACallWithoutEntries(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newPrefixWorld(t)
+		id, producer := w.create("a")
+		w.fill(id, &producer, 1, 10)
+		before := w.mem.Keys("chains/")
+		w.fill(id, &producer, 1, 10)
+		for _, key := range w.mem.Keys("chains/") {
+			if !slices.Contains(before, key) {
+				require.True(t, w.mem.Lose(key))
+			}
+		}
+		read := func(from string) (position string, entries int, _ codes.Code) {
+			stream, err := logv1.NewPrefixServiceClient(w.conn()).ReadPrefix(t.Context(), &logv1.ReadPrefixRequest{From: from})
+			require.NoError(t, err)
+			for {
+				response, err := stream.Recv()
+				if err != nil {
+					return position, entries, status.Code(err)
+				}
+				position = response.GetPosition()
+				entries += len(response.GetLogs())
+			}
+		}
+		position, entries, code := read("")
+		require.Equal(t, 1, entries)
+		require.Equal(t, codes.Unavailable, code)
+		_, entries, code = read(position)
+		require.Zero(t, entries)
+		require.Equal(t, codes.DataLoss, code)
 	})
 }
 

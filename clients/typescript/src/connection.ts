@@ -8,7 +8,7 @@ import { type Fields, logService, type Method } from "./rpc.js";
 const connectTimeoutMs = 4000;
 
 /** The high-water mark of a stream of objects in Node.js. */
-export const responsesAhead = 16;
+const responsesAhead = 16;
 
 export const channelOptions: grpc.ChannelOptions = {
   "grpc.keepalive_time_ms": 10_000,

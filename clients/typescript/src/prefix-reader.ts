@@ -1,8 +1,7 @@
 import { type CallOptions, checkFlag, checkOptions, checkString } from "./arguments.js";
 import { Attempts } from "./attempts.js";
-import { responsesAhead } from "./connection.js";
 import { decodeEntry, type Entry } from "./entries.js";
-import { Failure, isRefusal } from "./failure.js";
+import { isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { ReadPrefixResponse } from "./generated/wpd/log/v1/prefix.js";
 import type { Nodes } from "./nodes.js";
@@ -68,14 +67,12 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   /** @internal */
   protected override async *pages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
     const attempts = new Attempts(this.#nodes, `read the prefix "${this.#prefix}"`, signal);
-    let lossMet = false;
     try {
       while (true) {
-        const from = this.#position;
         let responses = 0;
         try {
           const node = await attempts.node();
-          const request = { prefix: this.#prefix, from, follow: this.#follow };
+          const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow };
           for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
             responses++;
             if (responses > 1) attempts.progressed();
@@ -83,13 +80,6 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
           }
           return;
         } catch (thrown) {
-          // The position in a loss lies after all responses, also those that the error has overtaken.
-          // So the loss counts only when a repeat meets it so soon that no response had to wait.
-          const isLoss = thrown instanceof Failure && thrown.reason === "DATA_LOSS";
-          const metAtOnce = responses < responsesAhead || this.#position === from;
-          const gotAllBefore = lossMet && metAtOnce;
-          lossMet ||= isLoss;
-          if (isLoss && !gotAllBefore) continue;
           if (!this.#follow) attempts.startTimer();
           await attempts.retry(thrown);
         }

@@ -122,13 +122,15 @@ test("the read of a prefix skips what a resumed call repeats", async (t) => {
   assert.equal(reader.position, "p2");
 });
 
-test("the read of a prefix gets what a loss has overtaken", async (t) => {
-  let calls = 0;
+test("the read of a prefix reports a loss after the entries before it", async (t) => {
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {
-      calls++;
-      if (calls > 1) call.write(prefixPage("p1", 1n));
-      call.emit("error", nodeError(grpc.status.DATA_LOSS, { reason: ErrorReason.ERROR_REASON_DATA_LOSS, from: 2n, to: 3n, resume: "p3" }));
+      if (call.request.from === "p1") {
+        call.emit("error", nodeError(grpc.status.DATA_LOSS, { reason: ErrorReason.ERROR_REASON_DATA_LOSS, from: 2n, to: 3n, resume: "p3" }));
+        return;
+      }
+      call.write(prefixPage("p1", 1n));
+      call.emit("error", { code: grpc.status.UNAVAILABLE });
     },
   });
   const lsns: bigint[] = [];

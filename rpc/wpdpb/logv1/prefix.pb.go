@@ -26,7 +26,7 @@ type ReadPrefixRequest struct {
 	// Empty: all logs.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Empty or "earliest": the first entry left of each log. "tail": the entries that come after the
-	// start of the call. Otherwise the position of a response.
+	// start of the call, though a resumption may also return earlier ones. Otherwise the position of a response.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Wait for more. Otherwise the call ends after the response that has caught_up.
 	Follow        bool `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`

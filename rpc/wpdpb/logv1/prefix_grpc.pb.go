@@ -39,8 +39,9 @@ type PrefixServiceClient interface {
 	//
 	// INVALID: the position is malformed, or belongs to another prefix, cluster or incarnation.
 	//
-	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. All entries
-	// of the earlier responses precede them. To go on behind them, call again from the error's resume.
+	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. To go on
+	// behind them, call again from the error's resume. That skips nothing else: a call that has sent
+	// entries ends with UNAVAILABLE instead, and the next call reports the loss.
 	ReadPrefix(ctx context.Context, in *ReadPrefixRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadPrefixResponse], error)
 }
 
@@ -88,8 +89,9 @@ type PrefixServiceServer interface {
 	//
 	// INVALID: the position is malformed, or belongs to another prefix, cluster or incarnation.
 	//
-	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. All entries
-	// of the earlier responses precede them. To go on behind them, call again from the error's resume.
+	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. To go on
+	// behind them, call again from the error's resume. That skips nothing else: a call that has sent
+	// entries ends with UNAVAILABLE instead, and the next call reports the loss.
 	ReadPrefix(*ReadPrefixRequest, grpc.ServerStreamingServer[ReadPrefixResponse]) error
 	mustEmbedUnimplementedPrefixServiceServer()
 }
