@@ -21,6 +21,7 @@ type harm struct {
 	lostDataDir    bool
 	lostCheckpoint bool // the newest in the bucket, interim or not
 	deletedRecord  bool // of a stateless node's metadata
+	lostClaim      bool // an object in incarnations/, whose checksum is part of every position
 	lostForGood    bool // entries of some log, perhaps an internal one, have no intact copy or no trace
 	lostInternal   bool // such entries include positions, transactions, snapshots or cleaned parts
 
@@ -225,6 +226,7 @@ func (l *life) inflict(kind damageKind, all []*object) bool {
 			l.fatalf("the damage has not taken effect", "%s: %v", o.path(), err)
 		}
 		l.deletedRecord = l.deletedRecord || o.deleted && strings.HasPrefix(o.key, "metadata/")
+		l.lostClaim = l.lostClaim || strings.HasPrefix(o.key, "incarnations/")
 		if o.deleted && kind.name == lastRecords {
 			l.lostRecords = append(l.lostRecords, o.data...)
 		}

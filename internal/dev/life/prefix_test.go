@@ -56,6 +56,7 @@ func (l *life) checkPrefix(b bookmark) {
 	switch {
 	case errors.Is(err, wpd.ErrInvalid) && l.recovered:
 		l.note(prefixRefused)
+	case errors.Is(err, wpd.ErrInvalid) && l.lostClaim: // the node cannot tell that the position is of its incarnation
 	case err != nil:
 		l.errorf("a read of all logs cannot resume", "%v", err)
 	case l.recovered:
