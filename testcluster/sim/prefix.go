@@ -65,7 +65,7 @@ type prefixFollower struct {
 func (f *prefixFollower) run(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, oneOf(rnd, f.span/40, f.span/40, f.span/4, f.span)) {
 		c := &prefixCall{prefixFollower: f, client: f.dialled, through: "the network", rnd: rnd, follow: rnd.IntN(5) > 0}
-		n := f.w.pickNode(rnd)
+		n := f.w.pickReader(rnd)
 		if up := n.Node(); up != nil && rnd.IntN(4) > 0 {
 			c.client = up.Client()
 			c.through = n.Name
@@ -111,7 +111,7 @@ func (f *prefixFollower) save(rnd *rand.Rand) {
 // end catches up from the newest position, from all saved ones, and from the start. No fault may be left.
 func (f *prefixFollower) end(ctx context.Context, rnd *rand.Rand) error {
 	for _, from := range append([]view{f.view, earliestView()}, f.saved...) {
-		n := f.w.pickNode(rnd)
+		n := f.w.pickReader(rnd)
 		f.rewind(from)
 		c := &prefixCall{prefixFollower: f, client: n.Client(), through: n.Name}
 		if err := c.run(ctx); err != nil {
