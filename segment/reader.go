@@ -159,7 +159,7 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 	}
 	// Another reader wants another slice of the fragment, or this slice is most of it. Read the whole fragment once,
 	// for all of them.
-	v, err := r.once(ctx, key, func(ctx context.Context) (any, error) { return r.whole(ctx, key, e, k, row) })
+	v, err := r.once(ctx, key, func(ctx context.Context) (any, error) { return r.whole(ctx, key, e, k, row, wholeLength(row)) })
 	if errors.Is(err, errNotWhole) {
 		v, err = r.once(ctx, slice, func(ctx context.Context) (any, error) { return r.part(ctx, key, e, k, row) })
 	}
@@ -248,13 +248,13 @@ func wholeLength(row fragment.Row) int64 {
 	return min(int64(row.Length)+fragment.FragmentBytes/2, fragment.ObjectBytesMax)
 }
 
-// whole reads a whole fragment, and returns its slices.
-func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay, row fragment.Row) (map[fragment.LogID][]fragment.Batch, error) {
+// whole reads a whole fragment of at most so many bytes, and returns its slices.
+func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay, row fragment.Row, most int64) (map[fragment.LogID][]fragment.Batch, error) {
 	if x := r.cache.peek(e, row.N); x != nil && x.whole { // cached in the meantime
 		return x.slices, nil
 	}
 	a := fragment.NewArrival()
-	b, err := readArriving(ctx, r.store, key, 0, wholeLength(row), a.See)
+	b, err := readArriving(ctx, r.store, key, 0, most, a.See)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,8 @@ type SliceRead struct {
 	Err   error
 	// SharedBytes is the size of that buffer, or 0 if the slice is not in it. One call has at most one such buffer.
 	SharedBytes int64
+
+	uncached bool // see ScanSlices
 }
 
 // popularAfter is the number of range requests for different slices of a cached fragment after
@@ -53,7 +55,9 @@ func (r *Reader) ReadSlices(ctx context.Context, e fragment.Epoch, reads []*Slic
 	key := first.Row.Object().Key(e)
 	from, to := spanOf(reads)
 	if r.ReadsWhole(e, first.Row, to-from) {
-		v, err := r.once(ctx, key, func(ctx context.Context) (any, error) { return r.whole(ctx, key, e, first.Stay, first.Row) })
+		v, err := r.once(ctx, key, func(ctx context.Context) (any, error) {
+			return r.whole(ctx, key, e, first.Stay, first.Row, wholeLength(first.Row))
+		})
 		if !errors.Is(err, errNotWhole) {
 			all, _ := v.(map[fragment.LogID][]fragment.Batch)
 			size := sliceBytes(all)
@@ -72,6 +76,32 @@ func (r *Reader) ReadSlices(ctx context.Context, e fragment.Epoch, reads []*Slic
 		v, err := r.once(ctx, fmt.Sprintf("%s@%d", key, x.Row.Offset), func(ctx context.Context) (any, error) { return r.part(ctx, key, e, x.Stay, x.Row) })
 		x.Slice, x.Err = r.result(v, err, key, x.Stay, x.Row)
 	}
+}
+
+// smallFragmentBytes is up to which size ScanSlices reads a fragment whole.
+const smallFragmentBytes = 64 << 10
+
+// ScanSlices is ReadSlices for a caller that goes through most logs of a chain, one after the other. It needs the slices
+// of a pack once, so they do not replace what the caches hold. It comes back to a fragment for many logs, so a small one
+// is read whole into the cache. No row tells a fragment's size, so that is tried whenever the slices lie near its start.
+func (r *Reader) ScanSlices(ctx context.Context, e fragment.Epoch, reads []*SliceRead) {
+	if reads = r.readCached(ctx, e, reads); len(reads) == 0 {
+		return
+	}
+	first := reads[0]
+	key := first.Row.Object().Key(e)
+	_, to := spanOf(reads)
+	switch inPack := !first.Row.Job.IsZero(); {
+	case inPack:
+		for _, x := range reads {
+			x.uncached = true
+		}
+	case to <= smallFragmentBytes && r.cache.bytesMax >= fragment.FragmentBytes && !r.wholes.has(key):
+		_, _ = r.once(ctx, "small "+key, func(ctx context.Context) (any, error) { // after a failure, the slices are read by range
+			return r.whole(ctx, key, e, first.Stay, first.Row, smallFragmentBytes)
+		})
+	}
+	r.ReadSlices(ctx, e, reads)
 }
 
 func spanOf(reads []*SliceRead) (from, to int64) {
@@ -135,6 +165,9 @@ func (r *Reader) readSpan(ctx context.Context, key string, e fragment.Epoch, rea
 			continue
 		}
 		x.Slice.Batches = batches
+		if x.uncached {
+			continue
+		}
 		if r.disk != nil {
 			r.disk.Put(diskSliceKey(e, x.Row), own)
 		}

@@ -321,7 +321,7 @@ func TestForeignFragment(t *testing.T) {
 		b.mem.Put(chainKey(1), theirs)
 		r := NewReader(b.store, NewCache(16<<20))
 		if warm { // somebody reads another slice of it
-			_, err := r.whole(t.Context(), chainKey(1), testChain.Epoch, Stay{}, fragment.Row{N: 1})
+			_, err := r.whole(t.Context(), chainKey(1), testChain.Epoch, Stay{}, fragment.Row{N: 1}, fragment.ObjectBytesMax)
 			require.NoError(t, err)
 		}
 		for _, log := range []fragment.LogID{1, 2} {

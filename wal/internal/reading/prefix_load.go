@@ -34,6 +34,7 @@ const (
 type group struct {
 	parts []*logPart // those that are not read yet
 	bytes int64
+	wide  bool          // see prefixScan
 	done  chan struct{} // closed once the parts have their slices and ends
 }
 
@@ -175,13 +176,17 @@ func (l *loader) start(g *group) {
 		if l.s.usesTransactions() {
 			loads.Go(func() { l.s.loadEnds(ctx, g.parts) })
 		}
+		read := l.s.reader.ReadSlices
+		if g.wide {
+			read = l.s.reader.ScanSlices
+		}
 		for _, r := range requestsFor(g.parts) {
 			if l.requests.Acquire(ctx, 1) != nil {
 				return
 			}
 			loads.Go(func() {
 				defer l.requests.Release(1)
-				l.s.reader.ReadSlices(ctx, r.epoch, r.reads)
+				read(ctx, r.epoch, r.reads)
 			})
 		}
 	}()

@@ -44,7 +44,7 @@ type logEnd struct {
 
 // nextGroup takes the rows for about so many bytes from the scan. It returns nil at the scan's end.
 func (st *prefixStream) nextGroup(ctx context.Context, bytes int64) (*group, error) {
-	g := &group{}
+	g := &group{wide: st.scan.wide}
 	for len(g.parts) == 0 || g.bytes < bytes && len(st.scan.rows) > 0 {
 		rows, err := st.scan.peek(ctx)
 		if err != nil || len(rows) == 0 {

@@ -43,6 +43,8 @@ type prefixScan struct {
 	chains map[fragment.Epoch]*scannedChain // those that may have such rows
 	// lacksRows says that compaction may have dropped some, whose entries are then trimmed or in a base.
 	lacksRows bool
+	// wide says that the scan has indexes, and that the prefix has at least a quarter of all logs.
+	wide bool
 
 	indexes []scannedIndex
 	logs    []fragment.LogID // those under the prefix, in order; listed only if there are indexes
@@ -209,6 +211,7 @@ func (st *prefixStream) listLogs(scan *prefixScan) {
 		scan.logs = append(scan.logs, m.ID)
 		note(m)
 	})
+	scan.wide = st.s.metadataShow(func(m *fsm.State) bool { return 4*len(scan.logs) >= m.UserLogCount() })
 	slices.Sort(scan.logs)
 	slices.Sort(scan.visits)
 }
