@@ -7,9 +7,6 @@ import { type Fields, logService, type Method } from "./rpc.js";
 /** A frozen node accepts connections and never answers. Keepalive begins only once a connection is established. */
 const connectTimeoutMs = 4000;
 
-/** The high-water mark of a stream of objects in Node.js. */
-const responsesAhead = 16;
-
 export const channelOptions: grpc.ChannelOptions = {
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5000,
@@ -79,7 +76,7 @@ export class Connection {
   }
 
   /**
-   * Yields the responses, and returns the trailers. It receives at most responsesAhead of them ahead of the caller.
+   * Yields the responses, and returns the trailers. It receives at most 16 of them ahead of the caller.
    * An error overtakes those that wait in the connection behind them.
    */
   async *download<Request, Response>(
