@@ -81,9 +81,13 @@ with wpd.connect({self.node.address!r}) as client:
 """
             environment = os.environ | {"PYTHONPATH": str(SOURCE)}
             with self.subTest(body), subprocess.Popen([sys.executable, "-c", program], env=environment, stderr=subprocess.PIPE) as child:
-                self.held_call()
-                child.send_signal(signal.SIGINT)
-                self.assertEqual(child.communicate(timeout=PATIENCE / 2)[1].splitlines()[-1], b"KeyboardInterrupt")
+                try:
+                    self.held_call()
+                    child.send_signal(signal.SIGINT)
+                    self.assertIn(b"KeyboardInterrupt", child.communicate(timeout=PATIENCE / 2)[1].splitlines())
+                    self.assertEqual(child.returncode, -signal.SIGINT)
+                finally:
+                    child.kill()
         self.assertIn(calls.DELETE_PRODUCER.path, self.node.paths)
 
     def test_a_read_waits_for_an_open_transaction(self):

@@ -6,8 +6,10 @@ complete them without an event loop, in the caller's own thread.
 
 import asyncio
 import contextlib
+import math
 import queue
 import threading
+import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
@@ -20,6 +22,8 @@ from ._errors import Failure
 from ._method import Method, Request, Response
 
 _STATUS_SECONDS = 1
+_CLOSE_SECONDS = 1
+_WAKE_SECONDS = 0.25
 
 T = TypeVar("T")
 Closable = TypeVar("Closable", bound=contextlib.AbstractAsyncContextManager[Any])
@@ -148,18 +152,39 @@ def is_interrupt(error: BaseException | None) -> bool:
     return isinstance(error, KeyboardInterrupt | asyncio.CancelledError)
 
 
+def _get(signals: queue.SimpleQueue[bool], timeout: float | None = None) -> bool:
+    """Waits for a signal. It wakes now and then, because a Ctrl-C that has come just before a wait does not end that."""
+    deadline = math.inf if timeout is None else time.monotonic() + timeout
+    while (left := deadline - time.monotonic()) > 0:
+        try:
+            return signals.get(timeout=min(left, _WAKE_SECONDS))
+        except queue.Empty:
+            continue
+    return False
+
+
 class _ThreadEvent(Event):
+    """Cheaper than threading.Event, whose cost shows in the latency of a single append."""
+
     def __init__(self) -> None:
-        self._event = threading.Event()
+        self._is_set = False
+        self._waiters: list[queue.SimpleQueue[bool]] = []
 
     def set(self) -> None:
-        self._event.set()
+        self._is_set = True
+        for waiter in self._waiters.copy():
+            waiter.put(True)
 
     def clear(self) -> None:
-        self._event.clear()
+        self._is_set = False
 
     async def wait(self, timeout: float | None = None) -> bool:
-        return self._event.wait(timeout)
+        waiter: queue.SimpleQueue[bool] = queue.SimpleQueue()
+        self._waiters.append(waiter)  # before the flag is read, so that no set() is missed
+        try:
+            return self._is_set or _get(waiter, timeout)
+        finally:
+            self._waiters.remove(waiter)
 
 
 class _BlockingStream(Stream[Response]):
@@ -199,17 +224,17 @@ class Blocking(Runtime):
 
     async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
         outbox: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
-        wanted = threading.Semaphore(0)
+        wanted: queue.SimpleQueue[bool] = queue.SimpleQueue()
 
         def take() -> Request | None:
-            wanted.release()
+            wanted.put(True)
             return outbox.get()
 
         call = _stub(node.channel.stream_unary, method).future(iter(take, None), metadata=node.metadata)
-        call.add_done_callback(lambda _: wanted.release())
+        call.add_done_callback(lambda _: wanted.put(True))
         try:
             async for request in requests:
-                wanted.acquire()
+                _get(wanted)
                 if call.done():
                     break
                 outbox.put(request)
@@ -232,7 +257,14 @@ class Blocking(Runtime):
         return thread
 
     async def close(self, node: Node) -> None:
-        node.channel.close()
+        # If Ctrl-C has interrupted the start of a call, gRPC waits for that call for ever.
+        closer = threading.Thread(target=node.channel.close, name="wpd", daemon=True)
+        try:
+            closer.start()
+        except RuntimeError:  # Python starts no threads during its exit
+            node.channel.close()
+        else:
+            closer.join(_CLOSE_SECONDS)
 
     async def let_others_run(self) -> None:
         """Does nothing, because threads are preempted."""
