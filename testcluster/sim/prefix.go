@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ const (
 	prefixRepeats    = "prefix: repeated entries"
 )
 
-const savedViewsMax = 6
+const savedViewsMax = 4 // of each kind
 
 // A view is the state of a read model. It goes with a position: the model has applied exactly the pages before that.
 type view struct {
@@ -59,6 +60,7 @@ type prefixFollower struct {
 	accounts *accounts
 	view     view
 	saved    []view // from earlier moments
+	midRound []view // likewise; they are so rare that they would soon be replaced in saved
 }
 
 // run makes calls until ctx ends.
@@ -72,10 +74,12 @@ func (f *prefixFollower) run(ctx context.Context, rnd *rand.Rand) {
 		}
 		switch kind := rnd.IntN(12); {
 		case kind == 0:
-			f.view = earliestView()
-		case kind == 1:
 			c.atTail = true
-		case kind < 5 && len(f.saved) > 0:
+		case kind < 3 && len(f.midRound) > 0 && rnd.IntN(3) > 0:
+			f.rewind(oneOf(rnd, f.midRound...))
+		case kind < 3:
+			f.view = earliestView()
+		case kind < 6 && len(f.saved) > 0:
 			f.rewind(oneOf(rnd, f.saved...))
 		}
 		limited, cancel := context.WithTimeout(ctx, f.span/4+dice{Rand: rnd}.under(2*f.span))
@@ -101,16 +105,20 @@ func (f *prefixFollower) rewind(to view) {
 
 // save keeps the view. It replaces a random one, so some stay for long.
 func (f *prefixFollower) save(rnd *rand.Rand) {
-	if len(f.saved) < savedViewsMax {
-		f.saved = append(f.saved, f.view.clone())
+	views := &f.saved
+	if f.view.midRound {
+		views = &f.midRound
+	}
+	if len(*views) < savedViewsMax {
+		*views = append(*views, f.view.clone())
 		return
 	}
-	f.saved[rnd.IntN(savedViewsMax)] = f.view.clone()
+	(*views)[rnd.IntN(savedViewsMax)] = f.view.clone()
 }
 
 // end catches up from the newest position, from all saved ones, and from the start. No fault may be left.
 func (f *prefixFollower) end(ctx context.Context, rnd *rand.Rand) error {
-	for _, from := range append([]view{f.view, earliestView()}, f.saved...) {
+	for _, from := range slices.Concat([]view{f.view, earliestView()}, f.saved, f.midRound) {
 		n := f.w.pickReader(rnd)
 		f.rewind(from)
 		c := &prefixCall{prefixFollower: f, client: n.Client(), through: n.Name}
@@ -223,7 +231,7 @@ func (c *prefixCall) linger(ctx context.Context, stream prefixread.Stream) {
 	if !c.caughtUp { // such pages are few
 		oneIn = 4
 	}
-	if c.rnd.IntN(oneIn) == 0 {
+	if c.view.midRound || c.rnd.IntN(oneIn) == 0 {
 		c.save(c.rnd)
 	}
 	if c.rnd.IntN(oneIn) == 0 {
