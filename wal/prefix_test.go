@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
@@ -233,6 +234,36 @@ func TestPrefixReadReturnsHeldEntriesWithTheirMarker(t *testing.T) {
 		resumed.drain().has(w.id, want...)
 		a.readPrefix(late).drain().has(w.id, want...)
 		fromTail.drain().has(w.id, want[1:]...)
+	})
+}
+
+// The search for the markers of held entries takes longer than each call of Next.
+func TestPrefixReadResumesBeforeALongBacklogOfTransactions(t *testing.T) {
+	inPrefixGroup(t, func(g *group) {
+		c := g.start("d", func(c *wal.Config) { c.CacheBytes = 4 << 20 })
+		w := g.plainWriter(g.node("a"), "p/x")
+		end := w.begin(1, "held")
+		model := c.readPrefix(newReadModel("")).drain().clone()
+		for i := range 400 {
+			w.put(fmt.Sprintf("%60000d", i))
+		}
+		end(true)
+		r := c.readPrefix(model)
+		c.faults.Hook(func(context.Context, blobtest.Op) error {
+			time.Sleep(400 * time.Millisecond)
+			return nil
+		})
+		timeouts := 0
+		for len(r.words[w.id]) == 0 {
+			if _, err := r.page(); err != nil {
+				require.ErrorIs(g, err, context.DeadlineExceeded)
+				timeouts++
+				require.Less(g, timeouts, 200)
+			}
+		}
+		require.Greater(g, timeouts, 2)
+		require.Equal(g, "held", r.words[w.id][0])
+		require.NoError(g, r.Close())
 	})
 }
 

@@ -22,8 +22,8 @@ import (
 )
 
 // A read of a prefix goes in rounds from one prefixread.Point to the next. A round finds the rows that the chains have
-// gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go). It puts no
-// log into the node's table.
+// gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go,
+// prefix_start.go). It puts no log into the node's table.
 //
 // A round may return more than lies between its points, because compaction forgets fragment numbers, and because an
 // interrupted round scans the chains again up to their newest ends. So the stream remembers each log's next LSN, and
@@ -67,6 +67,7 @@ type prefixStream struct {
 	held       map[fragment.LogID]struct{} // the logs that wait for a marker, until the stream has caught up
 
 	scan   *prefixScan // nil: to be made
+	search markerSearch
 	loader loader
 	part   *partReader // nil: the next part is to be opened
 }
