@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
-import { checkFields, checkList, checkName, checkUint64 } from "./arguments.js";
+import { checkFields, checkList, wrongType } from "./arguments.js";
 import { repeat } from "./attempts.js";
-import { type AppendResult, encodeEntries, type NewEntry, pieceBytes, sizeOf, totalSize } from "./entries.js";
+import { type AppendResult, encodeEntries, type NewEntry, pieceBytes, type Position, sizeOf, toOwnPosition, totalSize } from "./entries.js";
 import type * as wire from "./generated/wpd/log/v1/transaction.js";
 import { Log } from "./log.js";
 import type { Nodes } from "./nodes.js";
@@ -9,10 +9,10 @@ import { type DeepPartial, required, transactionService } from "./rpc.js";
 
 /** The entries of an atomic append for one log. */
 export interface AtomicPart {
-  log: Log | string;
+  log: Log;
   entries: readonly NewEntry[];
-  /** Refuses the whole append unless this log's tail is this LSN. */
-  ifTail?: bigint | undefined;
+  /** Refuses the whole append unless this log's tail is here. Unlike appendIf, it does not check a position's incarnation. */
+  expectedTail?: bigint | Position | undefined;
 }
 
 const partsMax = 256;
@@ -55,13 +55,14 @@ export class AtomicAppender {
 }
 
 function encodePart(part: AtomicPart): wire.AtomicPart {
-  checkFields("a part", part, ["log", "entries", "ifTail"]);
-  const { log, entries, ifTail } = part;
+  checkFields("a part", part, ["log", "entries", "expectedTail"]);
+  const { log, entries, expectedTail } = part;
+  if (!(log instanceof Log)) throw wrongType("a part's log", "a Log from openLog or createLog", log);
   return {
-    log: log instanceof Log ? "" : checkName("a part's log, unless it is a Log,", log),
-    logId: log instanceof Log ? log.id : 0n,
+    log: "",
+    logId: log.id,
     entries: encodeEntries(entries, entriesMax),
-    ifTail: ifTail === undefined ? 0n : checkUint64("ifTail", ifTail),
+    ifTail: expectedTail === undefined ? 0n : toOwnPosition("expectedTail", expectedTail, log).nextLsn,
     generation: 0n,
   };
 }

@@ -15,11 +15,15 @@ export interface CreateLogOptions extends CallOptions {
   /** Opens the log if it exists. */
   existOk?: boolean | undefined;
   /** The size of the largest entry, with its headers. The default is 1 MiB. */
-  entryBytesMax?: number | undefined;
+  maxEntryBytes?: number | undefined;
   /** Entries are removed at this age. By default they stay. */
-  retentionMs?: number | undefined;
+  retentionAgeMs?: number | undefined;
   /** The oldest entries are removed when the log has more stored bytes than this. */
   retentionBytes?: number | undefined;
+}
+
+export interface ListLogsOptions extends CallOptions {
+  prefix?: string | undefined;
 }
 
 /** A wrong address should show soon, but each address needs time to prove that its node is frozen. */
@@ -52,7 +56,7 @@ export class Client {
 
   /** Creates a log. Without `existOk`, it rejects with an ExistsError if the name is taken. */
   async createLog(name: string, options: CreateLogOptions = {}): Promise<Log> {
-    checkOptions(options, "existOk", "entryBytesMax", "retentionMs", "retentionBytes");
+    checkOptions(options, "existOk", "maxEntryBytes", "retentionAgeMs", "retentionBytes");
     const { signal } = options;
     const existOk = checkFlag("existOk", options.existOk);
     const request = { name: checkName("the log's name", name), config: configOf(options) };
@@ -75,7 +79,7 @@ export class Client {
   }
 
   /** Iterates over the logs whose names begin with the prefix, in the order of their names. */
-  async *listLogs(options: CallOptions & { prefix?: string | undefined } = {}): AsyncGenerator<LogInfo, void> {
+  async *listLogs(options: ListLogsOptions = {}): AsyncGenerator<LogInfo, void> {
     checkOptions(options, "prefix");
     const prefix = checkString("prefix", options.prefix ?? "");
     let after = "";
@@ -120,10 +124,10 @@ export class Client {
   }
 }
 
-function configOf({ entryBytesMax, retentionMs, retentionBytes }: CreateLogOptions): DeepPartial<LogConfig> {
+function configOf({ maxEntryBytes, retentionAgeMs, retentionBytes }: CreateLogOptions): DeepPartial<LogConfig> {
   const config: DeepPartial<LogConfig> = {};
-  if (entryBytesMax !== undefined) config.entryBytesMax = checkInteger("entryBytesMax", entryBytesMax, 1, 8 << 20);
-  if (retentionMs !== undefined) config.retentionAgeMicros = BigInt(checkInteger("retentionMs", retentionMs, 1)) * 1000n;
+  if (maxEntryBytes !== undefined) config.entryBytesMax = checkInteger("maxEntryBytes", maxEntryBytes, 1, 8 << 20);
+  if (retentionAgeMs !== undefined) config.retentionAgeMicros = BigInt(checkInteger("retentionAgeMs", retentionAgeMs, 1)) * 1000n;
   if (retentionBytes !== undefined) config.retentionBytes = BigInt(checkInteger("retentionBytes", retentionBytes, 1));
   return config;
 }

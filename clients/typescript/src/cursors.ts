@@ -5,6 +5,12 @@ import { ReadFrom } from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { cursorService, required } from "./rpc.js";
 
+export interface Cursor {
+  nextLsn: bigint;
+  /** How many LSNs lie between the cursor and the tail. */
+  lag: bigint;
+}
+
 /** The cursors of one Log object. It remembers the epoch under which it last opened each, because a commit needs that. */
 export class Cursors {
   readonly #nodes: Nodes;
@@ -29,7 +35,7 @@ export class Cursors {
     return { logId, nextLsn, incarnation: 0n };
   }
 
-  async get(name: string, signal: AbortSignal | undefined): Promise<{ nextLsn: bigint; lag: bigint }> {
+  async get(name: string, signal: AbortSignal | undefined): Promise<Cursor> {
     const request = { logId: this.#log.id, name };
     const response = await call(this.#nodes, cursorService.getCursor, request, { what: this.#what("get", name), signal });
     const { nextLsn, lag } = required(response.cursor, "the cursor");
@@ -37,9 +43,6 @@ export class Cursors {
   }
 
   async commit(name: string, position: Position, signal: AbortSignal | undefined): Promise<void> {
-    if (position.logId !== this.#log.id) {
-      throw new RangeError(`the position is of log ${position.logId}, but log ${this.#log.name} has the id ${this.#log.id}`);
-    }
     if (!this.#epochs.has(name)) await this.open(name, ReadFrom.READ_FROM_EARLIEST, signal);
     const request = { ...position, name, epoch: this.#epochs.get(name) };
     await call(this.#nodes, cursorService.commitCursor, request, { what: this.#what("commit", name), signal, conclusive: [] });

@@ -28,7 +28,10 @@ export interface Entry {
   data: Buffer;
 }
 
-/** Where to read on. With the id and the incarnation, a read notices that the log was replaced or recovered. */
+/**
+ * Where to read on. With the id and the incarnation, a read notices that the log was created again, or that a recovery
+ * has lost entries before the position. It does not notice that a node and its bucket were put back to an earlier copy.
+ */
 export interface Position {
   logId: bigint;
   nextLsn: bigint;
@@ -117,6 +120,13 @@ export function toPosition(name: string, value: bigint | Position, logId: bigint
     nextLsn: checkUint64(`${name}.nextLsn`, value.nextLsn),
     incarnation: checkUint64(`${name}.incarnation`, value.incarnation, 0n),
   };
+}
+
+/** Is toPosition for a request in which the node cannot notice that the position is of another log. */
+export function toOwnPosition(name: string, value: bigint | Position, log: LogRef): Position {
+  const position = toPosition(name, value, log.id);
+  if (position.logId !== log.id) throw new RangeError(`${name} is of log ${position.logId}, but log ${log.name} has the id ${log.id}`);
+  return position;
 }
 
 /** What the library's parts need to know of a log. */

@@ -1,13 +1,14 @@
 export { connect } from "./client.js";
-export type { Client, CreateLogOptions } from "./client.js";
+export type { Client, CreateLogOptions, ListLogsOptions } from "./client.js";
 export type { CallOptions } from "./arguments.js";
 export type { AtomicPart } from "./atomic.js";
-export type { AppendResult, Entry, Header, NewEntry, Position } from "./entries.js";
+export type { Cursor } from "./cursors.js";
+export type { AppendResult, Bytes, Entry, Header, NewEntry, Position } from "./entries.js";
 export type { Log, LogInfo } from "./log.js";
 export type { ConnectOptions } from "./nodes.js";
 export type { PrefixEntry, PrefixReader, ReadPrefixOptions } from "./prefix-reader.js";
 export type { Reader, ReadOptions } from "./reader.js";
-export type { SaveSnapshotOptions, Snapshot } from "./snapshots.js";
+export type { SaveSnapshotOptions, Snapshot, SnapshotSource } from "./snapshots.js";
 export type { Writer, WriterOptions } from "./writer.js";
 export {
   DataLossError,

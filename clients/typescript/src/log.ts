@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { type CallOptions, checkCursorName, checkOptions, checkUint64 } from "./arguments.js";
 import { call } from "./attempts.js";
-import { Cursors } from "./cursors.js";
-import { type AppendResult, encodeEntries, type NewEntry, type Position, toPosition, totalSize } from "./entries.js";
+import { type Cursor, Cursors } from "./cursors.js";
+import { type AppendResult, encodeEntries, type NewEntry, type Position, toOwnPosition, toPosition, totalSize } from "./entries.js";
 import type * as wire from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { Reader, type ReadOptions } from "./reader.js";
@@ -17,9 +17,6 @@ export interface LogInfo {
   firstLsn: bigint;
   /** The LSN after the last durable entry. */
   tailLsn: bigint;
-  /** The highest term that a writer has given, or 0. */
-  term: bigint;
-  created: Date;
 }
 
 const conditionalEntriesMax = 1000;
@@ -64,7 +61,10 @@ export class Log {
     await call(this.#nodes, logService.trimLog, request, { what: `trim log ${this.name}`, signal: options.signal, conclusive: [] });
   }
 
-  /** Appends all entries if the first of them gets the expected LSN. Otherwise it rejects with a TailMismatchError. */
+  /**
+   * Appends all entries if the first of them gets the expected LSN. Otherwise it rejects with a TailMismatchError.
+   * The first entry gets the header wpd.id, and wpd.count if there are several.
+   */
   async appendIf(expectedTail: bigint | Position, entries: readonly NewEntry[], options: CallOptions = {}): Promise<AppendResult> {
     checkOptions(options);
     const { logId, nextLsn, incarnation } = toPosition("expectedTail", expectedTail, this.id);
@@ -88,8 +88,7 @@ export class Log {
     return new Reader(this.#nodes, this, this.#cursors, options);
   }
 
-  /** Returns where a cursor is, and how many LSNs lie between it and the tail. */
-  async getCursor(name: string, options: CallOptions = {}): Promise<{ nextLsn: bigint; lag: bigint }> {
+  async getCursor(name: string, options: CallOptions = {}): Promise<Cursor> {
     checkOptions(options);
     return this.#cursors.get(checkCursorName(name), options.signal);
   }
@@ -100,7 +99,7 @@ export class Log {
    */
   async commitCursor(name: string, position: bigint | Position, options: CallOptions = {}): Promise<void> {
     checkOptions(options);
-    await this.#cursors.commit(checkCursorName(name), toPosition("position", position, this.id), options.signal);
+    await this.#cursors.commit(checkCursorName(name), toOwnPosition("position", position, this), options.signal);
   }
 
   async deleteCursor(name: string, options: CallOptions = {}): Promise<void> {
@@ -108,9 +107,12 @@ export class Log {
     await this.#cursors.delete(checkCursorName(name), options.signal);
   }
 
-  /** Stores a program's state, whole or not at all. After a failure, bytes and arrays are sent again, but streams are not. */
-  saveSnapshot(source: SnapshotSource, options: SaveSnapshotOptions): Promise<void> {
-    return saveSnapshot(this.#nodes, this, source, options);
+  /**
+   * Stores a program's state, whole or not at all. `position` is the first LSN that the state does not include.
+   * Bytes and arrays are sent again after a failure. Any other source is read only once, so each call needs a new one.
+   */
+  async saveSnapshot(source: SnapshotSource, position: bigint | Position, options: SaveSnapshotOptions = {}): Promise<void> {
+    return saveSnapshot(this.#nodes, this, source, toPosition("position", position, this.id), options);
   }
 
   /** Returns the newest snapshot. Read its data to the end, or destroy the stream. */
@@ -121,6 +123,6 @@ export class Log {
 }
 
 /** @internal */
-export function infoOf({ name, id, firstLsn, tailLsn, term, createdMicros }: wire.Log): LogInfo {
-  return { name, id, firstLsn, tailLsn, term, created: new Date(Number(createdMicros) / 1000) };
+export function infoOf({ name, id, firstLsn, tailLsn }: wire.Log): LogInfo {
+  return { name, id, firstLsn, tailLsn };
 }

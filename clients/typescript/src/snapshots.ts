@@ -2,7 +2,7 @@ import { Readable } from "node:stream";
 import { ignore } from "./abort.js";
 import { type CallOptions, checkBytes, checkFlag, checkInteger, checkOptions, wrongType } from "./arguments.js";
 import { Attempts, repeat } from "./attempts.js";
-import { type Bytes, type LogRef, pieceBytes, type Position, targetOf, toPosition } from "./entries.js";
+import { type Bytes, type LogRef, pieceBytes, type Position, targetOf } from "./entries.js";
 import { UnavailableError } from "./errors.js";
 import { Failure } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/transfer.js";
@@ -13,10 +13,6 @@ import { Writer } from "./writer.js";
 export type SnapshotSource = Bytes | Iterable<Bytes> | AsyncIterable<Bytes>;
 
 export interface SaveSnapshotOptions extends CallOptions {
-  /** The first LSN that the snapshot does not include. Give this or `position`. */
-  nextLsn?: bigint | undefined;
-  /** The position of the reader that has built the state. */
-  position?: Position | undefined;
   /** The log's exclusive writer. The snapshot is refused once that is fenced. */
   writer?: Writer | undefined;
   /** Trims the log up to the oldest snapshot that it keeps. */
@@ -25,31 +21,34 @@ export interface SaveSnapshotOptions extends CallOptions {
   keep?: number | undefined;
 }
 
-export interface Snapshot {
-  /** Where to read on. */
-  position: Position;
-  /** Undefined if the log has no snapshot. The bytes are verified only when the stream ends without an error. */
-  data: (Readable & AsyncIterable<Buffer>) | undefined;
-}
+/** `position` is where to read on. The bytes of `data` are verified only when the stream ends without an error. */
+export type Snapshot =
+  | { exists: true; position: Position; data: Readable & AsyncIterable<Buffer> }
+  | { exists: false; position: Position; data: undefined };
 
 type WriteRequest = DeepPartial<wire.WriteSnapshotRequest>;
 
-export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSource, options: SaveSnapshotOptions): Promise<void> {
-  const head = headOf(log, options);
+/** The sources that a save has begun to read. What is left of one would pass for a whole snapshot. */
+const consumed = new WeakSet<object>();
+
+export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSource, at: Position, options: SaveSnapshotOptions): Promise<void> {
+  const head = headOf(log, at, options);
   const chunks = typeof source === "string" || source instanceof Uint8Array ? [Buffer.from(source)] : source;
   if (!isIterable(chunks)) throw wrongType("the snapshot", "a string, a Uint8Array, or an iterable of those", chunks);
+  checkUnread(chunks);
   const what = `save a snapshot of log ${log.name}`;
-  const repeatable = Array.isArray(chunks);
   let broken: Failure | undefined;
   let furthest = 0;
 
   await repeat(nodes, { what, signal: options.signal, conclusive: [] }, async (node, attempts) => {
-    if (broken && !repeatable) {
-      throw new UnavailableError(`${what}: the upload broke, and a stream cannot be read twice: ${broken.message}`, { cause: broken });
+    if (broken && consumed.has(chunks)) {
+      throw new UnavailableError(`${what}: the upload broke, so save again from a new source: ${broken.message}`, { cause: broken });
     }
     const upload = { complete: false };
     async function* requests(): AsyncGenerator<WriteRequest, void> {
       yield head;
+      checkUnread(chunks); // another reader may have begun while this call connected
+      if (!Array.isArray(chunks)) consumed.add(chunks);
       let sent = 0;
       for await (const data of piecesOf(chunks)) {
         yield { data };
@@ -75,13 +74,9 @@ export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSo
   });
 }
 
-function headOf(log: LogRef, options: SaveSnapshotOptions): WriteRequest {
-  checkOptions(options, "nextLsn", "position", "writer", "trim", "keep");
-  const { nextLsn, position, writer } = options;
-  const end = position ?? nextLsn;
-  const hasBoth = position !== undefined && nextLsn !== undefined;
-  if (end === undefined || hasBoth) throw new TypeError("a snapshot needs either the option nextLsn or the option position");
-  const at = toPosition(position ? "position" : "nextLsn", end, log.id);
+function headOf(log: LogRef, at: Position, options: SaveSnapshotOptions): WriteRequest {
+  checkOptions(options, "writer", "trim", "keep");
+  const { writer } = options;
   if (writer !== undefined) {
     if (!(writer instanceof Writer)) throw wrongType("writer", "a Writer", writer);
     if (writer.log.id !== log.id || writer.generation === 0n) throw new TypeError(`writer must be one of log ${log.name}, with a term`);
@@ -97,6 +92,14 @@ function headOf(log: LogRef, options: SaveSnapshotOptions): WriteRequest {
 
 function isIterable(value: unknown): boolean {
   return typeof value === "object" && value !== null && (Symbol.iterator in value || Symbol.asyncIterator in value);
+}
+
+function checkUnread(source: object): void {
+  const stream = source as Readable; // the checks are false for anything else
+  const used = consumed.has(source) || Readable.isDisturbed(stream) || (stream.readable as unknown) === false;
+  if (!used) return;
+  const problem = "the snapshot's source was read before, or has ended or failed";
+  throw new TypeError(`${problem}; pass a new one that starts at the beginning of the state`, { cause: stream.errored });
 }
 
 /** Joins and splits chunks into pieces of one size. It copies them, so the source may reuse its buffer. */
@@ -127,7 +130,7 @@ export async function readSnapshot(nodes: Nodes, log: LogRef, signal: AbortSigna
   const position = { logId, nextLsn, incarnation };
   if (!snapshot) {
     attempts.end();
-    return { position, data: undefined };
+    return { exists: false, position, data: undefined };
   }
   const data = new Readable({
     read() {
@@ -141,7 +144,7 @@ export async function readSnapshot(nodes: Nodes, log: LogRef, signal: AbortSigna
       done(error);
     },
   });
-  return { position, data };
+  return { exists: true, position, data };
 }
 
 /** Yields the first response, and then each byte once. After a failure, it asks for the same snapshot again. */

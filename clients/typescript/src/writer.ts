@@ -23,8 +23,6 @@ export interface WriterOptions extends CallOptions {
 
 /** Appends entries in the order of its calls, each exactly once. Open one with Log.writer. */
 export class Writer {
-  /** Resolves when the writer has ended: with the error, such as a FencedError, or with undefined after close. */
-  readonly done: Promise<Error | undefined>;
   /** @internal */
   readonly log: LogRef;
   /** @internal */
@@ -39,7 +37,7 @@ export class Writer {
   readonly #closed: RefusedError;
   /** The client's writers that it must close. */
   readonly #open: Set<Writer>;
-  #stored = 0;
+  #storedAtOpen = 0;
   /** Why the writer takes no more appends. */
   #refusal: Error | undefined;
   /** Of the last append in the queue. The queue settles it after all others. */
@@ -53,7 +51,7 @@ export class Writer {
     options.signal?.throwIfAborted();
     const writer = new Writer(nodes, log, open, options);
     const opened = await writer.#session.opened(options.signal);
-    writer.#stored = Number(opened.lastSequence);
+    writer.#storedAtOpen = Number(opened.lastSequence);
     if (options.term !== undefined) writer.generation = opened.generation;
     open.add(writer);
     return writer;
@@ -72,12 +70,11 @@ export class Writer {
     this.#queue = new AppendQueue(what, this.#stopOnError);
     const onSettled = (end?: Error) => this.#onSettled(end);
     this.#session = new AppendSession(nodes, { what, logId: log.id, producer, term, queue: this.#queue, onSettled });
-    this.done = this.#session.ended.then((error) => (error === this.#closed ? undefined : error));
   }
 
   /** How many entries the named producer had stored when this writer was opened. */
-  get stored(): number {
-    return this.#stored;
+  get storedAtOpen(): number {
+    return this.#storedAtOpen;
   }
 
   /**
@@ -135,7 +132,7 @@ export class Writer {
     this.#stop(this.#closed);
     const withdraw = onAbort(options.signal, () => this.#session.end(this.#closed));
     this.#closing ??= this.#session.ended.then(() => this.#session.cleanUp());
-    await this.done;
+    await this.#session.ended;
     withdraw();
     await abortable(this.#closing, options.signal).catch(ignore); // the signal only shortens the cleanup
     this.#open.delete(this);
@@ -143,6 +140,13 @@ export class Writer {
     const { first, unobserved } = this.failures;
     this.failures = new Failures();
     if (first && unobserved > 0) throw first;
+  }
+
+  /** Waits until the writer has ended. Unless close has ended it, it rejects with the cause, such as a FencedError. */
+  async waitClosed(options: CallOptions = {}): Promise<void> {
+    checkOptions(options);
+    const error = await abortable(this.#session.ended, options.signal);
+    if (error !== this.#closed) throw error;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

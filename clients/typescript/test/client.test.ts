@@ -46,10 +46,12 @@ test("a large atomic append goes in pieces that add up to its entries", async (t
       call.on("end", () => done(null, { appended: { parts: [{ fromLsn: 1n, toLsn: 4n }] } }));
     },
   });
+  const expectedTail = { logId: log.id, nextLsn: 1n, incarnation: 0n };
   const large = "0123456789".repeat(100_000);
-  const results = await client.appendAtomic([{ log, entries: ["a", { data: large, headers: { h: "v" } }, "z"] }]);
+  const results = await client.appendAtomic([{ log, entries: ["a", { data: large, headers: { h: "v" } }, "z"], expectedTail }]);
+  assert.equal(pieces[0]?.head?.request?.parts[0]?.ifTail, 1n);
   assert.deepEqual(results, [{ fromLsn: 1n, toLsn: 4n }]);
-  assert.deepEqual([pieces[0]?.head?.items, pieces[0]?.head?.contentBytes], [4, 1_000_004]);
+  assert.deepEqual([pieces[0].head.items, pieces[0].head.contentBytes], [4, 1_000_004]);
   const data = pieces.flatMap((piece) => [piece.moreData, ...piece.entries.map((entry) => entry.data)]);
   assert.equal(Buffer.concat(data).toString(), `a${large}z`);
 });
@@ -63,7 +65,10 @@ test("wrong arguments are named", async (t) => {
   await assert.rejects(log.tail(AbortSignal.abort() as never), /options must be an object with the fields signal/);
   await assert.rejects(log.appendIf(1n, [{ order: 1 } as never]), /unknown field "order"/);
   await assert.rejects(log.appendIf(1n, "abc" as never), /entries must be an array/);
-  await assert.rejects(log.saveSnapshot("state", {}), /either the option nextLsn or the option position/);
+  await assert.rejects(log.saveSnapshot("state", undefined as never), /position must be a bigint/);
+  await assert.rejects(client.appendAtomic([{ log: "orders" as never, entries: ["a"] }]), /log must be a Log/);
+  const foreign = { logId: 8n, nextLsn: 1n, incarnation: 0n };
+  await assert.rejects(client.appendAtomic([{ log, entries: ["a"], expectedTail: foreign }]), /expectedTail is of log 8/);
   assert.throws(() => log.read({ from: 5n, to: 4n }), /must not be below from/);
   assert.throws(() => log.read({ from: "latest" as never }), /from must be "earliest"/);
 });

@@ -124,7 +124,7 @@ const operations: Record<string, (request: Request) => unknown> = {
   },
   async createLog(request) {
     const { name, existOk, entryBytesMax } = request;
-    return keepLog(request, await clientOf(request).createLog(name, { existOk, entryBytesMax }));
+    return keepLog(request, await clientOf(request).createLog(name, { existOk, maxEntryBytes: entryBytesMax }));
   },
   openLog: async (request) => keepLog(request, await clientOf(request).openLog(request.name)),
   async listLogs(request) {
@@ -137,7 +137,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     const parts = request.parts.map(({ log, entries, ifTail }) => ({
       log: objects.get(log) as wpd.Log,
       entries: entries.map(toEntry),
-      ifTail: optionalBigint(ifTail),
+      expectedTail: optionalBigint(ifTail),
     }));
     return { results: await clientOf(request).appendAtomic(parts) };
   },
@@ -153,7 +153,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     const { producer, term, maxBufferBytes, stopOnError } = request;
     const writer = await logOf(request).writer({ producer, term: optionalBigint(term), maxBufferBytes, stopOnError });
     keep(request, writer);
-    return { stored: String(writer.stored) };
+    return { stored: String(writer.storedAtOpen) };
   },
   read(request) {
     const { cursor, to, follow, linearizable, maxValueBytes } = request;
@@ -164,12 +164,12 @@ const operations: Record<string, (request: Request) => unknown> = {
   deleteCursor: (request) => logOf(request).deleteCursor(request.name),
   saveSnapshot(request) {
     const writer = request.writer === undefined ? undefined : (objects.get(request.writer) as wpd.Writer);
-    const options = { nextLsn: BigInt(request.nextLsn), writer, trim: request.trim, keep: request.keep };
-    return logOf(request).saveSnapshot(chunksOf(request), options);
+    const options = { writer, trim: request.trim, keep: request.keep };
+    return logOf(request).saveSnapshot(chunksOf(request), BigInt(request.nextLsn), options);
   },
   async readSnapshot(request) {
-    const { position, data } = await logOf(request).readSnapshot();
-    return { position, data: data && (await buffer(data)).toString("base64") };
+    const { exists, position, data } = await logOf(request).readSnapshot();
+    return { position, data: exists ? (await buffer(data)).toString("base64") : undefined };
   },
   async append(request) {
     const appends = request.entries.map((entry) => writerOf(request).append(toEntry(entry)));
@@ -185,10 +185,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     }
     await writer.flush();
   },
-  async ended(request) {
-    const error = await writerOf(request).done;
-    if (error) throw error;
-  },
+  ended: (request) => writerOf(request).waitClosed(),
   flush: (request) => writerOf(request).flush(),
   async next(request) {
     const reader = objects.get(request.on) as wpd.Reader;

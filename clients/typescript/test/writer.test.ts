@@ -75,7 +75,7 @@ test("close reports only the failures that the program has not seen", async (t) 
   const careful = await log.writer();
   await assert.rejects(careful.append(tooLarge), RangeError);
   await careful.close();
-  assert.equal(await careful.done, undefined);
+  await careful.waitClosed();
 
   const careless = await log.writer();
   void careless.append(tooLarge);
@@ -100,7 +100,7 @@ test("a writer gives up on a node that answers no batch", async (t) => {
   t.mock.timers.tick(60_000);
   t.mock.timers.reset();
   await assert.rejects(receipt, UnknownOutcomeError);
-  assert.ok((await writer.done) instanceof UnavailableError);
+  await assert.rejects(writer.waitClosed(), UnavailableError);
   await assert.rejects(writer.ready(), UnavailableError);
 });
 

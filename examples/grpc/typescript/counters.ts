@@ -23,8 +23,8 @@ class Counters {
   }
 
   async restore(): Promise<void> {
-    const { position, data } = await this.log.readSnapshot();
-    const counts = data ? ((await json(data)) as Record<string, number>) : {};
+    const { exists, position, data } = await this.log.readSnapshot();
+    const counts = exists ? ((await json(data)) as Record<string, number>) : {};
     this.counts = new Map(Object.entries(counts));
     this.position = position;
     this.snapshotLsn = position.nextLsn;
@@ -55,7 +55,7 @@ class Counters {
     this.snapshotLsn = position.nextLsn;
     await previous;
     try {
-      await this.log.saveSnapshot(state, { position, writer, trim: true, keep: 2, signal: AbortSignal.timeout(10_000) });
+      await this.log.saveSnapshot(state, position, { writer, trim: true, keep: 2, signal: AbortSignal.timeout(10_000) });
     } catch (error) {
       console.error(`the snapshot before LSN ${position.nextLsn} may not be saved: ${String(error)}`);
     }
@@ -65,7 +65,7 @@ class Counters {
 async function runPrimary(counters: Counters, term: bigint): Promise<void> {
   // Fence first and read then, so that no entry can arrive after the read.
   const writer = await counters.log.writer({ producer: "primary", term, stopOnError: true });
-  void writer.done.then((error) => error && fail(error));
+  writer.waitClosed().catch(fail);
   await counters.replay({ linearizable: true });
   console.log("ready");
 

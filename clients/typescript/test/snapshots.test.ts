@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { Readable } from "node:stream";
+import { test, type TestContext } from "node:test";
+import * as grpc from "@grpc/grpc-js";
+import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
+import type { WriteSnapshotRequest } from "../src/generated/wpd/log/v1/transfer.js";
+import { nodeError, startFake } from "./fake-node.js";
+
+const busy = nodeError(grpc.status.UNAVAILABLE, { reason: ErrorReason.ERROR_REASON_UNAVAILABLE });
+const readBefore = { name: "TypeError", message: /pass a new one/ };
+
+/** Starts a node that ends the first whole uploads with the failures, and stores the later ones. */
+async function startNode(t: TestContext, ...failures: Partial<grpc.StatusObject>[]) {
+  const stored: string[] = [];
+  function writeSnapshot(call: grpc.ServerReadableStream<WriteSnapshotRequest, unknown>, done: grpc.sendUnaryData<unknown>) {
+    let text = "";
+    call.on("data", ({ data, last }: WriteSnapshotRequest) => {
+      text += data.toString();
+      if (!last) return;
+      const failure = failures.shift();
+      if (!failure) stored.push(text);
+      done(failure ?? null, {});
+    });
+  }
+  return { ...(await startFake(t, { writeSnapshot })), stored };
+}
+
+function* chunks() {
+  yield "abc";
+  yield "def";
+}
+
+const sources = {
+  "a generator": chunks,
+  "a stream": () => Readable.from(chunks()),
+  "a web stream": () => Readable.toWeb(Readable.from(chunks())),
+};
+
+for (const [name, create] of Object.entries(sources)) {
+  test(`${name} that a failed save has read is refused`, async (t) => {
+    const { log, stored } = await startNode(t, busy);
+    const source = create();
+    await assert.rejects(log.saveSnapshot(source, 1n), { name: "UnavailableError", message: /a new source/ });
+    await assert.rejects(log.saveSnapshot(source, 1n), readBefore);
+    await log.saveSnapshot(create(), 1n);
+    assert.deepEqual(stored, ["abcdef"]);
+  });
+}
+
+test("two saves at once do not share a source", async (t) => {
+  const { log, stored } = await startNode(t);
+  const source = chunks();
+  await Promise.all([log.saveSnapshot(source, 1n), assert.rejects(log.saveSnapshot(source, 1n), readBefore)]);
+  assert.deepEqual(stored, ["abcdef"]);
+});
+
+test("a stream that the program has read, ended or destroyed is refused", async (t) => {
+  const { log, stored } = await startNode(t);
+  const ended = Readable.from([]).resume();
+  await once(ended, "end");
+  const begun = Readable.from(chunks());
+  await once(begun, "readable");
+  assert.equal(begun.read(), "abc");
+  for (const source of [ended, begun, Readable.from(chunks()).destroy()]) await assert.rejects(log.saveSnapshot(source, 1n), readBefore);
+  assert.deepEqual(stored, []);
+});
+
+test("an array is sent again, and can be saved twice", async (t) => {
+  const { log, stored } = await startNode(t, busy);
+  const source = [...chunks()];
+  await log.saveSnapshot(source, 1n);
+  await log.saveSnapshot(source, 2n);
+  assert.deepEqual(stored, ["abcdef", "abcdef"]);
+});
