@@ -150,7 +150,7 @@ async def open_object(on, request):
             clients.append(await value((wpd.aio if AIO else wpd).connect(request["addresses"], **settings)))
             return clients[-1]
         case "createLog":
-            return await value(on.create_log(request["name"], **options(request, exist_ok="existOk", entry_bytes_max="entryBytesMax")))
+            return await value(on.create_log(request["name"], **options(request, exist_ok="existOk", max_entry_bytes="entryBytesMax")))
         case "openLog":
             return await value(on.open_log(request["name"]))
         case "readPrefix":
@@ -161,7 +161,7 @@ async def open_object(on, request):
             )
             return await value(on.writer(**settings))
         case "read":
-            settings = options(request, cursor="cursor", to=("to", int), follow="follow", linearizable="linearizable")
+            settings = options(request, cursor="cursor", end=("to", int), follow="follow", linearizable="linearizable")
             return on.read(start_of(request), **settings, **options(request, max_value_bytes="maxValueBytes"))
     raise NotImplementedError(request["op"])
 
@@ -172,7 +172,7 @@ async def serve(request):
         opened = await open_object(on, request)
         objects[request["as"]] = opened
         if request["op"] == "writer":
-            return {"stored": str(opened.stored)}
+            return {"stored": str(opened.stored_at_open)}
         return {"name": opened.name, "id": str(opened.id)} if isinstance(opened, wpd.Log | wpd.aio.Log) else {}
     match request["op"]:
         case "listLogs":
@@ -182,7 +182,7 @@ async def serve(request):
             await value(on.delete_log(request["name"]))
         case "appendAtomic":
             parts = [
-                wpd.AtomicPart(objects[p["log"]], new_entries(p["entries"]), **options(p, if_tail=("ifTail", int)))
+                wpd.AtomicPart(objects[p["log"]], new_entries(p["entries"]), **options(p, expected_tail=("ifTail", int)))
                 for p in request["parts"]
             ]
             return {"results": [show_result(result) for result in await value(on.append_atomic(parts))]}

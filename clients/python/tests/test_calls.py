@@ -90,6 +90,23 @@ with wpd.connect({self.node.address!r}) as client:
                     child.kill()
         self.assertIn(calls.DELETE_PRODUCER.path, self.node.paths)
 
+    def test_a_receipt_outlasts_its_timeout(self):
+        def answer_late(requests, context):
+            next(requests)
+            yield OPENED
+            next(requests)
+            timed_out.wait(PATIENCE)
+            yield pb.AppendStreamResponse(appended=pb.StreamAppended(sequence=1, from_lsn=5))
+            self.hold(context)
+
+        timed_out = threading.Event()
+        self.node.handlers[calls.APPEND_STREAM] = answer_late
+        receipt = self.open_log().writer().submit(b"x")
+        self.assertRaises(TimeoutError, receipt.result, 0)
+        self.assertRaises(TimeoutError, receipt.result, timeout=0.01)
+        timed_out.set()
+        self.assertEqual([receipt.result(PATIENCE), receipt.result(0)], [5, 5])
+
     def test_a_read_waits_for_an_open_transaction(self):
         def read(requests, context):
             request = next(requests)

@@ -7,7 +7,7 @@ import sys
 import tempfile
 import unittest
 
-from support import SOURCE, FakeNode, pb
+from support import SOURCE, FakeNode, calls, pb
 
 import wpd
 from wpd._encoding import BATCH_BYTES_MAX, encode_batch, encode_entries, messages
@@ -55,6 +55,25 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
         entry = pickle.loads(pickle.dumps(wpd.PrefixEntry(message, "log", 7)))
         self.assertEqual((entry.log, entry.log_id, entry.data, entry.key, entry.headers), ("log", 7, b"data", b"key", headers))
 
+    def test_entries_compare_by_value(self):
+        def entries():
+            fields = [{}, {"lsn": 2}, {"data": b"x"}, {"time_micros": 1}, {"headers": [{"key": "a"}]}, {"headers": [{"key": "kafka.key"}]}]
+            return [wpd.Entry(pb.Entry(**each)) for each in fields] + [wpd.PrefixEntry(pb.Entry(), "log", log_id) for log_id in (1, 2)]
+
+        self.assertEqual(entries(), entries())
+        self.assertEqual(len({*entries(), *entries()}), len(entries()))
+
+    def test_whitespace_around_a_token_is_ignored(self):
+        def hello(requests, context):
+            sent.append(dict(context.invocation_metadata())["authorization"])
+            return [pb.HelloResponse()]
+
+        sent = []
+        node = FakeNode(self)
+        node.handlers[calls.HELLO] = hello
+        wpd.connect(node.address, token=" secret\n").close()
+        self.assertEqual(sent, ["Bearer secret"])
+
     def test_a_wrong_argument_sends_nothing(self):
         node = FakeNode(self)
         with wpd.connect(node.address) as client:
@@ -62,7 +81,7 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
             node.paths.clear()
             for error, call in [
                 (ValueError, lambda: wpd.connect("http://" + node.address)),
-                (ValueError, lambda: wpd.connect(node.address, token="secret\n")),
+                (ValueError, lambda: wpd.connect(node.address, token="sec\nret")),
                 (ValueError, lambda: wpd.connect(node.address, tls=wpd.TLS(ca=b"ca.pem"))),
                 (ValueError, lambda: wpd.connect(node.address, timeout=float("nan"))),
                 (ValueError, lambda: client.create_log("a//b")),
@@ -76,7 +95,7 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
                 (TypeError, lambda: log.trim(True)),
                 (ValueError, lambda: log.writer(term=2**64)),
                 (ValueError, lambda: log.read("latest")),
-                (ValueError, lambda: log.read(5, to=4)),
+                (ValueError, lambda: log.read(5, end=4)),
                 (TypeError, lambda: log.save_snapshot("text", 1)),
                 (wpd.DeletedError, lambda: log.read(wpd.Position(log.id + 1, 1, 0))),
             ]:

@@ -55,9 +55,14 @@ class Receipt:
     def __init__(self, place: tuple[Batch, int]) -> None:
         self._place = place
 
-    def result(self) -> int:
-        """Waits until the entry is durable and returns its LSN, or raises why there is none. It can be called again."""
+    def result(self, timeout: float | None = None) -> int:
+        """Waits until the entry is durable and returns its LSN, or raises why there is none. It can be called again.
+
+        After timeout seconds it raises TimeoutError, which does not withdraw the entry.
+        """
         batch, index = self._place
+        if timeout is not None and not run(batch.wait(0 if timeout == 0 else check.seconds("timeout", timeout), index)):
+            raise TimeoutError(f"the entry has no outcome after {timeout:g} s, and may still be stored")
         return batch.lsn + index if batch.lsn else run(batch.lsn_at(index))
 
 
@@ -68,9 +73,9 @@ class Writer(_Closable):
         self._queue = core._queue
 
     @property
-    def stored(self) -> int:
+    def stored_at_open(self) -> int:
         """How many entries the named producer had stored when this writer opened."""
-        return self._core.stored
+        return self._core.stored_at_open
 
     def append(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> int:
         return run(self._core.append(data, key=key, headers=headers))
@@ -141,8 +146,11 @@ class Snapshot(_Closable):
     def __iter__(self) -> Iterator[bytes]:
         return iterate(self._core)
 
-    def read(self) -> bytes:
-        return run(self._core.read())
+    def read(self, size: int | None = -1) -> bytes:
+        return run(self._core.read(size))
+
+    def readline(self) -> bytes:
+        return run(self._core.readline())
 
 
 @_documented_by(_log.Log)
@@ -176,16 +184,14 @@ class Log:
     def read(
         self,
         start: Start = "earliest",
+        end: int | None = None,
         *,
-        to: int | None = None,
         follow: bool = False,
         linearizable: bool = False,
         cursor: str | None = None,
         max_value_bytes: int = VALUE_BYTES,
     ) -> Reader:
-        return Reader(
-            self._core.read(start, to=to, follow=follow, linearizable=linearizable, cursor=cursor, max_value_bytes=max_value_bytes)
-        )
+        return Reader(self._core.read(start, end, follow=follow, linearizable=linearizable, cursor=cursor, max_value_bytes=max_value_bytes))
 
     def get_cursor(self, name: str) -> Cursor:
         return run(self._core.get_cursor(name))
@@ -218,10 +224,10 @@ class Client(_Closable):
         exist_ok: bool = False,
         retention_age: timedelta | None = None,
         retention_bytes: int | None = None,
-        entry_bytes_max: int | None = None,
+        max_entry_bytes: int | None = None,
     ) -> Log:
         creation = self._core.create_log(
-            name, exist_ok=exist_ok, retention_age=retention_age, retention_bytes=retention_bytes, entry_bytes_max=entry_bytes_max
+            name, exist_ok=exist_ok, retention_age=retention_age, retention_bytes=retention_bytes, max_entry_bytes=max_entry_bytes
         )
         return Log(run(creation))
 

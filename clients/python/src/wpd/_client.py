@@ -28,11 +28,11 @@ TIMEOUT = 60.0
 
 @dataclass(frozen=True)
 class AtomicPart:
-    """The entries of an atomic append for one log. With if_tail, the first of them must get that LSN."""
+    """The entries of an atomic append for one log. With expected_tail, the first of them must get that LSN."""
 
     log: "Log | _blocking.Log"
     entries: Iterable[bytes | NewEntry]
-    if_tail: int | Position | None = None
+    expected_tail: int | Position | None = None
 
 
 class Client:
@@ -50,7 +50,7 @@ class Client:
         exist_ok: bool = False,
         retention_age: timedelta | None = None,
         retention_bytes: int | None = None,
-        entry_bytes_max: int | None = None,
+        max_entry_bytes: int | None = None,
     ) -> Log:
         """Creates an empty log. With exist_ok, it opens an existing one instead, which keeps its own settings."""
         config = pb.LogConfig()
@@ -59,8 +59,8 @@ class Client:
             config.retention_age_micros = check.integer("retention_age in microseconds", micros, high=2**63 - 1)
         if retention_bytes is not None:
             config.retention_bytes = check.integer("retention_bytes", retention_bytes)
-        if entry_bytes_max is not None:
-            config.entry_bytes_max = check.integer("entry_bytes_max", entry_bytes_max, high=8 << 20)
+        if max_entry_bytes is not None:
+            config.entry_bytes_max = check.integer("max_entry_bytes", max_entry_bytes, high=8 << 20)
         request = pb.CreateLogRequest(name=check.log_name(name), config=config)
         try:
             response = await self._nodes.change(f"create log {name!r}", calls.CREATE_LOG, request, final=["EXISTS"] if exist_ok else [])
@@ -100,7 +100,7 @@ class Client:
             log = check.instance("a part's log", getattr(handle, "_core", handle), Log)
             if log._nodes is not self._nodes:
                 raise ValueError(f"log {log.name!r} was opened by another client")
-            tail = 0 if part.if_tail is None else log._place("if_tail", part.if_tail)[0]
+            tail = 0 if part.expected_tail is None else log._place("expected_tail", part.expected_tail)[0]
             encoded.append(pb.AtomicPart(log_id=log.id, if_tail=tail, entries=messages(part.entries, _atomic.ENTRIES_MAX)))
         check.integer("the number of parts", len(encoded), high=_atomic.PARTS_MAX)
         return await self._atomic.append(encoded)

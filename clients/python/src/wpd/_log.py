@@ -65,7 +65,10 @@ class Log:
         await self._nodes.change(self._what("trim"), calls.TRIM_LOG, request)
 
     async def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry]) -> AppendResult:
-        """Stores all entries if the first gets the expected LSN, and otherwise raises TailMismatchError."""
+        """Stores all entries if the first gets the expected LSN, and otherwise raises TailMismatchError.
+
+        The first entry gets the header wpd.id, and wpd.count too if there are several.
+        """
         tail, incarnation = self._place("expected_tail", expected_tail)
         request = pb.AppendIfRequest(log=self.name, if_log_id=self.id, if_tail=tail, incarnation=incarnation, id=uuid.uuid4().hex)
         request.entries.extend(messages(entries, BATCH_ENTRIES_MAX))
@@ -78,8 +81,9 @@ class Log:
     ) -> Opening[Writer]:
         """Opens a writer.
 
-        A producer's name fences earlier writers of that name, and the log counts its entries: see Writer.stored. A term
-        fences all other writers, unless the log has seen a higher one. With stop_on_error, no entry is stored after a refused one.
+        A producer's name fences earlier writers of that name, and the log counts its entries: see Writer.stored_at_open.
+        A term fences all other writers, unless the log has seen a higher one. With stop_on_error, no entry is stored after one
+        that has failed.
         """
         opening = pb.StreamOpen(log_id=self.id)
         if term is not None:
@@ -98,14 +102,14 @@ class Log:
     def read(
         self,
         start: Start = "earliest",
+        end: int | None = None,
         *,
-        to: int | None = None,
         follow: bool = False,
         linearizable: bool = False,
         cursor: str | None = None,
         max_value_bytes: int = VALUE_BYTES,
     ) -> Reader:
-        """Returns the entries from start to before the LSN to, or to the tail. With follow, it waits at the tail.
+        """Returns the entries from start to before the LSN end, or to the tail. With follow, it waits at the tail.
 
         A linearizable read has all entries that were acknowledged before it. With a cursor, the read starts where that is,
         and fences the cursor's earlier readers. A new cursor is created at start.
@@ -118,8 +122,8 @@ class Log:
         else:
             request.from_ = pb.READ_FROM_LSN
             request.value, request.level.incarnation = self._place("start", start)
-        if to is not None:
-            request.to_lsn = check.integer("to", to, low=max(request.value, 1))
+        if end is not None:
+            request.to_lsn = check.integer("end", end, low=max(request.value, 1))
         open_cursor = None
         if cursor is not None:
             creation = pb.CursorStart(from_=request.from_, value=request.value)
@@ -165,7 +169,8 @@ class Log:
         """Stores the state that results from the entries before position, whole or not at all.
 
         The save is refused once the exclusive writer is fenced. The log keeps so many snapshots, and trim removes the
-        entries before the oldest of them.
+        entries before the oldest of them. A seekable file is rewound to where it stood. Any other file or iterable, except a
+        sequence such as a list, can be passed only once.
         """
         head = pb.WriteSnapshotRequest(log_id=self.id, trim=trim, keep=check.integer("keep", keep, high=8))
         head.next_lsn, head.incarnation = self._place("position", position)

@@ -73,8 +73,9 @@ class Nodes:
         parsed = _parse_addresses(addresses)
         metadata: tuple[tuple[str, str], ...] = ()
         if token is not None:
-            if not re.fullmatch(r"[!-~]+", check.instance("token", token, str)):
-                raise ValueError("token must be printable ASCII, without spaces or a newline")
+            token = check.instance("token", token, str).strip()
+            if not re.fullmatch(r"[!-~]+", token):
+                raise ValueError("token must be one word of printable ASCII")
             metadata = (("authorization", f"Bearer {token}"),)
         if tls is False:
             channels = [runtime.grpc.insecure_channel(f"dns:///{address}", _CHANNEL_OPTIONS) for address in parsed]

@@ -2,6 +2,7 @@
 
 import collections
 import threading
+import time
 from collections.abc import Callable
 
 from ._encoding import BATCH_ENTRIES_MAX, encode_batch
@@ -41,10 +42,13 @@ class Batch:
             raise self.error.with_traceback(None)
         return self.lsn + index
 
-    async def wait(self) -> None:
-        await self.done.wait()
-        if self.pieces:
-            await self.pieces[-1].wait()
+    async def wait(self, timeout: float | None = None, index: int = -1) -> bool:
+        """Waits for the verdict of an entry, by default the last. Returns False if the timeout has passed first."""
+        start = time.monotonic()
+        done = await self.done.wait(timeout)
+        if done and self.pieces:
+            return await self.pieces[index].wait(None if timeout is None else start + timeout - time.monotonic())
+        return done
 
 
 def cost_of(entries: list[bytes]) -> int:

@@ -26,7 +26,11 @@ class TLS:
 
 @dataclass(frozen=True)
 class Position:
-    """Where to go on in a log. Store all three numbers: they reveal that the log was replaced, or has lost entries."""
+    """Where to go on in a log. Store all three numbers.
+
+    They reveal that the log was replaced, or that a recovery has lost entries. They do not reveal that a node and its
+    bucket were put back to an earlier copy.
+    """
 
     log_id: int
     next_lsn: int
@@ -105,6 +109,15 @@ class Entry:
             headers.remove((KEY_HEADER, key))
         return headers
 
+    def _value(self) -> tuple[object, ...]:
+        return self.lsn, self._message.time_micros, self.data, self.key, tuple(self.headers)
+
+    def __eq__(self, other: object) -> bool:
+        return self._value() == other._value() if isinstance(other, Entry) else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._value())
+
     def __repr__(self) -> str:
         return f"Entry(lsn={self.lsn}, key={self.key!r}, headers={self.headers!r}, data={self.data!r})"
 
@@ -127,6 +140,9 @@ class PrefixEntry(Entry):
         self.data = message.data
         self.log = log
         self.log_id = log_id
+
+    def _value(self) -> tuple[object, ...]:
+        return *super()._value(), self.log, self.log_id
 
     def __getstate__(self) -> dict[str, Any]:
         return {**super().__getstate__(), "log": self.log, "log_id": self.log_id}

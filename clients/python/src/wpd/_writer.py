@@ -39,7 +39,7 @@ class Writer:
         writers.add(self)
 
     @property
-    def stored(self) -> int:
+    def stored_at_open(self) -> int:
         """How many entries the named producer had stored when this writer opened."""
         return self._opened.last_sequence
 
