@@ -11,6 +11,10 @@ import type { Fields, Method } from "./rpc.js";
 const debug = debuglog("wpd");
 const firstPauseMs = 25;
 const longestPauseMs = 1000;
+/** The timeout is counted in so many ticks. A blocked event loop costs only one of them, however long it is blocked. */
+const timeoutTicks = 10;
+/** A call without a timeout warns after failures for so long, or for the client's timeout if that is shorter. */
+const warnAfterMs = 10_000;
 
 /** The attempts of one call. Its owner must call end. */
 export class Attempts {
@@ -23,6 +27,7 @@ export class Attempts {
   #node: Connection | undefined;
   #failures = 0;
   #lastFailure: Failure | undefined;
+  #failingSince: number | undefined;
 
   /** `what` names the call in errors, for example "trim log orders". */
   constructor(nodes: Nodes, what: string, signal: AbortSignal | undefined, timeoutMs = nodes.timeoutMs) {
@@ -38,9 +43,11 @@ export class Attempts {
   }
 
   /** Returns the node for the next attempt. It throws a Failure if it cannot connect. */
-  async node(): Promise<Connection> {
+  async node(kind: "stream" | "short call" = "stream"): Promise<Connection> {
     this.signal.throwIfAborted();
-    const node = this.#nodes.current;
+    this.#node?.streams.delete(this);
+    const node = kind === "stream" ? this.#nodes.withRoom() : this.#nodes.current;
+    if (kind === "stream") node.streams.add(this);
     this.#node = node;
     if (!node.connected) await node.connect(this.signal);
     this.signal.throwIfAborted();
@@ -49,15 +56,31 @@ export class Attempts {
 
   /** Starts the time within which the call must make progress, unless it runs already. */
   startTimer(): void {
-    if (!this.signal.aborted) this.#timer ??= setTimeout(() => this.#timeOut(), this.#timeoutMs);
+    if (this.#timer || this.signal.aborted) return;
+    const tickMs = Math.ceil(this.#timeoutMs / timeoutTicks);
+    let ticks = 0;
+    let lastTick = performance.now();
+    this.#timer = setInterval(() => {
+      // Timers run before I/O, so after a late tick the answer may be waiting unread.
+      const late = performance.now() - lastTick > 2 * tickMs;
+      lastTick = performance.now();
+      ticks++;
+      if (ticks >= (late ? timeoutTicks + 1 : timeoutTicks)) this.#timeOut();
+    }, tickMs);
+  }
+
+  /** Notes that a node serves the call, even if it has nothing new. */
+  answered(): void {
+    this.#failingSince = undefined;
   }
 
   /** Stops the timer, and forgets earlier failures. */
   progressed(): void {
-    clearTimeout(this.#timer);
+    clearInterval(this.#timer);
     this.#timer = undefined;
     this.#failures = 0;
     this.#lastFailure = undefined;
+    this.answered();
   }
 
   /** Pauses before the next attempt, or throws the error of a call that has changed nothing. */
@@ -68,6 +91,9 @@ export class Attempts {
     debug("%s: will try again after: %s", this.#what, thrown.message);
     this.#lastFailure = thrown;
     this.#leaveNode();
+    this.#failingSince ??= performance.now();
+    const failingForLong = performance.now() - this.#failingSince >= Math.min(warnAfterMs, this.#timeoutMs);
+    if (failingForLong && !this.#timer) this.#nodes.warnOfRetries(`${this.#what}: no node serves it, and it keeps trying: ${thrown.message}`);
 
     const rounds = Math.floor(this.#failures / this.#nodes.count);
     this.#failures++;
@@ -79,7 +105,8 @@ export class Attempts {
 
   /** Cancels the attempt that is under way. */
   end(reason: Error = ended): void {
-    clearTimeout(this.#timer);
+    clearInterval(this.#timer);
+    this.#node?.streams.delete(this);
     for (const withdraw of this.#withdrawals) withdraw();
     this.#controller.abort(reason);
   }
@@ -92,7 +119,7 @@ export class Attempts {
     const cause = this.#lastFailure;
     const last = cause?.message ?? `${this.#node?.address ?? "the node"} does not answer`;
     this.#leaveNode();
-    this.#controller.abort(new UnavailableError(`${this.#what}: no progress for ${this.#timeoutMs} ms: ${last}`, { cause }));
+    this.end(new UnavailableError(`${this.#what}: no progress for ${this.#timeoutMs} ms: ${last}`, { cause }));
   }
 }
 
@@ -118,7 +145,7 @@ export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Co
     while (true) {
       attempts.startTimer();
       try {
-        return await attempt(await attempts.node(), attempts);
+        return await attempt(await attempts.node("short call"), attempts);
       } catch (thrown) {
         if (thrown instanceof Failure && policy.conclusive) {
           inDoubt = thrown.inDoubt || (inDoubt && !policy.conclusive.includes(thrown.reason));

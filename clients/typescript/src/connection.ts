@@ -28,6 +28,8 @@ export interface Credentials {
 /** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
 export class Connection {
   readonly address: string;
+  /** The readers and writers that have a place on this connection. */
+  readonly streams = new Set<object>();
   readonly #credentials: Credentials;
   #channel: grpc.Client | undefined;
 

@@ -6,6 +6,14 @@ const temporaryCodes = [status.UNAVAILABLE, status.UNKNOWN, status.INTERNAL, sta
 const unknownReasons = ["UNSPECIFIED", "UNCERTAIN", "MOVED"];
 const redirectReasons = ["MOVED", "ELSEWHERE"];
 
+/** What to do about errors of TLS, which only their text tells apart. */
+const tlsAdvice: [RegExp, string][] = [
+  [/requires TLS/, "connect with the option tls"],
+  [/altnames/, "connect to a name that the node's certificate has, or give it as tls.serverName"],
+  [/unable to (verify|get)|self.signed cert|certificate signature/, "give the authority that has signed the node's certificate as tls.ca"],
+  [/wrong version number/, "if the node has no TLS, connect without the option tls"],
+];
+
 /** The end of one attempt of a call at one node. Users get it only as the cause of another error. */
 export class Failure extends Error {
   readonly details: Details;
@@ -20,7 +28,7 @@ export class Failure extends Error {
   constructor(address: string, end: StatusObject) {
     const [encoded] = end.metadata.get("wpd-error-bin");
     const details = encoded instanceof Buffer ? Details.decode(encoded) : Details.create();
-    super(`${address}: ${details.message || `${status[end.code]}: ${end.details}`}`);
+    super(`${address}: ${details.message || describe(end)}`);
     this.details = details;
     this.reason = reasonOf(details, end.code);
     this.#text = details.message || this.message;
@@ -57,6 +65,12 @@ export class Failure extends Error {
         return new errors.RefusedError(message, this.reason);
     }
   }
+}
+
+function describe({ code, details }: StatusObject): string {
+  const text = `${status[code]}: ${details.replace(/\.? Resolution note: $/, "").trim()}`;
+  const advice = tlsAdvice.find(([pattern]) => pattern.test(details));
+  return advice ? `${text}; ${advice[1]}` : text;
 }
 
 function reasonOf(details: Details, code: status): string {

@@ -14,31 +14,56 @@ export interface ConnectOptions extends CallOptions {
   timeoutMs?: number | undefined;
 }
 
+/** A node's default streams_max. It leaves a connection room for 64 other calls. */
+const streamsPerConnection = 256;
+const warningIntervalMs = 60_000;
+
 /** The nodes of a client. All calls go to one of them until it fails. */
 export class Nodes {
   readonly timeoutMs: number;
-  readonly #connections: Connection[];
+  readonly #credentials: Credentials;
+  /** For each node, its first connection and those that further streams have needed. */
+  readonly #connections: Connection[][];
   readonly #closing = new AbortController();
   #index = 0;
+  #warnedAt = -Infinity;
 
   constructor(addresses: string | readonly string[], options: ConnectOptions) {
     checkOptions(options, "token", "tls", "timeoutMs");
     this.timeoutMs = checkInteger("timeoutMs", options.timeoutMs ?? 60_000, 1, 2 ** 31 - 1);
     const list = parseAddresses(addresses);
-    const credentials = credentialsOf(options);
+    this.#credentials = credentialsOf(options);
     const remote = list.find((address) => !isLoopback(address));
     if (options.token !== undefined && !options.tls && remote !== undefined) {
       throw new TypeError(`a token for ${remote} needs the option tls: without it, tokens are sent only to the loopback`);
     }
-    this.#connections = list.map((address) => new Connection(address, credentials));
+    this.#connections = list.map((address) => [new Connection(address, this.#credentials)]);
   }
 
   get count(): number {
     return this.#connections.length;
   }
 
+  /** The first connection to the current node. Short calls share it, and wait at the client if it is full. */
   get current(): Connection {
-    return this.#connections[this.#index] as Connection;
+    return this.#connections[this.#index]?.[0] as Connection;
+  }
+
+  /** Returns a connection to the current node that has room for a stream, which may stay open for ever. */
+  withRoom(): Connection {
+    const connections = this.#connections[this.#index] as Connection[];
+    const free = connections.find(({ streams }) => streams.size < streamsPerConnection);
+    if (free) return free;
+    const added = new Connection(this.current.address, this.#credentials);
+    connections.push(added);
+    return added;
+  }
+
+  /** Emits a process warning, but only one a minute, because a thousand followers may have the same problem. */
+  warnOfRetries(message: string): void {
+    if (performance.now() - this.#warnedAt < warningIntervalMs) return;
+    this.#warnedAt = performance.now();
+    process.emitWarning(message, { code: "WPD_RETRYING" });
   }
 
   /** Aborts when the client closes. */
@@ -48,12 +73,12 @@ export class Nodes {
 
   /** Goes on to the next node, unless another call has left this one already. */
   leave(node: Connection): void {
-    if (node === this.current) this.#index = (this.#index + 1) % this.count;
+    if (this.#connections[this.#index]?.includes(node)) this.#index = (this.#index + 1) % this.count;
   }
 
   close(): void {
     this.#closing.abort(new RefusedError("the client is closed", "CLOSED"));
-    for (const connection of this.#connections) connection.close();
+    for (const connection of this.#connections.flat()) connection.close();
   }
 }
 

@@ -75,8 +75,10 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
           const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow };
           for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
             responses++;
-            if (responses > 1) attempts.progressed();
-            yield* this.#pagesOf(response, attempts.signal);
+            const items = this.#newItems(response);
+            attempts.answered();
+            if (responses > 1 || items.length > 0) attempts.progressed();
+            yield* this.#pagesOf(items, response.position, attempts.signal);
           }
           return;
         } catch (thrown) {
@@ -89,15 +91,14 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     }
   }
 
-  async *#pagesOf(response: ReadPrefixResponse, signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
-    const items = this.#newItems(response);
+  async *#pagesOf(items: Item[], end: string, signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
     for (const part of splitAtValues(items, ({ entry }) => entry.valueBytes > 0n)) {
       const last = part.at(-1) as Item;
       if (last.entry.valueBytes > 0n && !(await this.#loadValue(last, signal))) continue;
-      this.#pageEnd = last === items.at(-1) ? response.position : this.#position;
+      this.#pageEnd = last === items.at(-1) ? end : this.#position;
       yield part.map(({ log, logId, entry }) => Object.assign(decodeEntry(entry), { log, logId }));
     }
-    this.#position = response.position;
+    this.#position = end;
   }
 
   #newItems(response: ReadPrefixResponse): Item[] {

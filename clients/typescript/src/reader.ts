@@ -116,7 +116,8 @@ export class Reader extends PageIterator<Entry> {
     while (true) {
       const { done, value } = await responses.next();
       if (done) return value;
-      const moved = this.#position !== undefined && value.nextLsn > this.#position.nextLsn;
+      attempts.answered();
+      const moved = value.nextLsn > (this.#position?.nextLsn ?? 0n);
       if (moved) attempts.progressed();
       yield* this.#pagesOf(value, attempts.signal);
     }

@@ -1,11 +1,30 @@
 import { ignore, onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
 
+/** The failures that nothing has told the program of. A failed writer no longer keeps it running, so it may just end. */
+const unreported = new Set<Failures>();
+
+process.on("exit", () => {
+  for (const { first, unobserved } of unreported) {
+    console.error(`wpd: ${unobserved} of a writer's appends failed, and no await, flush or close reported it. The first error: ${String(first)}`);
+  }
+});
+
 /** The failed appends of a writer since its last flush. */
 export class Failures {
   first: Error | undefined;
   /** How many of them the program has not awaited. */
   unobserved = 0;
+
+  addUnobserved(change: 1 | -1): void {
+    this.unobserved += change;
+    if (change > 0) unreported.add(this);
+    if (this.unobserved === 0) this.markReported();
+  }
+
+  markReported(): void {
+    unreported.delete(this);
+  }
 }
 
 interface Owner {
@@ -72,12 +91,12 @@ export class Receipt extends Promise<bigint> implements Append {
     this.#reject(error);
     failures.first ??= error;
     if (this.#observed) return;
-    failures.unobserved++;
+    failures.addUnobserved(1);
     this.#countedIn = failures;
   }
 
   #observe(): void {
-    if (this.#countedIn && !this.#observed) this.#countedIn.unobserved--;
+    if (this.#countedIn && !this.#observed) this.#countedIn.addUnobserved(-1);
     this.#observed = true;
   }
 }

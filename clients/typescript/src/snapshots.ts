@@ -48,9 +48,13 @@ export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSo
     async function* requests(): AsyncGenerator<WriteRequest, void> {
       yield head;
       checkUnread(chunks); // another reader may have begun while this call connected
-      if (!Array.isArray(chunks)) consumed.add(chunks);
+      if (!Array.isArray(chunks)) {
+        consumed.add(chunks);
+        attempts.progressed(); // the timer runs only while a piece waits for the node, and not for the source
+      }
       let sent = 0;
       for await (const data of piecesOf(chunks)) {
+        attempts.startTimer();
         yield { data };
         sent += data.length;
         if (sent > furthest) attempts.progressed();

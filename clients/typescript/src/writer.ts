@@ -118,8 +118,7 @@ export class Writer {
   async flush(options: CallOptions = {}): Promise<void> {
     checkOptions(options);
     await abortable(this.#drained(), options.signal);
-    const { first } = this.failures;
-    this.failures = new Failures();
+    const { first } = this.#takeFailures();
     if (first) throw first;
   }
 
@@ -137,8 +136,7 @@ export class Writer {
     await abortable(this.#closing, options.signal).catch(ignore); // the signal only shortens the cleanup
     this.#open.delete(this);
 
-    const { first, unobserved } = this.failures;
-    this.failures = new Failures();
+    const { first, unobserved } = this.#takeFailures();
     if (first && unobserved > 0) throw first;
   }
 
@@ -166,6 +164,13 @@ export class Writer {
       const advice = "await writer.ready() before each append, or raise maxBufferBytes";
       throw new RefusedError(`${this.#what}: the buffer of ${this.#maxBufferBytes} bytes is full; ${advice}`, "BUFFER_FULL");
     }
+  }
+
+  #takeFailures(): Failures {
+    const { failures } = this;
+    failures.markReported();
+    this.failures = new Failures();
+    return failures;
   }
 
   async #drained(): Promise<void> {

@@ -56,9 +56,10 @@ export async function startFake(t: TestContext, handlers: grpc.UntypedServiceImp
   const defaults = { hello: always({}), getLog: always({ log: { name: "orders", id: 7n } }), deleteProducer: always({}) };
   for (const service of services) server.addService(grpcDefinition(service), { ...defaults, ...handlers });
   const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", grpc.ServerCredentials.createInsecure());
-  const client = await connect(`127.0.0.1:${port}`, options);
+  const address = `127.0.0.1:${port}`;
+  const client = await connect(address, options);
   t.after(async () => {
     await client.close({ signal: AbortSignal.abort() }).finally(() => server.forceShutdown());
   });
-  return { client, log: await client.openLog("orders") };
+  return { address, client, log: await client.openLog("orders") };
 }

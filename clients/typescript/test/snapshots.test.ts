@@ -66,6 +66,20 @@ test("a stream that the program has read, ended or destroyed is refused", async 
   assert.deepEqual(stored, []);
 });
 
+test("the wait for a source does not count towards the timeout", async (t) => {
+  const { log, stored } = await startNode(t);
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  function* slow() {
+    t.mock.timers.tick(120_000);
+    yield "a".repeat(1 << 20);
+    t.mock.timers.tick(120_000);
+    yield "b";
+  }
+  await log.saveSnapshot(slow(), 1n);
+  t.mock.timers.reset();
+  assert.deepEqual(stored.map((text) => text.length), [(1 << 20) + 1]);
+});
+
 test("an array is sent again, and can be saved twice", async (t) => {
   const { log, stored } = await startNode(t, busy);
   const source = [...chunks()];

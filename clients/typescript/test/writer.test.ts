@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { test, type TestContext } from "node:test";
+import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
 import type { AppendStreamRequest, StreamBatch } from "../src/generated/wpd/log/v1/entry.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
@@ -83,6 +85,25 @@ test("close reports only the failures that the program has not seen", async (t) 
   await assert.rejects(careless.append("a"), { reason: "CLOSED" });
 });
 
+test("a program that ends without close reports the failures that it has not seen", async (t) => {
+  const { address, nextBatch } = await startNode(t);
+  const program = `
+    const { connect } = await import(process.argv[1]);
+    const log = await (await connect(process.argv[2])).openLog("orders");
+    const writer = await log.writer();
+    void writer.append("flushed".repeat(1 << 20));
+    await writer.flush().catch(() => {});
+    void writer.append("a");
+    void writer.append("b");
+    const seenLate = writer.append("c");
+    await writer.waitClosed().catch(() => seenLate).catch(() => {});`;
+  const library = new URL("../src/index.js", import.meta.url).href;
+  const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program, library, address], { signal: t.signal });
+  const { stream } = await nextBatch();
+  stream.emit("error", nodeError(grpc.status.ABORTED, { reason: ErrorReason.ERROR_REASON_FENCED, lastSequence: 0n }));
+  assert.match((await running).stderr, /^wpd: 2 of a writer's appends failed.*FencedError: append to log orders.*\n$/);
+});
+
 test("close with a signal leaves unanswered appends unknown", async (t) => {
   const { log, nextBatch } = await startNode(t);
   const writer = await log.writer();
@@ -94,7 +115,7 @@ test("close with a signal leaves unanswered appends unknown", async (t) => {
 test("a writer gives up on a node that answers no batch", async (t) => {
   const { log, nextBatch } = await startNode(t);
   const writer = await log.writer();
-  t.mock.timers.enable({ apis: ["setTimeout"] });
+  t.mock.timers.enable({ apis: ["setInterval"] });
   const receipt = writer.append("a");
   await nextBatch();
   t.mock.timers.tick(60_000);
