@@ -35,13 +35,13 @@ def ending_of(context):
 class FakeNode(grpc.GenericRpcHandler):
     """Each handler gets the iterator of a call's requests and its context, and returns the responses."""
 
-    def __init__(self, test):
+    def __init__(self, test, threads=8):
         self.handlers = {
             calls.HELLO: lambda requests, context: [pb.HelloResponse(cluster_id="fake")],
             calls.GET_LOG: lambda requests, context: [pb.GetLogResponse(log=pb.Log(name="log", id=7))],
         }
         self.paths = []  # of all calls
-        server = grpc.server(concurrent.futures.ThreadPoolExecutor(8), [self])
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(threads), [self])
         self.address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
         server.start()
         test.addCleanup(lambda: server.stop(None).wait())

@@ -107,6 +107,19 @@ with wpd.connect({self.node.address!r}) as client:
         timed_out.set()
         self.assertEqual([receipt.result(PATIENCE), receipt.result(0)], [5, 5])
 
+    def test_stop_on_error_stops_at_an_entry_that_is_not_sent(self):
+        log = self.open_log()
+        for method, bad in ("submit", bytes(2 << 20)), ("append", "text"), ("submit_batch", []):
+            with self.subTest(method), log.writer(stop_on_error=True) as writer:
+                self.assertRaises((TypeError, ValueError), getattr(writer, method), bad)
+                self.assertRaisesRegex(wpd.RefusedError, "has stopped", writer.submit, b"later")
+                self.assertRaisesRegex(wpd.RefusedError, "has stopped", writer.wait_closed)
+
+    def test_plaintext_at_a_tls_port_says_what_to_pass(self):
+        text = "not authenticated: this port requires TLS, but the client connected without it"
+        self.node.handlers[calls.HELLO] = lambda requests, context: context.abort(grpc.StatusCode.UNAUTHENTICATED, text)
+        self.assertRaisesRegex(wpd.UnavailableError, "requires TLS.*pass tls=", wpd.connect, self.node.address)
+
     def test_a_read_waits_for_an_open_transaction(self):
         def read(requests, context):
             request = next(requests)
@@ -204,6 +217,29 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
             ended = await asyncio.to_thread(self.held_call)
             break
         self.assertTrue(await asyncio.to_thread(ended.wait, PATIENCE))
+
+    async def test_followers_get_further_connections(self):
+        def follow(requests, context):
+            peers.append(context.peer())
+            yield from self.follow(requests, context)
+
+        peers = []
+        node = FakeNode(self, threads=300)
+        node.handlers[calls.READ_ENTRIES] = follow
+        async with wpd.aio.connect(node.address) as client:
+            log = await client.open_log("log")
+            readers = [log.read(follow=True) for _ in range(300)]
+            await asyncio.wait_for(asyncio.gather(*map(anext, readers)), PATIENCE)
+        self.assertEqual(sorted(map(peers.count, set(peers))), [44, 128, 128])
+        await self.client.open_log("log")  # grpc.aio must see the ends of those calls before this loop closes
+
+    async def test_stop_on_error_stops_at_an_entry_that_is_not_sent(self):
+        async with self.log.writer(stop_on_error=True) as writer:
+            with self.assertRaises(ValueError):
+                await writer.submit(bytes(2 << 20))
+            for later in writer.submit(b"later"), writer.wait_closed():
+                with self.assertRaisesRegex(wpd.RefusedError, "has stopped"):
+                    await later
 
     async def test_a_cancelled_read_can_go_on(self):
         reader = self.log.read(follow=True)

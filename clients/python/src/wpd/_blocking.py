@@ -81,8 +81,12 @@ class Writer(_Closable):
         return run(self._core.append(data, key=key, headers=headers))
 
     def submit(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> Receipt:
-        entry = encode_entry(data, key, headers)
-        return Receipt(self._queue.offer(entry) or run(self._queue.add([entry], atomic=False)))
+        try:
+            entry = encode_entry(data, key, headers)
+            return Receipt(self._queue.offer(entry) or run(self._queue.add([entry], atomic=False)))
+        except BaseException as error:
+            self._core._session.not_taken(error)
+            raise
 
     def submit_batch(self, entries: Iterable[bytes | NewEntry]) -> Receipt:
         return Receipt(run(self._core.submit_batch(entries))._place)

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Generic
 
+from . import _process
 from ._errors import Failure
 from ._method import Method, Request, Response
 from ._nodes import Nodes, Retry
@@ -29,7 +30,7 @@ class Download(Generic[Request, Response]):
         """Returns None once it is closed, or when a call ends with OK. After that, or after an error, it makes a new call."""
         while not self._closed:
             stream = self._stream
-            if stream is None:
+            if stream is None or _process.forked:  # in a fork, node() raises
                 stream = self._runtime.download(self._retry.node(), self._method, self._request())
                 self._stream = stream
                 self.responses = 0

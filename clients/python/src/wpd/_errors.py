@@ -1,5 +1,7 @@
 """The library's errors, and how they follow from a failed call."""
 
+import re
+
 from ._generated import pb
 
 
@@ -8,7 +10,7 @@ class WpdError(Exception):
 
 
 class UnavailableError(WpdError):
-    """No node has served the call within the client's timeout. The call has changed nothing."""
+    """No node has served the call within the client's timeout, or the connection is set up wrongly. The call has changed nothing."""
 
 
 class UnknownOutcomeError(WpdError):
@@ -69,6 +71,13 @@ _REFUSALS: dict[str, type[RefusedError]] = {
 _BROKEN_CODES = {"UNAVAILABLE", "UNKNOWN", "INTERNAL", "CANCELLED", "DEADLINE_EXCEEDED"}
 # gRPC has no status of its own for a call that it never sent. If these texts change, such a call counts as unknown.
 _UNSENT_PREFIXES = ("failed to connect to all addresses", "DNS resolution failed", "errors resolving")
+# What to do about a failure whose text matches. Only the text tells these causes apart, and it varies with the TLS library.
+_ADVICE = {
+    "requires TLS": "pass tls=True, or tls=wpd.TLS(ca=...)",
+    "certificate.verify.failed": "pass the authority that has signed the node's certificate as TLS.ca",
+    "hostname verification|not in peer certificate": "connect to a name that the node's certificate has, or pass it as TLS.server_name",
+    "wrong.version.number": "if the node has no TLS, leave out tls",
+}
 
 
 def refusal(reason: str, message: str) -> RefusedError:
@@ -81,7 +90,8 @@ class Failure(Exception):
     """A call that has ended with another status than OK. It never reaches the user."""
 
     def __init__(self, code: str, message: str, trailers: dict[str, str | bytes]) -> None:
-        super().__init__(message)
+        advice = [text for cause, text in _ADVICE.items() if re.search(cause, message, re.IGNORECASE)]
+        super().__init__("; ".join([message, *advice]))
         self.code = code
         self.reason = str(trailers.get("wpd-reason", "")).removeprefix("UNSPECIFIED")
         encoded = trailers.get("wpd-error-bin")
@@ -106,7 +116,7 @@ class Failure(Exception):
         """Returns the error for a failure that is final."""
         message = f"{what}: {self}"
         if not self.reason:
-            return WpdError(f"{message} (gRPC status {self.code})")
+            return UnavailableError(f"{message} (gRPC status {self.code})")
         if self.reason == "DATA_LOSS":
             loss = DataLossError(message)
             loss.from_lsn = self.detail.from_

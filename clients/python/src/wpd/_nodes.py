@@ -1,6 +1,7 @@
 """The connections of a client, and the repetition of calls at the next node."""
 
 import contextlib
+import functools
 import logging
 import random
 import re
@@ -11,6 +12,7 @@ from typing import TypeVar
 import grpc
 
 from . import _checks as check
+from . import _process
 from ._errors import DeletedError, Failure, NotFoundError, UnavailableError, WpdError, refusal, unknown_outcome
 from ._generated import calls, pb
 from ._method import Method, Request, Response
@@ -68,6 +70,7 @@ class Nodes:
     """All calls go to one node, until one of them breaks there."""
 
     def __init__(self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, tls: bool | TLS, timeout: float) -> None:
+        _process.begin()
         self.runtime = runtime
         self.timeout = check.seconds("timeout", timeout)
         parsed = _parse_addresses(addresses)
@@ -78,15 +81,15 @@ class Nodes:
                 raise ValueError("token must be one word of printable ASCII")
             metadata = (("authorization", f"Bearer {token}"),)
         if tls is False:
-            channels = [runtime.grpc.insecure_channel(f"dns:///{address}", _CHANNEL_OPTIONS) for address in parsed]
+            dial = functools.partial(runtime.grpc.insecure_channel, options=_CHANNEL_OPTIONS)
         else:
             settings = TLS() if tls is True else check.instance("tls", tls, TLS)
             credentials = _credentials(settings)
             options: list[tuple[str, object]] = [*_CHANNEL_OPTIONS]
             if settings.server_name is not None:
                 options.append(("grpc.ssl_target_name_override", check.text("TLS.server_name", settings.server_name, 255)))
-            channels = [runtime.grpc.secure_channel(f"dns:///{address}", credentials, options) for address in parsed]
-        self._all = [Node(address, channel, metadata) for address, channel in zip(parsed, channels, strict=True)]
+            dial = functools.partial(runtime.grpc.secure_channel, credentials=credentials, options=options)
+        self._all = [Node(address, dial, metadata) for address in parsed]
         self._current = 0
         self.closed = False
         self.closing = runtime.event()
@@ -131,9 +134,12 @@ class Nodes:
 
     async def close(self) -> None:
         self.closed = True
+        if _process.forked:
+            return
         self.closing.set()
         for node in self._all:
-            await self.runtime.close(node)
+            for connection in node.connections:
+                await self.runtime.close(connection)
 
 
 class Retry:
@@ -153,6 +159,8 @@ class Retry:
 
     def node(self) -> Node:
         """Returns the node for the next attempt."""
+        if _process.forked:
+            raise _process.fork_error()
         if self._nodes.closed:
             raise self._verdict(refusal("CLOSED", f"{self._what}: the client is closed"))
         self._node = self._nodes.current

@@ -20,7 +20,7 @@ _CERTAIN_REASONS = ("FENCED", "DELETED", "NOT_FOUND", "UNKNOWN_PRODUCER")
 class Batch:
     """Entries that are stored together. Once done is set, it has an LSN, an error, or pieces that have taken its place."""
 
-    __slots__ = ("atomic", "cost", "done", "entries", "error", "lsn", "pieces", "reported", "sequence")
+    __slots__ = ("atomic", "cost", "count", "done", "entries", "error", "lsn", "pieces", "reported", "sequence")
 
     def __init__(self, entries: list[bytes], done: Event, *, atomic: bool = False) -> None:
         self.entries = entries
@@ -30,6 +30,7 @@ class Batch:
         self.done = done
         self.lsn = 0
         self.error: WpdError | None = None
+        self.count = 0  # of its entries, once it has an error
         self.reported = False  # the user has got the error
         self.pieces: list[Batch] = []
 
@@ -145,13 +146,23 @@ class Queue:
         if self._sender and self._sent < min(len(self._batches), UNANSWERED_MAX):
             self._sender.set()
 
-    async def flush(self) -> None:
-        """Waits for the verdicts of all batches so far, and raises the first error that the user has not got."""
+    async def drain(self, timeout: float | None = None) -> bool:
+        """Waits for the verdicts of all batches so far. Returns False if the timeout has passed first."""
         with self._lock:
             last = self._batches[-1] if self._batches else None
             self._wake_sender_locked()
-        if last:
-            await last.wait()
+        return last is None or await last.wait(timeout)
+
+    def unconfirmed(self) -> tuple[int, WpdError | None]:
+        """Counts the entries that have no verdict, or an error that the user has not got. It returns the first such error too."""
+        with self._lock:
+            failed = [batch for batch in self._failed if not batch.reported]
+            count = sum(batch.count for batch in failed) + sum(len(batch.entries) for batch in self._batches)
+        return count, failed[0].error if failed else None
+
+    async def flush(self) -> None:
+        """Drains the queue, and raises the first error that the user has not got."""
+        await self.drain()
         with self._lock:
             failed = self._failed
             self._failed = []
@@ -203,11 +214,12 @@ class Queue:
     def _decide_locked(self, batch: Batch, lsn: int, error: WpdError | None) -> None:
         batch.lsn = lsn
         batch.error = error
-        batch.entries = []  # receipts keep the batch
         if error:
+            batch.count = len(batch.entries)
             while self._failed and self._failed[-1].reported:
                 self._failed.pop()
             self._failed.append(batch)
+        batch.entries = []  # receipts keep the batch
         self._cost -= batch.cost
         batch.done.set()
         self._wake_waiting_locked()
@@ -235,7 +247,7 @@ class Queue:
                 refused.done.set()
                 self._batches += refused.pieces + later
             elif stop:
-                stopped = refusal("STOPPED", f"the writer has stopped at an earlier entry: {error}")
+                stopped = _stopped_at(error)
                 self._refuse_new_locked(stopped)
                 self._stop = error
                 self._decide_locked(refused, 0, error)
@@ -249,6 +261,20 @@ class Queue:
     def stopped(self) -> WpdError | None:
         """The refusal at which the queue has stopped, once the batches before it have their answers."""
         return None if self._batches else self._stop
+
+    def stop(self, cause: BaseException) -> None:
+        """Stops at an entry that was never added, unless the queue takes no entries anyway."""
+        with self._lock:
+            if not self._refusal:
+                self._stop = _stopped_at(cause)
+                self._refuse_new_locked(self._stop)
+
+    def disown(self, error: WpdError) -> None:
+        """Ends the copy of the queue in a forked process. The parent sends the entries, and gets their errors."""
+        self._lock = threading.Lock()  # a thread of the parent may have held it
+        self.refuse_new(error)
+        self.end(unknown_outcome(error))
+        self._failed = []
 
     def refuse_new(self, error: WpdError) -> None:
         with self._lock:
@@ -291,6 +317,10 @@ class Queue:
                 elif self._may_be_stored(batch, failure):
                     verdict = unknown_outcome(error)
                 self._decide_locked(batch, 0, verdict)
+
+
+def _stopped_at(cause: BaseException) -> WpdError:
+    return refusal("STOPPED", f"the writer has stopped at an earlier entry: {str(cause) or type(cause).__name__}")
 
 
 def _lsn_lost(cause: str) -> UnknownOutcomeError:

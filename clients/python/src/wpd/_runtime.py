@@ -13,27 +13,46 @@ import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 import grpc
 
+from . import _process
 from ._errors import Failure
 from ._method import Method, Request, Response
 
 _STATUS_SECONDS = 1
 _CLOSE_SECONDS = 1
 _WAKE_SECONDS = 0.25
+_STREAMS_MAX = 128  # on one connection; a node allows 256 by default, and counts an ended one a little longer
 
 T = TypeVar("T")
 Closable = TypeVar("Closable", bound=contextlib.AbstractAsyncContextManager[Any])
 
 
-@dataclass
+class Connection:
+    def __init__(self, channel: Any) -> None:
+        self.channel = channel
+        self.streams: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()  # of readers and writers
+        self.short_calls: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()  # only with asyncio
+        _process.connections.add(self)
+
+
 class Node:
-    address: str
-    channel: Any
-    metadata: tuple[tuple[str, str], ...]
+    def __init__(self, address: str, dial: Callable[[str], Any], metadata: tuple[tuple[str, str], ...]) -> None:
+        self.address = address
+        self.metadata = metadata
+        self.connections: list[Connection] = []
+        self._dial = dial
+
+    def connection(self) -> Connection:
+        """Returns a connection that has room for a further stream."""
+        for connection in self.connections:
+            if len(connection.streams) < _STREAMS_MAX:
+                return connection
+        connection = Connection(self._dial(f"dns:///{self.address}"))
+        self.connections.append(connection)
+        return connection
 
 
 class Event(ABC):
@@ -51,6 +70,11 @@ class Event(ABC):
 class Stream(ABC, Generic[Response]):
     """The responses of a call. The caller must close it, which cancels the call."""
 
+    def __init__(self, call: Any, calls: "weakref.WeakSet[Stream[Any]]") -> None:
+        self._call = call
+        self._calls = calls
+        calls.add(self)
+
     @abstractmethod
     async def receive(self) -> Response | None:
         """Returns None once the call has ended with OK, and raises Failure after any other end."""
@@ -58,8 +82,10 @@ class Stream(ABC, Generic[Response]):
     @abstractmethod
     async def trailers(self) -> dict[str, str | bytes]: ...
 
-    @abstractmethod
-    def close(self) -> None: ...
+    def close(self) -> None:
+        self._calls.discard(self)
+        if not _process.forked:
+            self._call.cancel()
 
 
 class Runtime(ABC):
@@ -90,7 +116,7 @@ class Runtime(ABC):
         """Runs work in the background. The caller must keep the result until the work has ended."""
 
     @abstractmethod
-    async def close(self, node: Node) -> None: ...
+    async def close(self, connection: Connection) -> None: ...
 
     @abstractmethod
     async def let_others_run(self) -> None: ...
@@ -188,9 +214,6 @@ class _ThreadEvent(Event):
 
 
 class _BlockingStream(Stream[Response]):
-    def __init__(self, call: Any) -> None:
-        self._call = call
-
     async def receive(self) -> Response | None:
         try:
             return next(self._call, None)
@@ -199,9 +222,6 @@ class _BlockingStream(Stream[Response]):
 
     async def trailers(self) -> dict[str, str | bytes]:
         return dict(self._call.trailing_metadata() or ())
-
-    def close(self) -> None:
-        self._call.cancel()
 
 
 class Blocking(Runtime):
@@ -212,7 +232,7 @@ class Blocking(Runtime):
         self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
     ) -> Response:
         try:
-            response: Response = _stub(node.channel.unary_unary, method)(
+            response: Response = _stub(node.connection().channel.unary_unary, method)(
                 request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait
             )
         except grpc.RpcError as error:
@@ -220,7 +240,8 @@ class Blocking(Runtime):
         return response
 
     def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
-        return _BlockingStream(_stub(node.channel.unary_stream, method)(request, metadata=node.metadata))
+        connection = node.connection()
+        return _BlockingStream(_stub(connection.channel.unary_stream, method)(request, metadata=node.metadata), connection.streams)
 
     async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
         outbox: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
@@ -230,7 +251,7 @@ class Blocking(Runtime):
             wanted.put(True)
             return outbox.get()
 
-        call = _stub(node.channel.stream_unary, method).future(iter(take, None), metadata=node.metadata)
+        call = _stub(node.connection().channel.stream_unary, method).future(iter(take, None), metadata=node.metadata)
         call.add_done_callback(lambda _: wanted.put(True))
         try:
             async for request in requests:
@@ -248,21 +269,22 @@ class Blocking(Runtime):
         return response
 
     def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
-        stub = node.channel.stream_stream(method.path, None, method.response.FromString)
-        return _BlockingStream(stub(iterate(requests), metadata=node.metadata))
+        connection = node.connection()
+        stub = connection.channel.stream_stream(method.path, None, method.response.FromString)
+        return _BlockingStream(stub(iterate(requests), metadata=node.metadata), connection.streams)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> object:
         thread = threading.Thread(target=run, args=[work], name="wpd", daemon=True)
         thread.start()
         return thread
 
-    async def close(self, node: Node) -> None:
+    async def close(self, connection: Connection) -> None:
         # If Ctrl-C has interrupted the start of a call, gRPC waits for that call for ever.
-        closer = threading.Thread(target=node.channel.close, name="wpd", daemon=True)
+        closer = threading.Thread(target=connection.channel.close, name="wpd", daemon=True)
         try:
             closer.start()
         except RuntimeError:  # Python starts no threads during its exit
-            node.channel.close()
+            connection.channel.close()
         else:
             closer.join(_CLOSE_SECONDS)
 
@@ -297,14 +319,12 @@ def _may_be_failed_write(failure: Failure) -> bool:
 
 
 class _AsyncStream(Stream[Response]):
-    def __init__(self, call: Any, calls: "weakref.WeakSet[_AsyncStream[Any]]") -> None:
-        self._call = call
-        self._calls = calls
+    def __init__(self, call: Any, calls: "weakref.WeakSet[Stream[Any]]") -> None:
+        super().__init__(call, calls)
         self._cancelled = False
         self._status: Failure | None = None
         self._status_seen: Event | None = None
         self.sender: asyncio.Task[None] | None = None
-        calls.add(self)
 
     async def outcome(self, operation: Any) -> Any:
         """Awaits an operation of the call."""
@@ -361,8 +381,7 @@ class _AsyncStream(Stream[Response]):
 
     def close(self) -> None:
         self._cancelled = True
-        self._calls.discard(self)
-        self._call.cancel()
+        super().close()
         if self.sender:
             self.sender.cancel()
 
@@ -371,31 +390,32 @@ class Asyncio(Runtime):
     grpc = grpc.aio
     event = _AsyncEvent
 
-    def __init__(self) -> None:
-        self._calls: weakref.WeakSet[_AsyncStream[Any]] = weakref.WeakSet()
-
     async def unary(
         self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
     ) -> Response:
-        call = _stub(node.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait)
-        with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
+        connection = node.connection()
+        call = _stub(connection.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait)
+        with contextlib.closing(_AsyncStream[Response](call, connection.short_calls)) as stream:
             response: Response = await stream.outcome(call)
         return response
 
     def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
-        return _AsyncStream(_stub(node.channel.unary_stream, method)(request, metadata=node.metadata), self._calls)
+        connection = node.connection()
+        return _AsyncStream(_stub(connection.channel.unary_stream, method)(request, metadata=node.metadata), connection.streams)
 
     async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
-        call = _stub(node.channel.stream_unary, method)(metadata=node.metadata)
-        with contextlib.closing(_AsyncStream[Response](call, self._calls)) as stream:
+        connection = node.connection()
+        call = _stub(connection.channel.stream_unary, method)(metadata=node.metadata)
+        with contextlib.closing(_AsyncStream[Response](call, connection.short_calls)) as stream:
             stream.watch_status()
             await stream.outcome(stream.send_all(requests))
             response: Response = await stream.outcome(call)
         return response
 
     def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
-        call = node.channel.stream_stream(method.path, None, method.response.FromString)(metadata=node.metadata)
-        stream: _AsyncStream[Response] = _AsyncStream(call, self._calls)
+        connection = node.connection()
+        call = connection.channel.stream_stream(method.path, None, method.response.FromString)(metadata=node.metadata)
+        stream: _AsyncStream[Response] = _AsyncStream(call, connection.streams)
         stream.watch_status()
         stream.sender = asyncio.create_task(stream.send_all(requests))
         return stream
@@ -403,10 +423,10 @@ class Asyncio(Runtime):
     def spawn(self, work: Coroutine[Any, Any, None]) -> object:
         return asyncio.create_task(work)
 
-    async def close(self, node: Node) -> None:
-        for call in list(self._calls):
+    async def close(self, connection: Connection) -> None:
+        for call in [*connection.streams, *connection.short_calls]:
             call.close()
-        await node.channel.close()
+        await connection.channel.close()
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)

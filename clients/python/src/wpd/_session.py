@@ -1,14 +1,18 @@
 """Sends a writer's queue over one stream after another. docs/use/grpc.md describes the protocol."""
 
+import asyncio
 import contextlib
+import sys
+import time
 from collections.abc import AsyncIterator
 
+from . import _process
 from . import _producers as producers
 from ._errors import DeletedError, Failure, WpdError, refusal
 from ._generated import calls, pb
 from ._nodes import Nodes, Retry, logger
 from ._queue import Queue
-from ._runtime import Node
+from ._runtime import Blocking, Node, is_interrupt, run
 
 _REFUSAL_REASONS = ("TAIL", "LIMIT", "INVALID")
 _CLEANUP_SECONDS = 2
@@ -62,6 +66,7 @@ class Session:
             opening.producer = producers.temporary_name()
         self._link: _Link | None = None
         self._closing = False
+        self._may_drain = isinstance(nodes.runtime, Blocking)  # at the exit, an event loop runs no more
         self.exclusive = opening.term > 0
         self.ended = nodes.runtime.event()
         self.error: WpdError | None = None  # what has ended it, unless close() has
@@ -70,6 +75,7 @@ class Session:
         retry = Retry(self._nodes, self._what)
         link, opened = await retry.repeat(self._connect)
         self._task = self._nodes.runtime.spawn(self._run(link, retry))
+        _process.sessions.add(self)
         return opened
 
     async def _connect(self, node: Node) -> tuple[_Link, pb.StreamOpened]:
@@ -98,14 +104,19 @@ class Session:
     async def _run(self, link: _Link | None, retry: Retry) -> None:
         error: WpdError = refusal("CLOSED", f"{self._what}: the writer is closed")
         failure = None
+        cancelled = False
         try:
             while not self._closing and not self._queue.stopped:
                 failure = None
                 failure = await self._serve(link, retry)
                 link = None
-                if failure and not self._closing:
+                if failure and not self._closing and not self._queue.stopped:
                     await self._recover(failure, retry)
             self.error = self._queue.stopped
+        except asyncio.CancelledError:  # the event loop ends
+            cancelled = True
+            error = refusal("CLOSED", f"{self._what}: the event loop has ended")
+            raise
         except WpdError as caught:
             error = caught
             self.error = caught
@@ -116,6 +127,8 @@ class Session:
         finally:
             self._queue.end(error, failure)
             self.ended.set()
+            if cancelled:
+                self.report_unconfirmed()
 
     async def _serve(self, link: _Link | None, retry: Retry) -> Failure | None:
         """Passes a stream's answers to the queue, until the stream fails or the queue has stopped."""
@@ -148,8 +161,38 @@ class Session:
         else:
             await retry.failed(failure, patient=self._queue.idle)
 
+    def not_taken(self, cause: BaseException) -> None:
+        """Handles an entry that has failed before the queue took it."""
+        if self._stop_on_error:
+            self._queue.stop(cause)
+            if self._queue.stopped and self._link:  # no answer will wake _serve
+                self._link.close()
+
+    def drain(self, exit_start: float) -> None:
+        """Waits for the entries at the program's exit, unless Ctrl-C has caused that. After one timeout it waits no more."""
+        if self._may_drain and not is_interrupt(getattr(sys, "last_value", None)):
+            self._may_drain = False  # also after Ctrl-C during the wait
+            self._may_drain = run(self._queue.drain(exit_start + self._nodes.timeout - time.monotonic()))
+
+    def report_unconfirmed(self) -> None:
+        """Tells of entries whose errors no call can raise any more. It bypasses logging, which may be silenced or shut down."""
+        _process.sessions.discard(self)
+        count, error = self._queue.unconfirmed()
+        if count:
+            cause = error or f"{self._what}: the program has ended"
+            print(f"wpd: a writer was not closed, and {count} of its entries were not confirmed: {cause}", file=sys.stderr)
+
+    def disown(self, error: WpdError) -> None:
+        """Ends the copy of the session in a forked process, without a call."""
+        self._closing = True
+        self._link = None
+        self._queue.disown(error)
+        self.error = error
+        self.ended.set()
+
     async def close(self) -> None:
         """Ends the stream at once. The batches that it has not answered are then unknown."""
+        _process.sessions.discard(self)
         already_closing = self._closing
         self._closing = True
         if self._link:

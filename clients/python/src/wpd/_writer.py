@@ -45,18 +45,30 @@ class Writer:
 
     async def append(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> int:
         """Returns the entry's LSN once it is durable. A cancellation does not withdraw an entry that the buffer has taken."""
-        entry = encode_entry(data, key, headers)
-        batch, index = self._queue.offer(entry) or await self._queue.add([entry], atomic=False)
+        try:
+            entry = encode_entry(data, key, headers)
+            batch, index = self._queue.offer(entry) or await self._queue.add([entry], atomic=False)
+        except BaseException as error:
+            self._session.not_taken(error)
+            raise
         return await batch.lsn_at(index)
 
     async def submit(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> Receipt:
         """Is like append, but waits only for room in the buffer."""
-        entry = encode_entry(data, key, headers)
-        return Receipt(self._queue.offer(entry) or await self._add([entry], atomic=False))
+        try:
+            entry = encode_entry(data, key, headers)
+            return Receipt(self._queue.offer(entry) or await self._add([entry], atomic=False))
+        except BaseException as error:
+            self._session.not_taken(error)
+            raise
 
     async def submit_batch(self, entries: Iterable[bytes | NewEntry]) -> Receipt:
         """Submits up to 1,000 entries and 1 MiB, which are stored together or not at all. The receipt has the first LSN."""
-        return Receipt(await self._add(encode_entries(entries), atomic=True))
+        try:
+            return Receipt(await self._add(encode_entries(entries), atomic=True))
+        except BaseException as error:
+            self._session.not_taken(error)
+            raise
 
     async def _add(self, entries: list[bytes], *, atomic: bool) -> tuple[Batch, int]:
         completes_batch = atomic or self._queue.has_open_batch

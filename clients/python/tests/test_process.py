@@ -1,0 +1,115 @@
+"""Programs that exit without closing their writers, and programs that fork."""
+
+import os
+import subprocess
+import sys
+import unittest
+
+import grpc
+from support import PATIENCE, SOURCE, FakeNode, abort, calls, ending_of, page, pb
+
+OPENED = pb.AppendStreamResponse(opened=pb.StreamOpened(log_id=7, resume="resume"))
+
+SUBMIT = """
+writer = wpd.connect(address, timeout=timeout).open_log("log").writer()
+for _ in range(1000):
+    writer.submit(b"x")
+"""
+
+SUBMIT_AIO = """
+async def main():
+    client = await wpd.aio.connect(address)
+    writer = await (await client.open_log("log")).writer()
+    for _ in range(1000):
+        await writer.submit(b"x")
+"""
+
+FORK = """
+with wpd.connect(address) as client:
+    log = client.open_log("log")
+    writer = log.writer()
+    reader = log.read(follow=True)
+    next(reader)
+    receipt = writer.submit(b"x")
+    if os.fork() == 0:
+        signal.alarm(30)
+        for call in lambda: wpd.connect(address), log.tail, lambda: writer.submit(b"x"), writer.wait_closed, lambda: next(reader):
+            try:
+                call()
+            except wpd.RefusedError as error:
+                print("spawn" in str(error))
+        sys.exit()
+    print(os.wait()[1], receipt.result(), writer.append(b"x"))
+"""
+
+
+class ProcessTest(unittest.TestCase):
+    def setUp(self):
+        self.node = FakeNode(self)
+        self.node.handlers[calls.APPEND_STREAM] = self.store
+        self.node.handlers[calls.DELETE_PRODUCER] = lambda requests, context: [pb.DeleteProducerResponse()]
+        self.stored = 0
+
+    def store(self, requests, context):
+        next(requests)
+        yield OPENED
+        for request in requests:
+            self.stored += len(request.batch.entries)
+            yield pb.AppendStreamResponse(appended=pb.StreamAppended(sequence=request.batch.sequence, from_lsn=request.batch.sequence))
+
+    def never_answer(self, requests, context):
+        yield OPENED
+        ending_of(context).wait(PATIENCE)
+
+    def run_program(self, body, timeout=PATIENCE):
+        program = f"import asyncio, os, signal, sys, wpd\naddress = {self.node.address!r}\ntimeout = {timeout}\n{body}"
+        environment = os.environ | {"PYTHONPATH": str(SOURCE)}
+        return subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=PATIENCE / 2)
+
+    def test_the_exit_flushes_through_a_broken_stream(self):
+        def break_once(requests, context):
+            self.node.handlers[calls.APPEND_STREAM] = self.store
+            next(requests)
+            yield OPENED
+            next(requests)
+            abort(context, grpc.StatusCode.UNAVAILABLE, "", retry_micros=200_000)
+
+        self.node.handlers[calls.APPEND_STREAM] = break_once
+        result = self.run_program(SUBMIT)
+        self.assertEqual((result.returncode, self.stored), (0, 1000))
+        self.assertNotIn("not confirmed", result.stderr)
+        self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 2)
+
+    def test_the_exit_counts_unconfirmed_entries(self):
+        self.node.handlers[calls.APPEND_STREAM] = self.never_answer
+        for name, body, timeout in [
+            ("timeout", SUBMIT, 2),
+            ("Ctrl-C", SUBMIT + "raise KeyboardInterrupt", PATIENCE),
+            ("the loop ends", SUBMIT_AIO + "asyncio.run(main())", PATIENCE),
+            ("the loop stops", SUBMIT_AIO + "asyncio.new_event_loop().run_until_complete(main())", PATIENCE),
+        ]:
+            with self.subTest(name):
+                stderr = self.run_program(body, timeout).stderr
+                self.assertEqual(stderr.count("1000 of its entries were not confirmed"), 1, stderr)
+
+    def test_the_exit_reports_a_refusal(self):
+        def fence(requests, context):
+            next(requests)
+            yield OPENED
+            next(requests)
+            abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
+
+        self.node.handlers[calls.APPEND_STREAM] = fence
+        result = self.run_program('wpd.connect(address).open_log("log").writer().submit_batch([b"x"] * 3)')
+        self.assertRegex(result.stderr, "3 of its entries were not confirmed.*FENCED")
+
+    def test_a_fork_fails_at_once_and_spares_its_parent(self):
+        def follow(requests, context):
+            yield page(1, next_lsn=2)
+            ending_of(context).wait(PATIENCE)
+
+        self.node.handlers[calls.READ_ENTRIES] = follow
+        result = self.run_program(FORK)
+        self.assertEqual(result.stdout.split(), ["True"] * 5 + ["0", "1", "2"], result.stderr)
+        self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 1, "the parent's stream broke")
+        self.assertEqual(self.node.paths.count(calls.DELETE_PRODUCER.path), 1)
