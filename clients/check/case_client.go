@@ -184,6 +184,9 @@ func connectSecurely(t *trial) {
 	for _, tls := range []any{true, fields{"ca": string(stranger.Cert)}, fields{"ca": ca, "serverName": "other." + otherHost}} {
 		_, failure = reach(fields{"token": token, "tls": tls, "timeoutMs": shortTimeoutMs})
 		t.wantError(failure, "UnavailableError")
+		require.Regexp(t, `(?i)tls[.(](ca|server_?name)`, failure.Message, "the option that would be right")
 	}
+	_, failure = reach(fields{"token": token, "timeoutMs": shortTimeoutMs})
+	require.Contains(t, t.wantError(failure, "UnavailableError").Message, "requires TLS")
 	t.wantStored(stored, "a")
 }
