@@ -35,6 +35,9 @@ type PrefixPage struct {
 	// CaughtUp is set in one page of a reader. The reader has then returned all entries that were in the bucket when it
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
+	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
+	// A table that was built from such a log may keep deleted keys, and must be built anew.
+	MissedDeletions []string
 }
 
 // PrefixLossError reports that entries of one log under a prefix are lost. It also matches *DataLossError.
@@ -110,7 +113,7 @@ func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 			entries = append(entries, PrefixEntry{Entry: entry, Log: run.Name, LogID: run.Log})
 		}
 	}
-	return PrefixPage{Entries: entries, Position: page.Position, CaughtUp: page.CaughtUp}, nil
+	return PrefixPage{Entries: entries, Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}, nil
 }
 
 // Position returns the position of the last page or *PrefixLossError. Before the first, it is where the read starts.

@@ -67,6 +67,34 @@ func TestPrefixReadFindsEntriesThatOnlyABaseHas(t *testing.T) {
 	})
 }
 
+func TestPrefixReadWarnsOfMissedDeletions(t *testing.T) {
+	inCleaning(t, trashCycle, func(c *cleaning) {
+		t := c.T
+		missed := func(from string) (logs []string) {
+			r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: from})
+			require.NoError(t, err)
+			defer r.Close()
+			for page := (wpd.PrefixPage{}); !page.CaughtUp; {
+				page, err = r.Next(t.Context())
+				require.NoError(t, err)
+				logs = append(logs, page.MissedDeletions...)
+			}
+			return logs
+		}
+		l := c.create("p/table", api.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin, TombstoneAge: time.Second}})
+		l.put("a", "1", "b", "1")
+		_, position := prefixLSNs(t, c.node.Client(), "")
+		l.put("a", "")
+		c.gc()
+		require.Empty(t, missed(position), "the tombstone is still there")
+		time.Sleep(time.Minute)
+		l.put("b", "2")
+		c.gc()
+		require.Equal(t, []string{"p/table"}, missed(position))
+		require.Empty(t, missed(""))
+	})
+}
+
 func TestPrefixReadThroughTrimsForksAndTheTrash(t *testing.T) {
 	inCleaning(t, trashCycle, func(c *cleaning) {
 		t := c.T

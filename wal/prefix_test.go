@@ -346,10 +346,15 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 func TestPrefixReadRefusesAPositionFromTheFuture(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
 		scope := prefixread.Scope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
-		from := scope.Encode(prefixread.Position{From: prefixread.Point{Epoch: 99}})
-		_, err := engine.Of(g.node("a").Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: from}, 1)
-		require.ErrorIs(g, err, api.ErrInvalid)
-		require.ErrorContains(g, err, "beyond what the cluster holds")
+		open := g.chains("a")[0].Epoch
+		for _, point := range []prefixread.Point{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []prefixread.ChainEnd{{Epoch: open, N: 3}}}} {
+			for _, m := range g.alive() {
+				from := scope.Encode(prefixread.Position{From: point})
+				_, err := engine.Of(m.Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: from}, 1)
+				require.ErrorIs(g, err, api.ErrInvalid)
+				require.ErrorContains(g, err, "beyond what the cluster holds")
+			}
+		}
 	})
 }
 

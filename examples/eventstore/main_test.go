@@ -140,6 +140,14 @@ func TestClosedAccountIsDeletedAndOpenedAgain(t *testing.T) {
 	})
 }
 
+func TestNewestLogOfANameCounts(t *testing.T) {
+	m := &model{Accounts: map[wpd.LogID]account{}}
+	for id := range wpd.LogID(20) { // each is a restore of the one before, with one more deposit
+		m.Accounts[id] = account{Name: "alice", Balance: int64(id)}
+	}
+	require.Equal(t, map[string]int64{"alice": 19}, m.balances())
+}
+
 func TestRefusedCommands(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.do("open alice", "open bob", "deposit alice 10")

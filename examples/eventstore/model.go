@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -76,9 +78,12 @@ func (m *model) apply(page wpd.PrefixPage) error {
 // balances returns those of the open accounts. Their sum is off while only one half of a transfer has arrived.
 func (m *model) balances() map[string]int64 {
 	balances := make(map[string]int64)
-	for _, a := range m.Accounts {
-		if !a.Closed {
-			balances[a.Name] = a.Balance
+	// The newest log of a name counts. One that was restored from the trash has a new id, and all events again.
+	for _, id := range slices.Sorted(maps.Keys(m.Accounts)) {
+		a := m.Accounts[id]
+		balances[a.Name] = a.Balance
+		if a.Closed {
+			delete(balances, a.Name)
 		}
 	}
 	return balances

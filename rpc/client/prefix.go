@@ -197,7 +197,7 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.Page, erro
 		st.Release()
 		return prefixread.Page{}, protocolErrorf("a page of a prefix has no position")
 	}
-	page := prefixread.Page{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp}
+	page := prefixread.Page{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
 	for _, log := range m.GetLogs() {
 		run := prefixread.Run{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
 		for i, e := range log.GetEntries() {
@@ -221,6 +221,9 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 	again, err = st.pool.streamEnded(call.used, call.err)
 	loss, lost := errors.AsType[*api.DataLossError](err)
 	details := detailsOf(call.err)
+	if details.GetWhat() == prefixread.LossIsNext {
+		return true, nil
+	}
 	if !lost || details.GetResume() == "" {
 		return again, err
 	}

@@ -33,7 +33,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		page := prefixread.Page{Position: source.Position()}
 		sentEntries := false
 		for {
-			sentEntries = sentEntries || len(page.Runs) > 0
+			sentEntries = sentEntries || len(page.Runs) > 0 || len(page.MissedDeletions) > 0
 			if err := x.s.sendPage(stream, prefixPageTo(page, convert), source.Release); err != nil {
 				return err
 			}
@@ -56,7 +56,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 
 // errLossIsNext takes the place of a loss in a call that has sent entries. Some gRPC libraries drop unread responses when
 // an error arrives, and a client that went on behind the loss would skip their entries.
-var errLossIsNext = &api.BusyError{What: "lost entries come next; call again from the last position to learn which"}
+var errLossIsNext = &api.BusyError{What: prefixread.LossIsNext}
 
 // prefixLoss gives rpc.ToError the details of a loss.
 type prefixLoss struct{ *prefixread.LossError }
@@ -65,7 +65,7 @@ func (e prefixLoss) LogName() string { return e.Name }
 func (e prefixLoss) Resume() string  { return e.Position }
 
 func prefixPageTo(page prefixread.Page, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
-	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp}
+	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}
 	for _, run := range page.Runs {
 		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
@@ -162,6 +163,27 @@ func TestFollowPrefix(t *testing.T) {
 
 		require.Contains(t, w.Fails(exit.Unknown, "read", "--prefix", "account/", "--follow", "--timeout", "5s"), "printed 3 entries")
 		w.Fails(exit.Unavailable, "read", "--prefix", "account/", "--follow", "--timeout", "5s", "--from", "tail")
+	})
+}
+
+func TestReadPrefixWarnsOfMissedDeletions(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		put := func(line string) {
+			w.OK("append", "account/1", "--key-separator", "=", clitest.InputFile(t, line))
+			w.OK("gc", "run", "--wait")
+		}
+		w.OK("log", "create", "account/1", "--compact", "--tombstone-age", "1s", "--compact-dirty-ratio", "0.01")
+		put("a=1\nb=1\n")
+		_, _, stderr := readPrefix(w)
+		w.OK("append", "account/1", "--key", "a", "--tombstone")
+		put("b=2\n")
+		time.Sleep(time.Minute)
+		put("b=3\n")
+
+		code, stdout, stderr := readPrefix(w, "--from", saidPosition(t, stderr), "-o", "json")
+		require.Zero(t, code, stderr)
+		require.Contains(t, stderr, "may have missed deletions in log account/1")
+		require.Contains(t, stdout, `"missed_deletions":["account/1"]`)
 	})
 }
 

@@ -34,7 +34,7 @@ var notWithPrefix = []struct{ flag, why string }{
 	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
 	{"linearizable", "a read of a prefix has what was in the bucket when it began, and a journal log's entries get there later"},
 	{"max-lag", "a read of a prefix has what was in the bucket when it began, at any node"},
-	{"strict", "a read of a prefix does not learn of open transactions or expired tombstones"},
+	{"strict", "a read of a prefix only warns of expired tombstones, and does not report open transactions"},
 	{"cursor", ownPosition},
 	{"exec", ownPosition},
 	{"batch", ownPosition},

@@ -71,6 +71,8 @@ type nodePrefix struct {
 
 	printed     jsonlines.PrefixPosition // the last position on stdout
 	printedTime time.Time
+
+	missedDeletions []string // since then
 }
 
 func (p *nodePrefix) read(ctx context.Context, take func(page) error) error {
@@ -105,6 +107,12 @@ func (p *nodePrefix) readPages(ctx context.Context, take func(page) error) error
 // passPage writes the entries of a page, up to the limit, and then its position.
 func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take func(page) error) error {
 	out, s := p.out, p.out.options
+	for _, log := range next.MissedDeletions {
+		out.progress.Clear()
+		fmt.Fprintf(out.streams.Err, "warning: the read may have missed deletions in log %s, whose tombstones have expired; "+
+			"build its table anew from the earliest entry\n", log)
+	}
+	p.missedDeletions = append(p.missedDeletions, next.MissedDeletions...)
 	for _, e := range next.Entries {
 		if out.limited() {
 			return nil
@@ -119,7 +127,7 @@ func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take fun
 	if s.Filter != nil {
 		out.warnings = s.Filter.Warnings()
 	}
-	if len(next.Entries) > 0 || next.CaughtUp || time.Since(p.printedTime) >= idlePositionEvery {
+	if hasNews := len(next.Entries) > 0 || len(next.MissedDeletions) > 0 || next.CaughtUp; hasNews || time.Since(p.printedTime) >= idlePositionEvery {
 		if err := p.printPosition(); err != nil {
 			return err
 		}
@@ -198,8 +206,10 @@ func (p *nodePrefix) printsPositions() bool {
 
 // printPosition writes the position through the buffer of the entries, so it cannot reach stdout before them.
 func (p *nodePrefix) printPosition() error {
-	position := jsonlines.PrefixPosition{Position: p.out.position, CaughtUp: p.caughtUp}
-	if !p.printsPositions() || position == p.printed {
+	position := jsonlines.PrefixPosition{Position: p.out.position, CaughtUp: p.caughtUp, MissedDeletions: p.missedDeletions}
+	p.missedDeletions = nil
+	unchanged := position.Position == p.printed.Position && position.CaughtUp == p.printed.CaughtUp && position.MissedDeletions == nil
+	if !p.printsPositions() || unchanged {
 		return nil
 	}
 	p.printed = position

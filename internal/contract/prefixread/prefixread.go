@@ -18,6 +18,10 @@ const (
 	Tail     = "tail"     // the entries that come after the start of the call
 )
 
+// LossIsNext is the What of the *api.BusyError with which a node ends a gRPC call, so that the next call reports a loss.
+// The Go client recognizes it, so it must not change.
+const LossIsNext = "lost entries come next; call again from the last position to learn which"
+
 // Request opens a Stream.
 type Request struct {
 	Prefix string // empty: all logs that are not internal
@@ -54,6 +58,8 @@ type Page struct {
 	// CaughtUp is set in one page of a stream. The reader then has all entries that were in the bucket when the stream
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
+	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
+	MissedDeletions []string
 }
 
 // Run is consecutive entries of one log.

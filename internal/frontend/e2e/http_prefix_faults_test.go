@@ -25,6 +25,7 @@ import (
 type scriptedPrefix struct {
 	data     []byte            // of each entry
 	fault    func(n int) error // what comes in place of a page; may return nil
+	missed   []string          // of the first page
 	releases atomic.Int64
 }
 
@@ -50,7 +51,11 @@ func (s *scriptedStream) Next(context.Context) (prefixread.Page, error) {
 	first := fragment.LSN(2*s.next + 1)
 	s.next++
 	run := prefixread.Run{Name: "a", Log: 1, Entries: []api.Match{{Entry: entry, LSN: first}, {Entry: entry, LSN: first + 1}}}
-	return prefixread.Page{Runs: []prefixread.Run{run}, Position: s.Position()}, nil
+	page := prefixread.Page{Runs: []prefixread.Run{run}, Position: s.Position()}
+	if first == 1 {
+		page.MissedDeletions = s.prefix.missed
+	}
+	return page, nil
 }
 
 func (s *scriptedStream) Position() string { return fmt.Sprint("p", s.next) }
@@ -99,6 +104,15 @@ func allEvents(t *testing.T, response *http.Response) (all []string, last sentEv
 		last = e
 	}
 	return all, last
+}
+
+func TestPrefixNamesMissedDeletionsOnce(t *testing.T) {
+	get := (&scriptedPrefix{fault: faultAt(3, api.ErrInvalid), missed: []string{"a"}}).serve(t)
+	for _, query := range []string{"", "follow"} {
+		text, err := io.ReadAll(get(200, query, "").Body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		require.Equal(t, 1, strings.Count(string(text), `"missed_deletions":["a"]`), string(text))
+	}
 }
 
 func TestPrefixLossOverHTTP(t *testing.T) {

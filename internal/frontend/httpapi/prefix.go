@@ -162,7 +162,7 @@ func (p *prefixRead) follow(ctx context.Context) error {
 			return causeOr(ctx, err)
 		}
 		// Appends to other logs move the position too. That can wait for the heartbeat, which keeps proxies from closing the connection.
-		if len(page.Runs) > 0 || page.CaughtUp || time.Since(sent) >= heartbeat {
+		if hasNews := len(page.Runs) > 0 || len(page.MissedDeletions) > 0 || page.CaughtUp; hasNews || time.Since(sent) >= heartbeat {
 			if err := p.sendPosition(); err != nil {
 				return err
 			}
@@ -195,6 +195,7 @@ func (p *prefixRead) writePage(ctx context.Context, page prefixread.Page) error 
 		return err
 	}
 	p.position.Position = page.Position
+	p.position.MissedDeletions = append(p.position.MissedDeletions, page.MissedDeletions...)
 	p.position.CaughtUp = p.position.CaughtUp || page.CaughtUp
 	return nil
 }
@@ -229,6 +230,7 @@ func (p *prefixRead) sendPosition() error {
 	if err := p.out.position(p.position); err != nil {
 		return err
 	}
+	p.position.MissedDeletions = nil
 	return p.out.flush()
 }
 

@@ -22,6 +22,8 @@ type PrefixEntry struct {
 type PrefixPosition struct {
 	Position string `json:"position"`
 	CaughtUp bool   `json:"caught_up"` // the read has caught up, here or earlier
+	// MissedDeletions has those of the pages since the last such line.
+	MissedDeletions []string `json:"missed_deletions,omitempty"`
 }
 
 // WriteLargeFrom is WriteLarge for a PrefixEntry.

@@ -96,9 +96,12 @@ type ReadPrefixResponse struct {
 	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
 	// Set in one response of a call: the reader now has all entries that were in the bucket when the call
 	// began, except for those from the start of a transaction that is still open.
-	CaughtUp      bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CaughtUp bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
+	// The names of logs in which compaction by key may have removed tombstones before the reader got them.
+	// A table that was built from such a log may keep deleted keys.
+	MissedDeletions []string `protobuf:"bytes,4,rep,name=missed_deletions,json=missedDeletions,proto3" json:"missed_deletions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadPrefixResponse) Reset() {
@@ -150,6 +153,13 @@ func (x *ReadPrefixResponse) GetCaughtUp() bool {
 		return x.CaughtUp
 	}
 	return false
+}
+
+func (x *ReadPrefixResponse) GetMissedDeletions() []string {
+	if x != nil {
+		return x.MissedDeletions
+	}
+	return nil
 }
 
 // PrefixEntries is consecutive entries of one log. Their LSNs have gaps where entries were trimmed,
@@ -226,11 +236,12 @@ const file_wpd_log_v1_prefix_proto_rawDesc = "" +
 	"\x11ReadPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
-	"\x06follow\x18\x03 \x01(\bR\x06follow\"|\n" +
+	"\x06follow\x18\x03 \x01(\bR\x06follow\"\xa7\x01\n" +
 	"\x12ReadPrefixResponse\x12-\n" +
 	"\x04logs\x18\x01 \x03(\v2\x19.wpd.log.v1.PrefixEntriesR\x04logs\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\tR\bposition\x12\x1b\n" +
-	"\tcaught_up\x18\x03 \x01(\bR\bcaughtUp\"e\n" +
+	"\tcaught_up\x18\x03 \x01(\bR\bcaughtUp\x12)\n" +
+	"\x10missed_deletions\x18\x04 \x03(\tR\x0fmissedDeletions\"e\n" +
 	"\rPrefixEntries\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12+\n" +

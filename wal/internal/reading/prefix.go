@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"sync"
@@ -17,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -66,6 +65,9 @@ type prefixStream struct {
 	catchingUp catchUp
 	held       map[fragment.LogID]struct{} // the logs that wait for a marker, until the stream has caught up
 
+	deletions   readopts.Deletions
+	deletionsOf fragment.LogID // the log that was read last
+
 	scan   *prefixScan // nil: to be made
 	search markerSearch
 	loader loader
@@ -106,80 +108,6 @@ func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnat
 	}
 	st.tell()
 	return st, nil
-}
-
-func (st *prefixStream) startAt(ctx context.Context, text string) (err error) {
-	if st.at, err = st.scope.Decode(text); err != nil {
-		return err
-	}
-	if st.at.Log != 0 {
-		st.inRound = true
-		st.catchingUp = resumingRound
-	}
-	if st.at.LSN != 0 {
-		st.next[st.at.Log] = st.at.LSN
-	}
-	if err := st.sync(ctx); err != nil {
-		return err
-	}
-	return cmp.Or(st.s.checkPoint(ctx, st.at.From), st.s.checkPoint(ctx, st.at.To))
-}
-
-// startAtTail also notes where each log ends. Once compaction has passed the point, nothing else tells that.
-func (st *prefixStream) startAtTail(ctx context.Context) error {
-	if err := st.sync(ctx); err != nil {
-		return err
-	}
-	scan, err := st.newScan(ctx, true)
-	if err != nil {
-		return err
-	}
-	st.at.From = scan.end
-	if !st.follow {
-		return nil
-	}
-	var logs []*fsm.Log
-	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
-		if m.ID <= scan.end.Log {
-			logs = append(logs, m)
-		}
-	})
-	var mu sync.Mutex
-	lookUps, looking := errgroup.WithContext(ctx)
-	lookUps.SetLimit(statesAtOnce)
-	for _, m := range logs {
-		lookUps.Go(func() error {
-			end, err := st.s.knownEnd(looking, m.ID, 0)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				st.next[m.ID] = visibility.Stable(end.txns, m.First, end.lsn)
-			}
-			return unlessDeleted(err)
-		})
-	}
-	if err := lookUps.Wait(); err != nil {
-		return err
-	}
-	return st.forgetGrown(ctx)
-}
-
-// forgetGrown forgets the ends that may lie after the stream's point, because their logs have grown since.
-func (st *prefixStream) forgetGrown(ctx context.Context) error {
-	scan, err := st.newScan(ctx, false)
-	if err != nil {
-		return err
-	}
-	for {
-		rows, err := scan.peek(ctx)
-		if err != nil || len(rows) == 0 {
-			return err
-		}
-		for _, r := range rows {
-			delete(st.next, r.key.Log)
-		}
-		scan.rows = nil
-	}
 }
 
 func unlessDeleted(err error) error {
@@ -238,6 +166,8 @@ type pageBuilder struct {
 	bytes int
 }
 
+func (p *pageBuilder) hasNews() bool { return len(p.Runs) > 0 || len(p.MissedDeletions) > 0 }
+
 // Next implements prefixread.Stream.
 func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
 	st.mu.Lock()
@@ -252,7 +182,7 @@ func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
 		err = st.fill(ctx, &page)
 	}
 	st.startIdleTimer()
-	if err == nil || len(page.Runs) > 0 {
+	if err == nil || page.hasNews() {
 		if ctx.Err() == nil || isLoss(err) {
 			st.pending = err
 		}
@@ -299,7 +229,7 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 			return err
 		}
 		page.CaughtUp = st.endRound()
-		if page.CaughtUp || len(page.Runs) > 0 {
+		if page.CaughtUp || page.hasNews() {
 			return nil
 		}
 		if !waits {
@@ -413,7 +343,7 @@ func (st *prefixStream) forgetDeleted() {
 }
 
 // settle waits for the markers that are due, because a transaction is acknowledged before its logs have them.
-// Like AwaitOrphans it gives up after a while, so that a read works without a majority too.
+// Like AwaitOrphans it gives up after a while, so that a coordinator that cannot work does not stop the read.
 func (st *prefixStream) settle(ctx context.Context) error {
 	if settle := st.s.settle.Load(); settle != nil {
 		waiting, cancel := context.WithTimeout(ctx, orphansWait)
@@ -431,27 +361,6 @@ func (st *prefixStream) settle(ctx context.Context) error {
 		return err
 	}
 	st.catchingUp = settledRound
-	return nil
-}
-
-// checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
-// The caller has read the chains to their ends.
-func (s *Service) checkPoint(ctx context.Context, p prefixread.Point) error {
-	known := func(m *fsm.State) bool { return p.Epoch <= m.HighestEpoch() && p.Log <= m.HighestLog() }
-	if !s.metadataShow(known) {
-		if err := s.meta.Confirm(ctx); err != nil {
-			return err
-		}
-	}
-	beyond := !s.metadataShow(known)
-	for _, end := range p.Open {
-		c, ok := s.meta.Chain(end.Epoch)
-		beyond = beyond || ok && c.State == fsm.ChainSealed && end.N > c.Seal.At
-	}
-	if beyond {
-		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
-			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.Earliest)
-	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -185,6 +186,13 @@ func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, 
 		return nil, err
 	}
 	next, seen := st.next[p.m.ID]
+	if st.deletionsOf != p.m.ID {
+		st.deletionsOf = p.m.ID
+		st.deletions = readopts.Deletions{}
+	}
+	if isNew := !seen && p.m.ID > st.at.From.Log; isNew {
+		st.deletions.Start(api.FromEarliest)
+	}
 	if !seen {
 		if next, err = st.startOf(ctx, r); err != nil || next == 0 {
 			return nil, err
@@ -239,6 +247,11 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			if !page.add(r.m, found.Matches) {
 				r.entries.Rewind(0)
 				return false, nil
+			}
+			// A stream that reads a base again is at LSN 1, although its reader has earlier values.
+			if st.deletions.Observe(max(st.next[id], 2), found.Cleaned) {
+				page.MissedDeletions = append(page.MissedDeletions, r.m.Name)
+				page.bytes += itemBytes + len(r.m.Name)
 			}
 			st.advance(id, found.Next)
 		case lost:

@@ -116,7 +116,7 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 // sync makes every later scan cover all that was in the bucket at the call.
 func (st *prefixStream) sync(ctx context.Context) error {
 	s := st.s
-	if err := s.meta.Refresh(ctx); err != nil {
+	if err := s.meta.Confirm(ctx); err != nil {
 		return err
 	}
 	return s.meta.RetryStale(ctx, func() error {

@@ -1,0 +1,141 @@
+package reading
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// startAt opens the stream at a position.
+func (st *prefixStream) startAt(ctx context.Context, text string) (err error) {
+	if st.at, err = st.scope.Decode(text); err != nil {
+		return err
+	}
+	if st.at.Log != 0 {
+		st.inRound = true
+		st.catchingUp = resumingRound
+	}
+	if st.at.LSN != 0 {
+		st.next[st.at.Log] = st.at.LSN
+	}
+	if err := st.sync(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(st.s.checkPoint(ctx, st.at.From), st.s.checkPoint(ctx, st.at.To))
+}
+
+// startAtTail also notes where each log ends. Once compaction has passed the point, nothing else tells that.
+func (st *prefixStream) startAtTail(ctx context.Context) error {
+	if err := st.sync(ctx); err != nil {
+		return err
+	}
+	scan, err := st.newScan(ctx, true)
+	if err != nil {
+		return err
+	}
+	st.at.From = scan.end
+	if !st.follow {
+		return nil
+	}
+	var logs []*fsm.Log
+	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
+		if m.ID <= scan.end.Log {
+			logs = append(logs, m)
+		}
+	})
+	var mu sync.Mutex
+	lookUps, looking := errgroup.WithContext(ctx)
+	lookUps.SetLimit(statesAtOnce)
+	for _, m := range logs {
+		lookUps.Go(func() error {
+			end, err := st.s.knownEnd(looking, m.ID, 0)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				st.next[m.ID] = visibility.Stable(end.txns, m.First, end.lsn)
+			}
+			return unlessDeleted(err)
+		})
+	}
+	if err := lookUps.Wait(); err != nil {
+		return err
+	}
+	return st.forgetGrown(ctx)
+}
+
+// forgetGrown forgets the ends that may lie after the stream's point, because their logs have grown since.
+func (st *prefixStream) forgetGrown(ctx context.Context) error {
+	scan, err := st.newScan(ctx, false)
+	if err != nil {
+		return err
+	}
+	for {
+		rows, err := scan.peek(ctx)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		for _, r := range rows {
+			delete(st.next, r.key.Log)
+		}
+		scan.rows = nil
+	}
+}
+
+// checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
+// The caller has read the chains to their ends.
+func (s *Service) checkPoint(ctx context.Context, p prefixread.Point) error {
+	beyond := s.metadataShow(func(m *fsm.State) bool { return p.Epoch > m.HighestEpoch() || p.Log > m.HighestLog() })
+	for _, end := range p.Open {
+		if beyond {
+			break
+		}
+		reached, err := s.chainReaches(ctx, end)
+		if err != nil {
+			return err
+		}
+		beyond = !reached
+	}
+	if beyond {
+		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
+			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.Earliest)
+	}
+	return nil
+}
+
+// chainReaches reports whether a chain has or had the objects before an end.
+func (s *Service) chainReaches(ctx context.Context, end prefixread.ChainEnd) (reaches bool, err error) {
+	err = s.meta.RetryStale(ctx, func() error {
+		c, ok := s.meta.Chain(end.Epoch)
+		if !ok || c.State == fsm.ChainSealed {
+			reaches = ok && end.N <= c.Seal.At
+			return nil
+		}
+		view, _, err := s.readable(ctx, end.Epoch)
+		if err != nil {
+			return err
+		}
+		if reaches = end.N <= s.reader.Since(view.View, end.N).To; reaches {
+			return nil
+		}
+		// Another node may have seen an object in the bucket before its writer got the response.
+		_, _, err = s.meta.Store.ReadRange(ctx, fragment.ChainKey(end.Epoch, end.N-1), 0, 1)
+		reaches = err == nil
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return chains.StoreError(err, "look for the end of chain %d", uint64(end.Epoch))
+		}
+		return nil
+	})
+	return reaches, err
+}
