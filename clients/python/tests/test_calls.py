@@ -146,6 +146,16 @@ with wpd.connect({self.node.address!r}) as client:
             next(reader)
         self.assertEqual((caught.exception.from_lsn, caught.exception.to_lsn), (3, 5))
 
+    def test_a_prefix_read_warns_of_missed_deletions(self):
+        def read(requests, context):
+            yield pb.ReadPrefixResponse(position="p0", missed_deletions=["table"])
+
+        self.node.handlers[calls.READ_PREFIX] = read
+        self.open_log()
+        with self.assertLogs("wpd", "WARNING") as logged:
+            self.assertEqual(list(self.client.read_prefix("t")), [])
+        self.assertIn("tombstones of log 'table'", logged.output[0])
+
     def test_a_prefix_read_skips_what_comes_again(self):
         def response(position, *lsns):
             entries = [pb.Entry(lsn=lsn, data=b"x") for lsn in lsns]

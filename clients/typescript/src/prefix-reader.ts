@@ -31,6 +31,11 @@ interface Item {
   entry: wire.Entry;
 }
 
+function warnOfMissedDeletions(log: string): void {
+  const problem = `compaction has removed tombstones of log ${log}, so the read of a prefix may miss deletions`;
+  process.emitWarning(`${problem}; build that log's table anew from the earliest entry`, { code: "WPD_MISSED_DELETIONS" });
+}
+
 /** Iterates once over the entries of many logs. Each log's entries come in order, and none comes twice. */
 export class PrefixReader extends PageIterator<PrefixEntry> {
   readonly #nodes: Nodes;
@@ -76,6 +81,7 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
           for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
             responses++;
             const items = this.#newItems(response);
+            for (const log of response.missedDeletions) warnOfMissedDeletions(log);
             attempts.answered();
             if (responses > 1 || items.length > 0) attempts.progressed();
             yield* this.#pagesOf(items, response.position, attempts.signal);

@@ -122,6 +122,19 @@ test("the read of a prefix skips what a resumed call repeats", async (t) => {
   assert.equal(reader.position, "p2");
 });
 
+test("the read of a prefix warns of missed deletions", async (t) => {
+  const { client } = await startFake(t, {
+    readPrefix(call: PrefixRead) {
+      call.write({ position: "p1", missedDeletions: ["table"] });
+      call.end();
+    },
+  });
+  const warned = once(process, "warning") as Promise<[Error]>;
+  await collect(client.readPrefix(""));
+  const [warning] = await warned;
+  assert.match(warning.message, /tombstones of log table/);
+});
+
 test("the read of a prefix reports a loss after the entries before it", async (t) => {
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {

@@ -3,7 +3,7 @@
 from ._download import Download
 from ._errors import DeletedError, TrimmedError, WpdError
 from ._generated import calls, pb
-from ._nodes import Nodes
+from ._nodes import Nodes, logger
 from ._reader import BaseReader
 from ._values import PrefixEntry
 
@@ -38,6 +38,8 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
         if response is None:
             self._ended = True
             return
+        for log in response.missed_deletions:
+            logger.warning("%s: it may miss deletions, because compaction has removed tombstones of log %r", self._what, log)
         entries = []
         for run in response.logs:
             log = run.log

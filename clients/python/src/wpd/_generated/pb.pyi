@@ -834,14 +834,16 @@ class ReadPrefixRequest(_message.Message):
     def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ...) -> None: ...
 
 class ReadPrefixResponse(_message.Message):
-    __slots__ = ("logs", "position", "caught_up")
+    __slots__ = ("logs", "position", "caught_up", "missed_deletions")
     LOGS_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
+    MISSED_DELETIONS_FIELD_NUMBER: _ClassVar[int]
     logs: _containers.RepeatedCompositeFieldContainer[PrefixEntries]
     position: str
     caught_up: bool
-    def __init__(self, logs: _Optional[_Iterable[_Union[PrefixEntries, _Mapping]]] = ..., position: _Optional[str] = ..., caught_up: _Optional[bool] = ...) -> None: ...
+    missed_deletions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, logs: _Optional[_Iterable[_Union[PrefixEntries, _Mapping]]] = ..., position: _Optional[str] = ..., caught_up: _Optional[bool] = ..., missed_deletions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PrefixEntries(_message.Message):
     __slots__ = ("log", "log_id", "entries")

@@ -19,6 +19,7 @@ export interface ReadPrefixResponse {
   logs: PrefixEntries[];
   position: string;
   caughtUp: boolean;
+  missedDeletions: string[];
 }
 
 export interface PrefixEntries {
@@ -107,7 +108,7 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
 };
 
 function createBaseReadPrefixResponse(): ReadPrefixResponse {
-  return { logs: [], position: "", caughtUp: false };
+  return { logs: [], position: "", caughtUp: false, missedDeletions: [] };
 }
 
 export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
@@ -120,6 +121,9 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
     }
     if (message.caughtUp !== false) {
       writer.uint32(24).bool(message.caughtUp);
+    }
+    for (const v of message.missedDeletions) {
+      writer.uint32(34).string(v!);
     }
     return writer;
   },
@@ -161,6 +165,14 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
             message.caughtUp = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.missedDeletions.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -181,6 +193,7 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
     message.logs = object.logs?.map((e) => PrefixEntries.fromPartial(e)) || [];
     message.position = object.position ?? "";
     message.caughtUp = object.caughtUp ?? false;
+    message.missedDeletions = object.missedDeletions?.map((e) => e) || [];
     return message;
   },
 };
