@@ -210,8 +210,8 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 	return p.await(ctx, w, func() error { return m.offer(ctx, p.s, w) })
 }
 
-// Check implements txn.Logs. It takes a write without batches as far as the join.
-func (p participant) Check(ctx context.Context, producer txn.Producer, part api.AtomicPart) error {
+// CheckPart implements txn.Checker. It takes a write without batches as far as the join.
+func (p participant) CheckPart(ctx context.Context, producer txn.Producer, part api.AtomicPart) error {
 	l, err := p.s.logs.acquire(ctx, part.Log)
 	if err != nil {
 		return err

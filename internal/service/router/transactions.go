@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -52,6 +53,15 @@ func (s *Router) Participant() txn.Logs {
 		return logs.Transactions()
 	}
 	return nil
+}
+
+// CheckPart implements txn.Checker, for a log that no other node writes.
+func (s *Router) CheckPart(ctx context.Context, p txn.Producer, part api.AtomicPart) error {
+	logs, err := s.AwaitLocal(ctx)
+	if err != nil {
+		return err
+	}
+	return engine.Of(logs).Checker.CheckPart(ctx, p, part)
 }
 
 // Transact implements transactions.Router.

@@ -109,7 +109,7 @@ func checkRequest(p txn.Producer, part api.AtomicPart) *peerv1.TransactRequest {
 // the tail. A check ends the producer's earlier reservation, so one without a condition serves as a release.
 func (s *Service) checkHere(ctx context.Context, p txn.Producer, part api.AtomicPart) (*peerv1.TransactResponse, error) {
 	s.reservations.release(part.Log, p)
-	if err := s.cfg.Router.Participant().Check(ctx, p, part); err != nil {
+	if err := s.cfg.Router.CheckPart(ctx, p, part); err != nil {
 		return nil, err
 	}
 	if part.IfTail != 0 && !s.reservations.reserve(part.Log, part.IfTail, p) {

@@ -35,7 +35,7 @@ func newCheckedLogs() *Service {
 
 func (l *checkedLogs) Participant() txn.Logs { return l }
 
-func (l *checkedLogs) Check(_ context.Context, _ txn.Producer, part api.AtomicPart) error {
+func (l *checkedLogs) CheckPart(_ context.Context, _ txn.Producer, part api.AtomicPart) error {
 	if part.IfTail != 0 && part.IfTail != checkedTail {
 		return &api.TailError{Want: part.IfTail, Tail: checkedTail}
 	}

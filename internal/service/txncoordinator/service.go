@@ -29,6 +29,7 @@ const noun = "transaction"
 // Router reaches the writers of logs.
 type Router interface {
 	logservice.Router
+	txn.Checker
 	// Transact makes a call at the node that writes a log, and repeats it through take-overs until ctx ends.
 	Transact(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest, here peer.TransactFunc) (*peerv1.TransactResponse, error)
 	// Participant returns this node's logs; nil while the node starts.

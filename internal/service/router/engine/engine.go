@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,6 +23,7 @@ type Calls struct {
 	Streams   Streams
 	Topics    topics.Extended
 	Trash     Trash
+	Checker   txn.Checker
 	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have.
 	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error)
 	// CachedSlice is segment.Cache.Peek of the node's cache.
