@@ -70,7 +70,7 @@ func (m missing) Filter(context.Context, api.FilterRequest) (api.FilterStream, e
 }
 
 func (m missing) ReadPrefix(context.Context, prefixread.Request) (prefixread.Stream, error) {
-	return nil, m.notImplemented("ReadPrefix")
+	return nil, m.invalid("ReadPrefix")
 }
 
 func (m missing) OpenCursor(context.Context, fragment.LogID, string, api.CursorStart) (api.Cursor, error) {
