@@ -44,6 +44,13 @@ class SnapshotTest(unittest.TestCase):
         self.saved.append(data + b"".join(request.data for request in requests))
         return [pb.WriteSnapshotResponse()]
 
+    def test_a_file_at_its_end_is_refused(self):
+        file = io.BytesIO()
+        file.write(b"the state")
+        with self.assertRaisesRegex(ValueError, "seek"):
+            self.log.save_snapshot(file, 1)
+        self.assertEqual(self.saved, [])
+
     def test_a_file_is_rewound_to_where_it_stood(self):
         file = io.BytesIO(b"skip" + STATE)
         file.seek(4)

@@ -55,8 +55,11 @@ export class Failure extends Error {
         return new errors.TailMismatchError(message, this.details.tail);
       case "TRIMMED":
         return new errors.TrimmedError(message, this.details.first);
-      case "DATA_LOSS":
-        return new errors.DataLossError(message, this.details.from, this.details.to, this.details.resume || undefined);
+      case "DATA_LOSS": {
+        const { from, to, resume, what } = this.details;
+        if (!resume) return new errors.DataLossError(message, from, to, undefined);
+        return new errors.DataLossError(`${message} (in log ${what})`, from, to, resume); // a read of a prefix has many logs
+      }
       case "UNSPECIFIED":
         return new errors.UnavailableError(message, { cause: this });
       case "UNIMPLEMENTED":

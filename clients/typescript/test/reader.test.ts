@@ -139,7 +139,8 @@ test("the read of a prefix reports a loss after the entries before it", async (t
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {
       if (call.request.from === "p1") {
-        call.emit("error", nodeError(grpc.status.DATA_LOSS, { reason: ErrorReason.ERROR_REASON_DATA_LOSS, from: 2n, to: 3n, resume: "p3" }));
+        const loss = { reason: ErrorReason.ERROR_REASON_DATA_LOSS, from: 2n, to: 3n, resume: "p3", what: "a" };
+        call.emit("error", nodeError(grpc.status.DATA_LOSS, loss));
         return;
       }
       call.write(prefixPage("p1", 1n));
@@ -147,6 +148,6 @@ test("the read of a prefix reports a loss after the entries before it", async (t
     },
   });
   const lsns: bigint[] = [];
-  await assert.rejects(collect(client.readPrefix(""), lsns), { name: "DataLossError", resume: "p3" });
+  await assert.rejects(collect(client.readPrefix(""), lsns), { name: "DataLossError", resume: "p3", message: /in log a/ });
   assert.deepEqual(lsns, [1n]);
 });

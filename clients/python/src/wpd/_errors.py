@@ -118,6 +118,8 @@ class Failure(Exception):
         if not self.reason:
             return UnavailableError(f"{message} (gRPC status {self.code})")
         if self.reason == "DATA_LOSS":
+            if self.detail.resume:  # a read of a prefix has many logs
+                message += f" (in log {self.detail.what!r})"
             loss = DataLossError(message)
             loss.from_lsn = self.detail.from_
             loss.to_lsn = self.detail.to

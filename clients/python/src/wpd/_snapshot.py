@@ -44,6 +44,17 @@ def _is_seekable(source: Any) -> bool:
     return not isinstance(source, AsyncIterable) and hasattr(source, "seekable") and source.seekable()
 
 
+def _check_not_at_end(file: Any) -> None:
+    """Refuses a file that was just written. Its snapshot would be empty, and could replace a good one."""
+    start = file.tell()
+    if start == 0:
+        return
+    with _using(file):
+        at_end = not file.read(1)
+    if at_end:
+        raise ValueError(f"source is a file that stands at its end, after {start} bytes: call seek(0) first")
+
+
 @contextlib.contextmanager
 def _using(source: Any) -> Iterator[None]:
     """Marks a source as used, until it is rewound. A sequence is read from its start each time, and needs no mark."""
@@ -98,6 +109,8 @@ async def save(nodes: Nodes, what: str, head: pb.WriteSnapshotRequest, source: S
     if isinstance(source, str) or not isinstance(source, File | Iterable | AsyncIterable):
         raise TypeError(f"source must be bytes, a binary file, or an iterable of bytes, not {type(source).__name__}")
     _check_unused(source)
+    if _is_seekable(source):
+        _check_not_at_end(source)
     repeatable = isinstance(source, Sequence) or _is_seekable(source)
 
     async def attempt(node: Node) -> None:
