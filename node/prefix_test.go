@@ -92,6 +92,21 @@ func TestPrefixReadWarnsOfMissedDeletions(t *testing.T) {
 		c.gc()
 		require.Equal(t, []string{"p/table"}, missed(position))
 		require.Empty(t, missed(""))
+
+		l.padding = 100_000
+		l.fill(5)
+		l.put("b", "")
+		c.gc()
+		time.Sleep(time.Minute)
+		l.put("c", "1")
+		c.gc()
+		r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{})
+		require.NoError(t, err)
+		defer r.Close()
+		page, err := r.Next(t.Context())
+		require.NoError(t, err)
+		require.Less(t, page.Entries[len(page.Entries)-1].LSN, l.info().Cleaning.DroppedTombstone)
+		require.Empty(t, missed(page.Position), "a rebuild that goes on in a new call needs no such tombstone either")
 	})
 }
 

@@ -46,10 +46,12 @@ func (p Point) Next(e fragment.Epoch) (n uint64, ok bool) {
 type Position struct {
 	From Point // the reader has the entries before it
 	// Inside a round, the reader also has the entries before To of the logs below Log, and those of Log below LSN.
-	// Between rounds, all three are zero.
+	// Between rounds, these fields are zero.
 	To  Point
 	Log fragment.LogID
 	LSN fragment.LSN
+	// NeededFrom is that of readopts.Deletions for Log, so that a rebuild in pages is not warned of old tombstones.
+	NeededFrom fragment.LSN
 }
 
 // Scope is what a position belongs to.
@@ -79,7 +81,7 @@ func (s Scope) Encode(p Position) string {
 	b = appendPoint(b, p.From)
 	if p.Log != 0 {
 		b = appendPoint(b, p.To)
-		b = appendNumbers(b, uint64(p.Log), uint64(p.LSN))
+		b = appendNumbers(b, uint64(p.Log), uint64(p.LSN), uint64(p.NeededFrom))
 	}
 	b = binary.LittleEndian.AppendUint32(b, fragment.Checksum(b))
 	return base64.RawURLEncoding.EncodeToString(b)
@@ -171,6 +173,7 @@ func (d *decoder) position() (p Position) {
 		p.To = d.point()
 		p.Log = fragment.LogID(d.number())
 		p.LSN = fragment.LSN(d.number())
+		p.NeededFrom = fragment.LSN(d.number())
 		d.require(p.Log != 0 && len(d.rest) == 0)
 	}
 	return p

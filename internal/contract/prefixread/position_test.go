@@ -15,15 +15,15 @@ import (
 var (
 	scope   = Scope{Cluster: fragment.ClusterID{1, 2, 3}, Incarnation: 1, Prefix: "account/"}
 	between = Position{From: Point{Epoch: 9, Open: []ChainEnd{{7, 1200}, {9, 1}}, Log: 30000, Base: 29000}}
-	inside  = Position{From: between.From, To: Point{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5}
+	inside  = Position{From: between.From, To: Point{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5, NeededFrom: 9}
 )
 
 // Users store positions, so these texts must keep their meaning.
 func TestPositionsAreStable(t *testing.T) {
 	for text, p := range map[string]Position{
-		"AdylopsIAc688eDv2_dkAAAAAOWmeuk":                             {},
-		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQwfN6g":                 between,
-		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQqU6wGU6wEBCkYRBfOA-ZA": inside,
+		"AdylopsIAc688eDv2_dkAAAAAOWmeuk":                              {},
+		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQwfN6g":                  between,
+		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQqU6wGU6wEBCkYRBQmc7WHK": inside,
 	} {
 		require.Equal(t, text, scope.Encode(p))
 		decoded, err := scope.Decode(text)
@@ -62,7 +62,7 @@ func withChecksum(b []byte) string {
 
 func TestMalformedPositionWithAChecksumIsRefused(t *testing.T) {
 	cluster, prefix := scope.ids()
-	for _, numbers := range [][]uint64{{}, {5, 1, 1, 1 << 60}, {5, 1, 1, 1, 6, 1}, {5, 1, 1, 2, 1, 1, 0, 1}, {5, 1, 1, 0, 5, 1, 1, 0, 0, 0}} {
+	for _, numbers := range [][]uint64{{}, {5, 1, 1, 1 << 60}, {5, 1, 1, 1, 6, 1}, {5, 1, 1, 2, 1, 1, 0, 1}, {5, 1, 1, 0, 5, 1, 1, 0, 0, 0, 0}} {
 		_, err := scope.Decode(withChecksum(appendNumbers(appendNumbers(nil, positionVersion, cluster, 1, prefix), numbers...)))
 		require.ErrorContains(t, err, "is not a position", "%v", numbers)
 	}

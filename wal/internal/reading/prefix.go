@@ -308,6 +308,7 @@ func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
 	st.next[log] = max(st.next[log], lsn)
 	st.at.Log = log
 	st.at.LSN = st.next[log]
+	st.at.NeededFrom = st.deletions.NeededFrom
 }
 
 // endRound reports whether the stream has caught up with this round.

@@ -29,6 +29,8 @@ func (st *prefixStream) startAt(ctx context.Context, text string) (err error) {
 	}
 	if st.at.LSN != 0 {
 		st.next[st.at.Log] = st.at.LSN
+		st.deletionsOf = st.at.Log
+		st.deletions.NeededFrom = st.at.NeededFrom
 	}
 	if err := st.sync(ctx); err != nil {
 		return err
