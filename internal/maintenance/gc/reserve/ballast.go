@@ -1,6 +1,8 @@
 package reserve
 
 import (
+	"crypto/aes"
+	"crypto/cipher"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -120,15 +122,30 @@ func (b *ballast) grow(free int64) error {
 	if err := b.open(); err != nil {
 		return err
 	}
+	random, err := randomStream()
+	if err != nil {
+		return err
+	}
 	chunk := make([]byte, chunkBytes)
 	for b.size < want && !b.crowdsDataDir() {
-		rand.Read(chunk) // a file system that compresses would store zeros in no space
+		random.XORKeyStream(chunk, chunk) // a file system that compresses would store zeros in no space
 		n, err := b.file.WriteAt(chunk, b.size)
 		if b.size += int64(n); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// randomStream is many times faster than the system's generator, which would slow every start of a node.
+func randomStream() (cipher.Stream, error) {
+	key := make([]byte, aes.BlockSize)
+	_, _ = rand.Read(key) // it never fails
+	block, err := aes.NewCipher(key)
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewCTR(block, make([]byte, aes.BlockSize)), nil
 }
 
 // crowdsDataDir reports whether the reserve is as large as what it leaves to the data directory, and that is too little.

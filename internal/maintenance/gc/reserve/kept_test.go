@@ -3,10 +3,14 @@
 package reserve
 
 import (
+	"bytes"
+	"compress/flate"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -28,6 +32,28 @@ func requireFiles(t *testing.T, dir string, want int) {
 	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, files, want)
+}
+
+func TestFileSystemCanNeitherCompressNorDeduplicateReserves(t *testing.T) {
+	const blockBytes = 4096
+	dir := t.TempDir()
+	blocks := map[string]bool{}
+	for range 2 {
+		content := make([]byte, bytesMin)
+		_, err := started(t, dir, false, lowBytes+1).file.ReadAt(content, 0)
+		require.NoError(t, err)
+		for block := range slices.Chunk(content, blockBytes) {
+			blocks[string(block)] = true
+		}
+
+		var packed bytes.Buffer
+		w, err := flate.NewWriter(&packed, flate.BestSpeed)
+		require.NoError(t, err)
+		_, err = w.Write(content)
+		require.NoError(t, errors.Join(err, w.Close()))
+		require.GreaterOrEqual(t, packed.Len(), len(content))
+	}
+	require.Equal(t, 2*bytesMin/blockBytes, len(blocks))
 }
 
 func TestOnlySharedShortDiskGetsAFile(t *testing.T) {
