@@ -255,6 +255,12 @@ func (o *output) ofCluster(data compat.Data) {
 
 // ofBucket runs the commands that work without a server.
 func (o *output) ofBucket(data compat.Data) {
+	o.ofObjects(data)
+	o.observe("cluster recover", recoverFlags(data, filepath.Join(o.t.TempDir(), "recovered"))...)
+}
+
+// ofObjects inspects an object of each format.
+func (o *output) ofObjects(data compat.Data) {
 	if o.env = nil; data.KeyStore != "" {
 		o.env = []string{"WPD_KEY_STORE=" + data.KeyStore, "WPD_MASTER_KEY_FILE=" + data.MasterKey}
 	}
@@ -267,8 +273,10 @@ func (o *output) ofBucket(data compat.Data) {
 	for _, file := range glob(o.t, data.Bucket, "checkpoints/*") {
 		o.observe("inspect", "--bucket", data.Bucket, "checkpoints/"+filepath.Base(file))
 	}
-	o.observe("cluster recover", recoverFlags(data, filepath.Join(o.t.TempDir(), "recovered"))...)
 }
+
+// isOfObjects reports whether a line of output.txt comes from ofObjects.
+func isOfObjects(line string) bool { return strings.HasPrefix(line, "inspect: ") }
 
 // appendJSON appends the fields of each line of JSON in text.
 func appendJSON(t *testing.T, fields []string, prefix, text string) []string {

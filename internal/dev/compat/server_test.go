@@ -28,11 +28,11 @@ import (
 
 // TestServer runs the current server on the released data. It checks the JSON output of
 // the commands, the HTTP routes and the types of the metrics. Outside the gate, it leaves out a
-// release that promises nothing beyond the later ones.
+// release whose server promises nothing beyond the later ones.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, r compat.Release) {
-		if isCoveredLater(t, r) {
+		if isCoveredLater(t, r, func(line string) bool { return !isOfObjects(line) }) {
 			testlevel.Slow(t)
 		}
 		s, data := checkOutput(t, r, current(t))
@@ -58,26 +58,41 @@ func TestServer(t *testing.T) {
 	})
 }
 
-// isCoveredLater reports whether later releases have every line of the lists that TestServer checks for r.
-func isCoveredLater(t *testing.T, r compat.Release) bool {
+// TestInspect checks the output of wpd inspect, which depends on the formats in a release's data and needs no server.
+func TestInspect(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, func(t *testing.T, r compat.Release) {
+		if isCoveredLater(t, r, isOfObjects) {
+			testlevel.Slow(t)
+		}
+		o := &output{t: t, client: current(t)}
+		o.ofObjects(r.Data(t))
+		lines := slices.DeleteFunc(released(t, r, "output.txt", nil), func(line string) bool { return !isOfObjects(line) })
+		require.NotEmpty(t, lines)
+		checkLines(t, r, "output.txt", lines, o.fields)
+	})
+}
+
+// isCoveredLater reports whether later releases have every selected line of the lists that TestServer checks for r.
+func isCoveredLater(t *testing.T, r compat.Release, selected func(line string) bool) bool {
 	t.Helper()
 	releases := compat.Releases()
 	later := releases[slices.Index(releases, r)+1:]
 	if len(later) == 0 {
 		return false
 	}
-	missing := serverLines(t, r)
+	missing := serverLines(t, r, selected)
 	for _, other := range later {
-		for line := range serverLines(t, other) {
+		for line := range serverLines(t, other, selected) {
 			delete(missing, line)
 		}
 	}
 	return len(missing) == 0
 }
 
-// serverLines returns the lines of the lists that TestServer checks. It leaves out what depends on a release's data: the
-// ids of keys, and the defaults of topics. It also leaves out wpd pg, whose output TestStoredPostgres checks.
-func serverLines(t *testing.T, r compat.Release) map[string]bool {
+// serverLines returns the selected lines of the lists that TestServer checks. It leaves out what depends on a release's
+// data: the ids of keys, and the defaults of topics. It also leaves out wpd pg, whose output TestStoredPostgres checks.
+func serverLines(t *testing.T, r compat.Release, selected func(line string) bool) map[string]bool {
 	t.Helper()
 	ofData := regexp.MustCompile(`\.keys\.[0-9a-f]{32}|=.*`)
 	lines := map[string]bool{}
@@ -91,7 +106,7 @@ func serverLines(t *testing.T, r compat.Release) map[string]bool {
 			if name != "http.txt" { // its routes have queries
 				line = ofData.ReplaceAllString(line, "")
 			}
-			if !isOfPostgres(line) {
+			if selected(line) && !isOfPostgres(line) {
 				lines[name+": "+line] = true
 			}
 		}
