@@ -213,7 +213,7 @@ func TestFreeLinkIsNotSlowed(t *testing.T) {
 		speeds := []storeSpeed{randomSpeed(rnd), randomSpeed(rnd), randomSpeed(rnd)}
 		stores = append(stores, speeds[seed%3:])
 	}
-	for i, speeds := range stores {
+	for i, speeds := range stores[:testlevel.Scale(2, len(stores))] {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			var with, without freeTotals
 			for n := range seedsMax {
