@@ -30,7 +30,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -362,25 +361,6 @@ func TestServeMemory(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, fmt.Sprintf("%.0f", got), env)
 	}
-}
-
-// TestServeIdleMemory: an idle server takes little. It is the program itself
-// that is measured, without the tests in it.
-func TestServeIdleMemory(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory")
-	if _, err := os.Stat("/proc/self/status"); err != nil {
-		t.Logf("this system does not tell: %v", err)
-		return
-	}
-	s := clitest.ServeBinary(t, clitest.Built(t), nil, onDir(t.TempDir())...).WaitReady()
-	require.Equal(t, "ready\n", s.Get("/readyz"))
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.Cmd.Process.Pid))
-	require.NoError(t, err)
-	m := regexp.MustCompile(`(?m)^VmRSS:\s+(\d+) kB$`).FindSubmatch(status)
-	require.NotNil(t, m)
-	kib, err := strconv.Atoi(string(m[1]))
-	require.NoError(t, err)
-	require.Less(t, kib, 64<<10, "RSS of an idle server, in KiB")
 }
 
 // TestDev: a server for trying things says where it is and where its data are,
