@@ -79,7 +79,8 @@ func (p probingPeers) Probe(ctx context.Context, addr string, r health.ProbeRequ
 	if err != nil || p.old {
 		return health.Finding{}, errors.Join(err, errors.ErrUnsupported)
 	}
-	return ServeProbe(ctx, m, r), nil
+	f := ServeProbe(ctx, m, r)
+	return f, ctx.Err() // as with gRPC, a canceled call gets no answer
 }
 
 func TestWhoIsReplacedAtOnce(t *testing.T) {
