@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing/synctest"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -256,6 +257,7 @@ func (l *life) loseZone(t *topic) {
 
 // empty deletes a member's objects, as a lifecycle rule would.
 func (l *life) empty(m *member) {
+	synctest.Wait() // an append is acknowledged before its last member has it, and RemoveAll fails beside a write
 	l.logf("  %s is emptied", m.dir)
 	l.must(os.Remove(filepath.Join(m.dir, bucketjournal.IdentityKey)))
 	l.must(os.RemoveAll(filepath.Join(m.dir, "open")))
