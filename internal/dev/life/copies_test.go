@@ -43,7 +43,8 @@ func (l *life) findCopies(all []*object) {
 	intact := filter(all, func(o *object) bool { return !o.damaged })
 	anywhere := placesIn(intact)
 	inBucket := placesIn(filter(intact, func(o *object) bool { return o.dir == l.bucket }))
-	untraceable := placesIn(filter(all, func(o *object) bool { return l.untraceable(o, all) }))
+	l.untraced = filter(all, func(o *object) bool { return l.untraceable(o, all) })
+	untraceable := placesIn(l.untraced)
 	users := l.users()
 	before := placesIn(all)
 	for p := range before {

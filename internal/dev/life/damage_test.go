@@ -25,7 +25,8 @@ type harm struct {
 	lostForGood    bool // entries of some log, perhaps an internal one, have no intact copy or no trace
 	lostInternal   bool // such entries include positions, transactions, snapshots or cleaned parts
 
-	lostRecords []byte // what a stateless node's last records had, if they were deleted
+	lostRecords []byte    // what a stateless node's last records had, if they were deleted
+	untraced    []*object // the fragments whose loss cannot be detected
 }
 
 // object is a file of the bucket or of a backup, as it was before the damage.

@@ -57,7 +57,7 @@ func TestLife(t *testing.T) {
 		for _, kind := range damageKinds {
 			require.Positive(t, all.counts["damage: "+kind.name], "no seed has damaged: %s", kind.name)
 		}
-		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, packsMerged, keptByMembers, ackedInOverlap, lostWithMembers, prefixResumed, prefixRefused, prefixLoss} {
+		for _, what := range []string{holdKept, overrideKept, lostWithoutTrace, cleanedPastLoss, originalUsed, tombstoneGone, packsMerged, keptByMembers, ackedInOverlap, lostWithMembers, prefixResumed, prefixRefused, prefixBeyond, prefixLoss} {
 			require.Positive(t, all.counts[what], "in no seed: %s", what)
 		}
 	}

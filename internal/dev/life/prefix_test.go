@@ -3,7 +3,9 @@ package life
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/wpd-io/wpd"
@@ -13,6 +15,7 @@ import (
 const (
 	prefixResumed = "a read of all logs has resumed from before the damage"
 	prefixRefused = "a position from before the recovery is refused"
+	prefixBeyond  = "a position after a fragment that is lost without a trace is refused"
 	prefixLoss    = "a read of all logs has gone on after a loss"
 )
 
@@ -20,6 +23,7 @@ const (
 type bookmark struct {
 	position string
 	next     map[wpd.LogID]wpd.LSN // it has the entries before
+	passed   []string              // the keys of the chains' objects at that time
 }
 
 // markTail returns the bookmark of a follower that has all entries. It reads none, so that no cache hides the damage.
@@ -28,6 +32,8 @@ func (l *life) markTail() bookmark {
 	l.must(err)
 	b := bookmark{position: r.Position(), next: map[wpd.LogID]wpd.LSN{}}
 	l.must(r.Close())
+	b.passed, err = fs.Glob(os.DirFS(l.bucket), "chains/*/*")
+	l.must(err)
 	for _, t := range l.topics {
 		for _, g := range t.logs {
 			b.next[g.id] = g.end()
@@ -57,6 +63,8 @@ func (l *life) checkPrefix(b bookmark) {
 	case errors.Is(err, wpd.ErrInvalid) && l.recovered:
 		l.note(prefixRefused)
 	case errors.Is(err, wpd.ErrInvalid) && l.lostClaim: // the node cannot tell that the position is of its incarnation
+	case errors.Is(err, wpd.ErrInvalid) && l.lostPassedFragment(b):
+		l.note(prefixBeyond)
 	case err != nil:
 		l.errorf("a read of all logs cannot resume", "%v", err)
 	case l.recovered:
@@ -65,6 +73,12 @@ func (l *life) checkPrefix(b bookmark) {
 		l.note(prefixResumed)
 		l.comparePrefix("a resumed read of all logs: ", all, b.next)
 	}
+}
+
+// lostPassedFragment reports whether a chain may now end before a bookmark. The follower then has entries whose LSNs
+// are given to others, so it must start over.
+func (l *life) lostPassedFragment(b bookmark) bool {
+	return slices.ContainsFunc(l.untraced, func(o *object) bool { return slices.Contains(b.passed, o.key) })
 }
 
 func (l *life) awaitUpload(g *log) {
