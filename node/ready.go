@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
@@ -85,9 +86,9 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	return errors.Join(errs...)
 }
 
-// waitsForBucket reports whether err says that appends are stalled, and the bucket is failing.
+// waitsForBucket reports whether err says that appends are stalled or have no chain, and the bucket is failing.
 func (n *Node) waitsForBucket(err error) bool {
-	if !errors.Is(err, health.ErrAppendsStalled) {
+	if !errors.Is(err, health.ErrAppendsStalled) && !errors.Is(err, health.ErrNoChain) {
 		return false
 	}
 	read := func(ctx context.Context) error { return readClusterByte(ctx, n.store) }
@@ -145,9 +146,11 @@ func (n *Node) checkStore(ctx context.Context) error {
 // storeCheck finds out whether the store answers. It caches the result, so that frequent
 // readiness probes cost few requests.
 type storeCheck struct {
-	mu  sync.Mutex
-	at  time.Time
-	err error
+	// calls admits one caller at a time, and so guards the other fields. A mutex that is held during a request would stop
+	// the fake time of tests.
+	calls singleflight.Group
+	at    time.Time
+	err   error
 }
 
 const (
@@ -160,15 +163,16 @@ const (
 
 // run calls check, unless its last result is recent.
 func (c *storeCheck) run(patience time.Duration, check func(context.Context) error) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.at.IsZero() && time.Since(c.at) < checkEvery {
-		return c.err
-	}
-	// The check does not use the caller's context, because other callers share its result.
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	c.err = check(ctx)
-	c.at = time.Now()
-	return c.err
+	_, err, _ := c.calls.Do("", func() (any, error) {
+		if !c.at.IsZero() && time.Since(c.at) < checkEvery {
+			return nil, c.err
+		}
+		// The check does not use the caller's context, because other callers share its result.
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		c.err = check(ctx)
+		c.at = time.Now()
+		return nil, c.err
+	})
+	return err
 }

@@ -27,15 +27,16 @@ func (s *Service) Ready() error {
 		return cmp.Or(failed, s.reads.LostObject())
 	case failed != nil:
 		return fmt.Errorf("%w: this node writes nothing any more: %w", api.ErrUnavailable, failed)
-	case c == nil:
-		return fmt.Errorf("%w: no chain to write to; a new one is being opened", api.ErrUnavailable)
-	case !s.meta.LeaseHeld(c.Epoch):
+	case c != nil && !s.meta.LeaseHeld(c.Epoch):
 		return fmt.Errorf("%w: this node's lease has lapsed, and no leader has renewed it", api.ErrUnavailable)
 	}
 	if err := s.admit(); err != nil {
 		return err
 	}
-	// This comes last, because a node that serves journal logs may overlook it.
+	// These come last, because a node that serves journal logs may overlook them.
+	if c == nil {
+		return fmt.Errorf("%w: %w; a new one is being opened", api.ErrUnavailable, health.ErrNoChain)
+	}
 	if d := s.metrics.stalled(); d > stallPatience+s.cfg.FlushInterval {
 		return fmt.Errorf("%w: %w for %v, and none was acknowledged", api.ErrUnavailable, health.ErrAppendsStalled, d.Round(time.Second))
 	}

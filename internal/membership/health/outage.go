@@ -13,6 +13,9 @@ const OutageAfter = 10 * time.Second
 // ErrAppendsStalled is part of the error of a node whose appends have had no answer for long.
 var ErrAppendsStalled = errors.New("appends have been waiting")
 
+// ErrNoChain is part of the error of a node whose chain has ended. Opening the next one needs the bucket.
+var ErrNoChain = errors.New("no chain to write to")
+
 // Outage tells since when a node's bucket has been failing, and why. It makes no requests: the node reports the
 // outcomes of those that it makes anyway. The zero value is ready. Safe for concurrent use.
 type Outage struct {
