@@ -32,7 +32,7 @@ type PrefixPage struct {
 	// Position is where to go on once the entries are applied. It is opaque, and its length does not depend on the
 	// number of logs.
 	Position string
-	// CaughtUp is set in one page of a reader. The reader has then returned all entries that were in the bucket when it
+	// CaughtUp is set in one page of a reader. The reader has then returned all entries whose upload had finished when it
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.

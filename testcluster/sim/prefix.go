@@ -15,6 +15,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/node"
 )
 
 // The keys of Result.Space for the followers of a prefix.
@@ -69,6 +71,7 @@ func (f *prefixFollower) run(ctx context.Context, rnd *rand.Rand) {
 		c := &prefixCall{prefixFollower: f, client: f.dialled, through: "the network", rnd: rnd, follow: rnd.IntN(5) > 0}
 		n := f.w.pickReader(rnd)
 		if up := n.Node(); up != nil && rnd.IntN(4) > 0 {
+			c.node = up
 			c.client = up.Client()
 			c.through = n.Name
 		}
@@ -121,7 +124,7 @@ func (f *prefixFollower) end(ctx context.Context, rnd *rand.Rand) error {
 	for _, from := range slices.Concat([]view{f.view, earliestView()}, f.saved, f.midRound) {
 		n := f.w.pickReader(rnd)
 		f.rewind(from)
-		c := &prefixCall{prefixFollower: f, client: n.Client(), through: n.Name}
+		c := &prefixCall{prefixFollower: f, node: n.Node(), client: n.Client(), through: n.Name}
 		if err := c.run(ctx); err != nil {
 			return fmt.Errorf("%v: %w", c, err)
 		}
@@ -132,6 +135,7 @@ func (f *prefixFollower) end(ctx context.Context, rnd *rand.Rand) error {
 // prefixCall is one read of a prefix.
 type prefixCall struct {
 	*prefixFollower
+	node    *node.Node // nil: the client is dialled
 	client  *wpd.Client
 	through string
 	rnd     *rand.Rand // nil: the call never stalls, and saves no view
@@ -152,6 +156,27 @@ func (c *prefixCall) String() string {
 // resumesItself reports whether the client may replace the node's call, so that entries can repeat at any time.
 func (c *prefixCall) resumesItself() bool { return c.client == c.dialled }
 
+// writes reports whether the call's node is known to be the writer node of a log.
+func (c *prefixCall) writes(id wpd.LogID) (is bool) {
+	if c.node == nil {
+		return false
+	}
+	if c.w.stateless { // only read-only instances have no keeper
+		return slices.ContainsFunc(c.w.keepers, func(k *keeper) bool { return k.node.Name == c.through })
+	}
+	membership.ViewNode(c.node, func(s *fsm.State) {
+		l, exists := s.Log(id)
+		self, isMember := s.NodeByName(c.through)
+		if exists && isMember {
+			_, chain, attached := s.Attached(l)
+			is = attached && chain.Node == self.Identity
+		}
+	})
+	return is
+}
+
+func (c *prefixCall) mayWrite(id wpd.LogID) bool { return c.node == nil || c.writes(id) }
+
 // run reads until the stream or ctx ends.
 func (c *prefixCall) run(ctx context.Context) (err error) {
 	c.began = time.Since(c.w.start)
@@ -159,7 +184,7 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	if c.atTail {
 		c.from = prefixread.Tail
 	}
-	c.inBucket = c.audit.knownEnds(c.prefix)
+	c.inBucket = c.audit.knownEnds(c.prefix, c.mayWrite)
 	c.previous = make(map[wpd.LogID]wpd.LSN)
 	stream, err := logservice.Of(c.client).ReadPrefix(ctx, prefixread.Request{Prefix: c.prefix, From: c.from, Follow: c.follow})
 	if err != nil {
@@ -283,6 +308,9 @@ func (c *prefixCall) applyRun(run prefixread.Run) error {
 		c.previous[run.Log] = e.LSN
 		if err := c.audit.delivered(run.Log, run.Name, e.LSN, digestOf(int64(e.Time), e.Data)); err != nil {
 			return err
+		}
+		if c.writes(run.Log) {
+			c.audit.reached(run.Log, run.Name, e.LSN+1)
 		}
 		last, known := c.view.last[run.Log]
 		resumed := !c.atTail || c.resumesItself()

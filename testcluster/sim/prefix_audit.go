@@ -44,9 +44,11 @@ type prefixAudit struct {
 type followedLog struct {
 	name     string
 	inBucket wpd.LSN // all entries before it are in the bucket, and in no open transaction
-	digests  map[wpd.LSN]digest
-	gaps     map[lsnRange]bool
-	pending  findings // not audited yet
+	// confirmed is as far as the log's writer node is known to have the store's replies. Other nodes read the bucket, and can be ahead.
+	confirmed wpd.LSN
+	digests   map[wpd.LSN]digest
+	gaps      map[lsnRange]bool
+	pending   findings // not audited yet
 }
 
 type findings struct {
@@ -94,21 +96,27 @@ func (a *prefixAudit) logLocked(id wpd.LogID, name string) *followedLog {
 	return a.logs[id]
 }
 
-// reached notes that a log's entries before next are in the bucket.
+// reached notes that a log's entries before next are in the bucket, and that its writer node knows so.
 func (a *prefixAudit) reached(id wpd.LogID, name string, next wpd.LSN) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := a.logLocked(id, name)
 	l.inBucket = max(l.inBucket, next)
+	l.confirmed = max(l.confirmed, next)
 }
 
-// knownEnds returns how far a call that begins now must get before it has caught up.
-func (a *prefixAudit) knownEnds(prefix string) map[wpd.LogID]logEnd {
+// knownEnds returns how far a call that begins now must get before it has caught up. mayWrite tells whether the call's node
+// may be the writer node of a log.
+func (a *prefixAudit) knownEnds(prefix string, mayWrite func(wpd.LogID) bool) map[wpd.LogID]logEnd {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	ends := make(map[wpd.LogID]logEnd)
 	for id, l := range a.logs {
-		if strings.HasPrefix(l.name, prefix) {
+		switch {
+		case !strings.HasPrefix(l.name, prefix):
+		case mayWrite(id):
+			ends[id] = logEnd{l.name, l.confirmed}
+		default:
 			ends[id] = logEnd{l.name, l.inBucket}
 		}
 	}

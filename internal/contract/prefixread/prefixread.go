@@ -55,7 +55,7 @@ type Stream interface {
 type Page struct {
 	Runs     []Run // in order; a log may have several
 	Position string
-	// CaughtUp is set in one page of a stream. The reader then has all entries that were in the bucket when the stream
+	// CaughtUp is set in one page of a stream. The reader then has all entries whose upload had finished when the stream
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.

@@ -113,7 +113,7 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 	return all, highest
 }
 
-// sync makes every later scan cover all that was in the bucket at the call.
+// sync makes every later scan cover all whose upload had finished at the call.
 func (st *prefixStream) sync(ctx context.Context) error {
 	s := st.s
 	if err := s.meta.Confirm(ctx); err != nil {
