@@ -216,6 +216,9 @@ func (a *prefixAudit) auditLog(ctx context.Context, client *wpd.Client, id wpd.L
 	if err != nil {
 		return err
 	}
+	a.mu.Lock()
+	end := a.logs[id].confirmed // the read gets at least so far
+	a.mu.Unlock()
 	kept := make(map[wpd.LSN]digest)
 	ignore := wpd.OnWarning(func(error) {}) // that tombstones have expired, which does not matter here
 	for e, err := range log.Read(ctx, wpd.From(max(lowest, before.First)), wpd.Linearizable(), wpd.LargeValues(), ignore) {
@@ -223,12 +226,42 @@ func (a *prefixAudit) auditLog(ctx context.Context, client *wpd.Client, id wpd.L
 			return err
 		}
 		kept[e.LSN] = digestOf(e.Time.UnixMicro(), e.Data)
+		end = max(end, e.LSN+1)
 	}
 	after, err := log.Info(ctx)
 	if err != nil {
 		return err
 	}
+	a.postpone(id, found, max(end, after.First))
 	return a.compare(found, kept, after)
+}
+
+// postpone leaves the delivered entries from end on to a later audit. Their writer node may still wait for the store's
+// reply, and a linearizable read lacks them until then.
+func (a *prefixAudit) postpone(id wpd.LogID, found findings, end wpd.LSN) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for lsn, d := range found.delivered {
+		if lsn >= end {
+			a.logs[id].pending.delivered[lsn] = d
+			delete(found.delivered, lsn)
+		}
+	}
+}
+
+// auditLast is auditAll after learnEnds, when no entry may be postponed.
+func (a *prefixAudit) auditLast(ctx context.Context, client *wpd.Client) error {
+	if err := a.auditAll(ctx, client); err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id, l := range a.logs {
+		if lsn, some := l.pending.lowest(); some {
+			return fmt.Errorf("a follower got LSN %d of log %s, id %d, which lies beyond the log's end", lsn, l.name, id)
+		}
+	}
+	return nil
 }
 
 // compare needs a description of the log from after the read of kept.

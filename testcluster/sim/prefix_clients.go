@@ -69,7 +69,7 @@ func (p *prefixClients) end(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := p.audit.auditAll(ctx, client); err != nil {
+	if err := p.audit.auditLast(ctx, client); err != nil {
 		return err
 	}
 	if missing := p.w.lacks([]string{prefixEntries, prefixMoves}); missing != "" {
