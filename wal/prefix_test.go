@@ -8,6 +8,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -208,6 +210,47 @@ func TestPrefixReadRepeatsNothingWhenCompactionPassesIt(t *testing.T) {
 		c.readPrefix(away).drain().has(x.id, x.all...)
 		require.Equal(g, 10, away.repeats, "a resumption goes back to the start of the compacted cut")
 	})
+}
+
+// Compaction passes the tail before the first page. The log also grows while the read looks up where another one ends.
+func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
+	for _, follow := range []bool{true, false} {
+		inPrefixGroup(t, func(g *group) {
+			a, b, c := g.node("a"), g.node("b"), g.node("c")
+			busy, idle := g.plainWriter(a, "p/busy"), g.plainWriter(b, "p/idle")
+			busy.puts(5)
+			idle.puts(1)
+			b.crash()
+			g.takeOver("b", a)
+			g.awaitSeals("b")
+			var grown atomic.Bool
+			c.faults.Hook(func(_ context.Context, op blobtest.Op) error {
+				if strings.HasPrefix(op.Key, "index/") && !grown.Swap(true) {
+					busy.puts(1)
+					time.Sleep(time.Second) // until the feed has brought it
+				}
+				return nil
+			})
+			st, err := engine.Of(c.Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: prefixread.Tail, Follow: follow}, 1)
+			require.NoError(g, err)
+			require.Equal(g, follow, grown.Swap(true), "only a follower looks up the ends")
+			busy.puts(20)
+			g.collect()
+			g.collected(g.chains("a")[0].Epoch, 5)
+
+			page, err := st.Next(g.Context())
+			require.NoError(g, err)
+			require.NoError(g, st.Close())
+			if follow {
+				require.EqualValues(g, 6, page.Runs[0].Entries[0].LSN)
+				return
+			}
+			require.Empty(g, page.Runs)
+			require.True(g, page.CaughtUp)
+			rest := c.readPrefix(newReadModel(page.Position)).drain()
+			require.Subset(g, rest.words[busy.id], busy.all[5:], "the position lies before the new entries")
+		})
+	}
 }
 
 func TestPrefixReadReturnsHeldEntriesWithTheirMarker(t *testing.T) {

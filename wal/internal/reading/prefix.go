@@ -79,9 +79,10 @@ type catchUp int
 
 const (
 	resumingRound catchUp = iota // the round began before the stream did
-	firstRound                   // it covers all that was in the bucket when the stream began
+	firstRound                   // it covers all uploads that had finished when the stream began
 	settling                     // some logs wait for markers, which may be due
 	settledRound                 // it covers those markers
+	atTail                       // it began there and does not follow, so it needs no round
 	caughtUp
 )
 
@@ -212,6 +213,11 @@ func (st *prefixStream) startIdleTimer() {
 func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 	if st.catchingUp == caughtUp && !st.follow {
 		return io.EOF
+	}
+	if st.catchingUp == atTail {
+		st.catchingUp = caughtUp
+		page.CaughtUp = true
+		return nil
 	}
 	for {
 		grown, changed := st.s.grown.next(), st.s.meta.Changed()

@@ -38,9 +38,14 @@ func (st *prefixStream) startAt(ctx context.Context, text string) (err error) {
 	return cmp.Or(st.s.checkPoint(ctx, st.at.From), st.s.checkPoint(ctx, st.at.To))
 }
 
-// startAtTail also notes where each log ends. Once compaction has passed the point, nothing else tells that.
+// startAtTail opens the stream at the ends of the chains.
 func (st *prefixStream) startAtTail(ctx context.Context) error {
 	if err := st.sync(ctx); err != nil {
+		return err
+	}
+	if !st.follow {
+		st.catchingUp = atTail
+	} else if err := st.noteEnds(ctx); err != nil {
 		return err
 	}
 	scan, err := st.newScan(ctx, true)
@@ -48,15 +53,14 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 		return err
 	}
 	st.at.From = scan.end
-	if !st.follow {
-		return nil
-	}
+	return nil
+}
+
+// noteEnds notes where each log ends. Once compaction has passed the stream's point, nothing else tells that.
+// It must come before the point is taken, so that no end lies after it.
+func (st *prefixStream) noteEnds(ctx context.Context) error {
 	var logs []*fsm.Log
-	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
-		if m.ID <= scan.end.Log {
-			logs = append(logs, m)
-		}
-	})
+	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) { logs = append(logs, m) })
 	var mu sync.Mutex
 	lookUps, looking := errgroup.WithContext(ctx)
 	lookUps.SetLimit(statesAtOnce)
@@ -71,28 +75,7 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 			return unlessDeleted(err)
 		})
 	}
-	if err := lookUps.Wait(); err != nil {
-		return err
-	}
-	return st.forgetGrown(ctx)
-}
-
-// forgetGrown forgets the ends that may lie after the stream's point, because their logs have grown since.
-func (st *prefixStream) forgetGrown(ctx context.Context) error {
-	scan, err := st.newScan(ctx, false)
-	if err != nil {
-		return err
-	}
-	for {
-		rows, err := scan.peek(ctx)
-		if err != nil || len(rows) == 0 {
-			return err
-		}
-		for _, r := range rows {
-			delete(st.next, r.key.Log)
-		}
-		scan.rows = nil
-	}
+	return lookUps.Wait()
 }
 
 // checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
