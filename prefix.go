@@ -9,7 +9,7 @@ import (
 // The values of PrefixOptions.From that are no position.
 const (
 	PrefixEarliest = "earliest" // the oldest retained entry of each log
-	PrefixTail     = "tail"     // the entries that come after the call of ReadPrefix
+	PrefixTail     = "tail"     // the entries that reach the bucket after the call of ReadPrefix
 )
 
 // PrefixOptions configures Client.ReadPrefix. The zero value reads all entries that there are, and then ends.
