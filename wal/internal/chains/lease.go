@@ -12,11 +12,12 @@ import (
 // if no other node can reach it.
 const lookEvery = time.Second
 
-// followLease reacts to changes of a chain's lease, as long as the chain accepts batches.
+// followLease reacts to changes of a chain's lease, until its writer stops. A chain that accepts no more batches
+// still needs the lease to flush those that it has.
 func (s *Set) followLease(c *Chain) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	for told := true; ; {
+	for told := true; c.Writer.Err() == nil; {
 		changed := s.meta.LeaseChanged(c.Epoch)
 		held := s.meta.LeaseHeld(c.Epoch)
 		switch {
@@ -29,7 +30,7 @@ func (s *Set) followLease(c *Chain) {
 		select {
 		case <-changed:
 			continue
-		case <-c.over:
+		case <-c.settled:
 			return
 		case <-s.tasks.Context().Done(): // Open has failed after it began this chain
 			return

@@ -183,11 +183,25 @@ func TestRetireFlushesBeforeItSeals(t *testing.T) {
 		answer := x.send()
 		n.Retire(x.Chain)
 		require.False(t, x.Alive())
+		time.Sleep(10 * time.Second) // until only the renewal can start the fragment
 		n.meta.setLease(true)
 		require.NoError(t, answer.await())
 		w.awaitSealed(x.Epoch)
 		require.Len(t, w.chain(x.Epoch).Cuts, 1)
 		require.Equal(t, 1, n.entries(x))
+	})
+}
+
+func TestCloseFlushesOnceTheLeaseIsRenewed(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		n := w.start("n1")
+		x := n.newLog("a", fsm.LogConfig{})
+		n.meta.setLease(false)
+		answer := x.send()
+		time.AfterFunc(3*time.Second, func() { n.meta.setLease(true) })
+		require.NoError(t, n.close())
+		require.NoError(t, answer.await())
+		require.Equal(t, fsm.ChainSealed, w.chain(x.Epoch).State)
 	})
 }
 
