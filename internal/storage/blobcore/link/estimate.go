@@ -69,7 +69,7 @@ type control struct {
 
 	unloaded    time.Duration // as the last probe found it; 0: none has ended
 	storeTime   time.Duration // the part of unloaded that the link's rate does not explain
-	confirmed   bool          // the probe before it gave about the same target
+	confirmed   bool          // the probe before it timed about the same size, and gave about the same target
 	probedSize  int64         // the size of transfer that unloaded holds for
 	timedSize   int64         // the size of the transfer that took unloaded
 	abandonedAt time.Time     // when a probe was last given up

@@ -162,6 +162,27 @@ func TestProbeSetsTheTarget(t *testing.T) {
 	}
 }
 
+// The probe before has timed 1 MiB at 100 ms. A smaller transfer that takes as long has met a delay of the store.
+func TestProbeConfirmsOnlyOneOfItsSizeAndTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		size      int64
+		alone     time.Duration
+		confirmed bool
+	}{
+		"about the same": {mib * 9 / 10, 90 * ms, true},
+		"a shorter time": {mib, 60 * ms, false},
+		"a smaller size": {mib * 2 / 3, 90 * ms, false},
+		"a larger size":  {mib * 3 / 2, 90 * ms, false},
+	} {
+		r := probed()
+		r.confirmed = false
+		r.runRound(4, 300*ms)
+		r.transfer(1, c.size, c.alone)
+		require.Equal(t, c.alone, r.unloaded, name)
+		require.Equal(t, c.confirmed, r.confirmed, name)
+	}
+}
+
 func TestProbeTimesOnlyATransferThatHasTheLinkAlone(t *testing.T) {
 	r := justLimited()
 	r.runRound(8, 400*ms)

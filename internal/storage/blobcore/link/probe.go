@@ -101,7 +101,7 @@ func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 		timedSize = p.firstSize
 	}
 	before := e.target
-	first := e.unloaded == 0
+	sameSize := near(timedSize, e.timedSize)
 	e.unloaded = took
 	e.timedSize = timedSize
 	e.storeTime = 0
@@ -112,10 +112,14 @@ func (e *estimate) measured(now time.Time, took time.Duration, size int64) {
 	e.probedAt = now
 	e.size = size
 	e.setTarget(now)
-	e.confirmed = !first && e.target > before*3/4 && e.target < before*4/3
+	// Pieces shrink with the target. If a smaller one takes as long as the last, the store has delayed it.
+	e.confirmed = sameSize && near(e.target, before)
 	if e.queued(p.loaded) || e.fitting() > e.limit { // otherwise the store is slow, and the limit was not too high
 		e.limit = e.fitting()
 	}
 	e.probe = nil
 	e.beginRound()
 }
+
+// near reports whether the smaller of a and b is more than three quarters of the larger.
+func near[T ~int64](a, b T) bool { return a > b*3/4 && a < b*4/3 }
