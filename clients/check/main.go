@@ -1,6 +1,6 @@
 //go:build unix
 
-// Check runs one list of cases against the drivers of client libraries, on real nodes. clients/check/README.md has the drivers' protocol.
+// Command check runs one list of cases against the drivers of client libraries, on real nodes. clients/check/README.md has the drivers' protocol.
 //
 //	go run ./clients/check [FLAG...] DRIVER...
 package main

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Check runs a client through kills and takeovers on three nodes, and compares what it prints with the log.
+// Command check runs a client through kills and takeovers on three nodes, and compares what it prints with the log.
 // With -rate, it measures what the client gains by pipelining instead. examples/grpc/README.md has the client's contract.
 //
 //	go run ./examples/grpc/check [FLAG...] COMMAND [ARG...]
