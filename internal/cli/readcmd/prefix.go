@@ -17,12 +17,14 @@ import (
 const readPrefixLong = `With --prefix in place of LOG, the command reads every log whose name begins with that text,
 including logs that are created later. Each log's entries come in order, and there is no order
 between logs. A line begins with the log's name, its id and the LSN, each followed by a tab.
-JSON has log and log_id. The formats length and raw have only the data.
+JSON has log and log_id. The formats length and raw have only the data. A journal log's
+entries come only once they are in the bucket.
 
 --from is then earliest, tail, or a position, which the command prints on stderr when it ends.
 With JSON, stdout has lines such as {"position":"…","caught_up":true} between the entries and
-at the end. A read from a position may repeat entries. --limit may end after the last position,
-so it does not suit paging. --where is applied by the command, so all entries travel.
+at the end. A read from a position may repeat entries, or return some from before a start at
+the tail. --limit may end after the last position, so it does not suit paging. --where is
+applied by the command, so all entries travel.
 
 `
 
