@@ -51,27 +51,27 @@ func TestCompactedLog(t *testing.T) {
 	}
 }
 
+// Each query has its own node, which would cut off a client if several stalled ones held its memory for responses.
 func TestCleaningOvertakesARead(t *testing.T) {
 	testlevel.FullOnly(t, "needs a table that is larger than all buffers")
-	a := newLinesAPI(t, node.Config{})
-	w, err := a.create("t", compacted).Writer(t.Context())
-	require.NoError(t, err)
-	defer w.Close()
-	data := make([]byte, 512<<10)
-	for key := range 64 {
-		rand.Read(data)
-		_, err := w.AppendBatch(t.Context(), []wpd.Entry{wpd.Keyed(fmt.Append(nil, key), data)})
-		require.NoError(t, err)
-	}
-	stalled := make(map[string]io.Reader)
-	for _, query := range []string{"", "to=65", "limit=100"} {
-		stalled[query] = a.open(200, "GET", "entries/t?"+query, "").Body
-	}
-	a.want(200, "POST", "entries/t", `{"key":"63","data":"moved"}`)
-	a.clean(1)
-	for query, response := range stalled {
-		body, err := io.ReadAll(response)
-		require.ErrorIs(t, err, io.ErrUnexpectedEOF, query)
-		require.Contains(t, string(body[len(body)-100:]), `"status":409,"next_lsn":65`, query)
+	for name, query := range map[string]string{"all": "", "to": "to=65", "limit": "limit=100"} {
+		t.Run(name, func(t *testing.T) {
+			a := newLinesAPI(t, node.Config{})
+			w, err := a.create("t", compacted).Writer(t.Context())
+			require.NoError(t, err)
+			defer w.Close()
+			data := make([]byte, 512<<10)
+			for key := range 64 {
+				rand.Read(data)
+				_, err := w.AppendBatch(t.Context(), []wpd.Entry{wpd.Keyed(fmt.Append(nil, key), data)})
+				require.NoError(t, err)
+			}
+			stalled := a.open(200, "GET", "entries/t?"+query, "").Body
+			a.want(200, "POST", "entries/t", `{"key":"63","data":"moved"}`)
+			a.clean(1)
+			body, err := io.ReadAll(stalled)
+			require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+			require.Contains(t, string(body[len(body)-100:]), `"status":409,"next_lsn":65`)
+		})
 	}
 }
