@@ -32,7 +32,7 @@ type PrefixPage struct {
 	// Position is where to go on once the entries are applied. It is opaque, and its length does not depend on the
 	// number of logs.
 	Position string
-	// CaughtUp is set in one page of a reader. The reader has then returned all entries whose upload had finished when it
+	// CaughtUp is set in one page of a reader. The reader has then returned all entries that were acknowledged when it
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
@@ -72,7 +72,7 @@ type PrefixReader struct {
 //
 // Errors: ErrInvalid (no name can begin with prefix; the position is malformed, or belongs to another prefix, cluster or
 // incarnation; the nodes are too old); ErrNotAllowed, unless one grant allows to read the whole prefix; ErrUnavailable;
-// ErrClosed.
+// ErrReadOnly (without Follow: a read-only instance lacks the journal buckets of a log); ErrClosed.
 func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions) (*PrefixReader, error) {
 	if err := c.check(); err != nil {
 		return nil, err

@@ -50,6 +50,7 @@ func (n *Node) serveGRPC() (err error) {
 		c.Register = both(c.Register, peer.RegisterPauses(c.ClusterID, n.servePause))
 		c.Register = both(c.Register, peer.RegisterPositions(c.ClusterID, n.positions.Serve))
 		c.Register = both(c.Register, peer.RegisterSubscriptions(c.ClusterID, h.subscribe))
+		c.Register = both(c.Register, peer.RegisterUploads(c.ClusterID, h.uploadChain))
 		c.Register = both(c.Register, peer.RegisterProbes(c.ClusterID, n.serveProbe))
 		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
@@ -29,6 +30,7 @@ var (
 	_ wal.Peers          = (*peers)(nil)
 
 	_ feedslices.Subscriber = (*peers)(nil)
+	_ prefixread.Uploader   = (*peers)(nil)
 )
 
 // Introduce implements cluster.Introducer.
@@ -125,6 +127,15 @@ func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch
 		return err
 	}
 	return p.client.Subscribe(health.WithCallee(ctx, node), addr, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
+}
+
+// UploadChain implements prefixread.Uploader.
+func (p *peers) UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error {
+	addr, err := p.find(node)
+	if err != nil {
+		return err
+	}
+	return p.client.UploadChain(health.WithCallee(ctx, node), addr, &peerv1.UploadChainRequest{Epoch: uint64(epoch)})
 }
 
 // Tail implements wal.Peers.

@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -113,6 +114,15 @@ func (h *handlers) Tail(ctx context.Context, q *peerv1.TailRequest) (*peerv1.Tai
 	}
 	tail, err := logs.OwnerTail(ctx, log, fragment.LSN(q.GetKnownLsn()))
 	return &peerv1.TailResponse{TailLsn: uint64(tail)}, err
+}
+
+// uploadChain serves wpd.peer.v1.UploadService.
+func (h *handlers) uploadChain(ctx context.Context, q *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error) {
+	logs, err := h.here(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &peerv1.UploadChainResponse{}, engine.Of(logs).UploadChain(ctx, fragment.Epoch(q.GetEpoch()))
 }
 
 // elsewhere says who else writes a log, so that a question does not go round.

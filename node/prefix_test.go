@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"testing"
 	"time"
@@ -171,5 +172,43 @@ func TestReadOnlyInstanceFollowsAPrefix(t *testing.T) {
 		got, _ := prefixLSNs(t, writer.Client(), r.Position())
 		require.Equal(t, map[string][]wpd.LSN{"p/b": {2}}, got, "the writer takes the position too")
 		require.NoError(t, r.Close())
+	})
+}
+
+func TestReadOnlyInstanceCatchesUpWithAJournaledPrefix(t *testing.T) {
+	withJournalReader(t, 3, func(t *testing.T, r *journalRig) {
+		catchUp := func(at *instance, follow bool) (entries int, err error) {
+			reader, err := at.Client().ReadPrefix(t.Context(), "", wpd.PrefixOptions{Follow: follow})
+			if err != nil {
+				return 0, err
+			}
+			for page := (wpd.PrefixPage{}); err == nil && !page.CaughtUp; {
+				page, err = reader.Next(t.Context())
+				entries += len(page.Entries)
+			}
+			return entries, errors.Join(err, reader.Close())
+		}
+		for _, at := range []*instance{r.in, r.reader.instance} {
+			for _, follow := range []bool{false, true} {
+				require.Equal(t, wpd.DurabilityJournal, r.put(2))
+				entries, err := catchUp(at, follow)
+				require.NoError(t, err)
+				require.Equal(t, len(r.entries), entries)
+			}
+		}
+
+		resume := r.strand()
+		defer resume()
+		_, err := catchUp(r.reader.instance, false)
+		require.ErrorIs(t, err, wpd.ErrUnavailable)
+		require.ErrorContains(t, err, "is not in the bucket yet")
+
+		withoutJournals, err := r.bucket.openJournalReader()
+		require.NoError(t, err)
+		_, err = catchUp(withoutJournals.instance, false)
+		require.ErrorIs(t, err, wpd.ErrReadOnly)
+		entries, err := catchUp(withoutJournals.instance, true)
+		require.NoError(t, err)
+		require.Equal(t, len(r.entries)-2, entries)
 	})
 }

@@ -17,8 +17,8 @@ import (
 const readPrefixLong = `With --prefix in place of LOG, the command reads every log whose name begins with that text,
 including logs that are created later. Each log's entries come in order, and there is no order
 between logs. A line begins with the log's name, its id and the LSN, each followed by a tab.
-JSON has log and log_id. The formats length and raw have only the data. A journal log's
-entries come only once they are in the bucket.
+JSON has log and log_id. The formats length and raw have only the data. A follower gets a
+journal log's new entries once they are uploaded.
 
 --from is then earliest, tail, or a position, which the command prints on stderr when it ends.
 With JSON, stdout has lines such as {"position":"…","caught_up":true} between the entries and
@@ -34,8 +34,8 @@ const ownPosition = "a prefix has no cursors; store the position that the comman
 var notWithPrefix = []struct{ flag, why string }{
 	{"to", "each log has its own LSNs"},
 	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
-	{"linearizable", "a read of a prefix has what was in the bucket when it began, and a journal log's entries get there later"},
-	{"max-lag", "a read of a prefix has what was in the bucket when it began, at any node"},
+	{"linearizable", "a read of a prefix always catches up with what was acknowledged when it began"},
+	{"max-lag", "a read of a prefix catches up with what was acknowledged when it began, at any node"},
 	{"strict", "a read of a prefix only warns of expired tombstones, and does not report open transactions"},
 	{"cursor", ownPosition},
 	{"exec", ownPosition},

@@ -32,8 +32,15 @@ type Request struct {
 // Reader opens streams.
 type Reader interface {
 	// ReadPrefix checks no permission. Errors: api.ErrInvalid for a prefix that no name can have, and for a position that
-	// is malformed or belongs to another prefix, cluster or incarnation; api.ErrUnavailable, api.ErrClosed.
+	// is malformed or belongs to another prefix, cluster or incarnation; api.ErrUnavailable, api.ErrReadOnly,
+	// api.ErrClosed.
 	ReadPrefix(ctx context.Context, r Request) (Stream, error)
+}
+
+// Uploader is an optional interface of a wal.Peers.
+type Uploader interface {
+	// UploadChain returns once the bucket has all that a chain had accepted at the call. node is its writer's identity.
+	UploadChain(ctx context.Context, node string, e fragment.Epoch) error
 }
 
 // Stream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
@@ -55,7 +62,7 @@ type Stream interface {
 type Page struct {
 	Runs     []Run // in order; a log may have several
 	Position string
-	// CaughtUp is set in one page of a stream. The reader then has all entries whose upload had finished when the stream
+	// CaughtUp is set in one page of a stream. The reader then has all entries that were acknowledged when the stream
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.

@@ -44,13 +44,6 @@ func (l *life) markTail() bookmark {
 
 // checkPrefix reads all logs in one call, from the start and from a bookmark. Both must give what reads of each log give.
 func (l *life) checkPrefix(b bookmark) {
-	for _, t := range l.topics {
-		for _, g := range t.logs {
-			if t.journaled && len(g.entries) > 0 {
-				l.awaitUpload(g)
-			}
-		}
-	}
 	all, err := l.readPrefix(wpd.PrefixEarliest)
 	if err != nil {
 		l.errorf("all logs cannot be read in one call", "%v", err)
@@ -79,13 +72,6 @@ func (l *life) checkPrefix(b bookmark) {
 // are given to others, so it must start over.
 func (l *life) lostPassedFragment(b bookmark) bool {
 	return slices.ContainsFunc(l.untraced, func(o *object) bool { return slices.Contains(b.passed, o.key) })
-}
-
-func (l *life) awaitUpload(g *log) {
-	h := l.handle(g)
-	tail, err := h.Tail(l.ctx(), wpd.Linearizable())
-	l.must(err)
-	l.must(h.WaitUploaded(l.ctx(), tail-1))
 }
 
 // readPrefix reads all logs, and past lost entries. After every other loss it goes on in a new call.

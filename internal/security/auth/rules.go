@@ -157,6 +157,7 @@ var rules = map[string]rule{
 	"wpd.peer.v1.PauseService/*":   nodesOnly,
 	"wpd.peer.v1.ProbeService/*":   nodesOnly,
 	"wpd.peer.v1.FeedService/*":    nodesOnly,
+	"wpd.peer.v1.UploadService/*":  nodesOnly,
 
 	"wpd.peer.v1.TransactionService/*": nodesOnly,
 	"wpd.peer.v1.PositionService/*":    nodesOnly,

@@ -94,7 +94,7 @@ type ReadPrefixResponse struct {
 	// Where to go on once this response is applied. It is opaque, has only the characters A-Z a-z 0-9 - _
 	// and is no secret.
 	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
-	// Set in one response of a call: the reader now has all entries whose upload had finished when the call
+	// Set in one response of a call: the reader now has all entries that were acknowledged when the call
 	// began, except for those from the start of a transaction that is still open.
 	CaughtUp bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// The names of logs in which compaction by key may have removed tombstones before the reader got them.

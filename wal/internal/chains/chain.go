@@ -87,6 +87,16 @@ func (w waiter) Settled(err error) { w <- err }
 // feedRetry is the suggested delay before a node requests a new feed, after one ended because of load.
 const feedRetry = time.Second
 
+// Upload returns once the bucket has all that a chain of this node had accepted at the call. Errors: api.ErrMoved if the
+// node does not write the chain; those of segment.Writer.Flush.
+func (s *Set) Upload(ctx context.Context, epoch fragment.Epoch) error {
+	c := s.Get(epoch)
+	if c == nil {
+		return fmt.Errorf("%w: this node does not write chain %d", api.ErrMoved, uint64(epoch))
+	}
+	return c.Writer.Flush(ctx)
+}
+
 // Feed is wal.Service.Feed.
 func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, send func(message []byte) error) error {
 	c := s.Get(epoch)

@@ -64,6 +64,7 @@ type prefixStream struct {
 
 	catchingUp catchUp
 	held       map[fragment.LogID]struct{} // the logs that wait for a marker, until the stream has caught up
+	uploads    pendingUploads              // while they are pending, no round brings it closer to having caught up
 
 	deletions   readopts.Deletions
 	deletionsOf fragment.LogID // the log that was read last
@@ -79,7 +80,7 @@ type catchUp int
 
 const (
 	resumingRound catchUp = iota // the round began before the stream did
-	firstRound                   // it covers all uploads that had finished when the stream began
+	firstRound                   // it covers all that was acknowledged when the stream began
 	settling                     // some logs wait for markers, which may be due
 	settledRound                 // it covers those markers
 	atTail                       // it began there and does not follow, so it needs no round
@@ -103,6 +104,9 @@ func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnat
 		err = st.startAtTail(ctx)
 	default:
 		err = st.startAt(ctx, r.From)
+	}
+	if err == nil && st.catchingUp != atTail {
+		err = st.coverJournals(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -156,6 +160,7 @@ func (st *prefixStream) Close() error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.dropScan()
+	st.uploads.end()
 	st.closed = true
 	st.next = nil
 	return nil
@@ -229,7 +234,13 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 				return err
 			}
 		}
-		waits := st.catchingUp == caughtUp && !st.inRound // only a round that begins here has seen all before the signals
+		if !st.inRound {
+			if err := st.noteUploads(ctx); err != nil {
+				return err
+			}
+		}
+		// Only a round that begins here has seen all before the signals.
+		waits := !st.inRound && (st.catchingUp == caughtUp || st.uploads.pending())
 		scan, err := st.continueRound(ctx, page)
 		if err != nil || scan == nil {
 			return err
@@ -252,6 +263,7 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 		select {
 		case <-grown:
 		case <-changed:
+		case <-st.uploads.done:
 		case <-due:
 		case <-ctx.Done():
 		case <-st.s.tasks.Context().Done():
@@ -328,6 +340,7 @@ func (st *prefixStream) endRound() bool {
 		return false
 	case st.catchingUp == resumingRound:
 		st.catchingUp = firstRound
+	case st.uploads.pending():
 	case st.catchingUp == firstRound && len(st.held) > 0:
 		st.catchingUp = settling
 	default:
@@ -365,6 +378,9 @@ func (st *prefixStream) settle(ctx context.Context) error {
 		}
 	}
 	if err := cmp.Or(ctx.Err(), st.sync(ctx)); err != nil {
+		return err
+	}
+	if err := st.coverJournals(ctx); err != nil { // the markers may be only there
 		return err
 	}
 	st.catchingUp = settledRound

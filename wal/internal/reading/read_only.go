@@ -110,7 +110,7 @@ func (s *Service) newestWithoutWriter(ctx context.Context, l *Log, st chains.Loc
 	journaled := st.Chain.Kind == fsm.KindJournal
 	f, err := s.follow(st.Chain)
 	if err == nil && journaled && s.cfg.Journals != nil {
-		err = f.awaitJournaled(ctx, l, st.Chain)
+		err = f.awaitJournaled(ctx, l.name, st.Chain)
 	}
 	walkBegan := time.Now()
 	if err == nil {

@@ -59,7 +59,7 @@ func (s *Service) awaitsUploads(l *Log) bool {
 // awaitJournaled waits until the bucket has every record of journal chain c that was committed before the call. That holds
 // only if metadata from after its return show the chain unsealed, because the journals of a sealed chain are deleted.
 // Errors: errUnfollowed, *notUploadedError.
-func (f *follow) awaitJournaled(ctx context.Context, l *Log, c *fsm.Chain) error {
+func (f *follow) awaitJournaled(ctx context.Context, log string, c *fsm.Chain) error {
 	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
@@ -75,7 +75,7 @@ func (f *follow) awaitJournaled(ctx context.Context, l *Log, c *fsm.Chain) error
 	case f.ctx.Err() != nil:
 		return errUnfollowed
 	}
-	return &notUploadedError{log: l.name, epoch: f.epoch, reason: err}
+	return &notUploadedError{log: log, epoch: f.epoch, reason: err}
 }
 
 // newestInJournals looks at the journals until that succeeds or ctx ends. Concurrent callers share the looks.

@@ -26,6 +26,8 @@ type Calls struct {
 	Checker   txn.Checker
 	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have.
 	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error)
+	// UploadChain serves prefixread.Uploader for a chain of this node.
+	UploadChain func(ctx context.Context, e fragment.Epoch) error
 	// CachedSlice is segment.Cache.Peek of the node's cache.
 	CachedSlice func(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch
 	// WatchGrowth returns a new agenda.Grown, for one caller.
