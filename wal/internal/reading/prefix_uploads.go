@@ -27,7 +27,7 @@ const uploadsWait = 10 * time.Second
 
 var (
 	errNoWriter    = errors.New("the chain has no writer, and is not sealed")
-	errNotUploaded = errors.New("its writer node has not uploaded them in time")
+	errNotUploaded = errors.New("its writer node has not uploaded them to the bucket in time")
 )
 
 // journalChains has the unsealed journal chains with logs under a prefix, and the name of one such log for each.
@@ -127,7 +127,7 @@ func (s *Service) awaitChainUploads(ctx context.Context, chains journalChains) e
 		waits.Go(func() error {
 			if err := s.awaitUploadOrSeal(ctx, e, log); err != nil {
 				return fmt.Errorf("%w: log %q may have acknowledged entries that are only in the journals of chain %d (%v); "+
-					"see wpd status, or follow the prefix to get the entries that are uploaded", api.ErrUnavailable, log, uint64(e), err)
+					"see wpd status at the writer node, or follow the prefix to get the entries that are uploaded", api.ErrUnavailable, log, uint64(e), err)
 			}
 			return nil
 		})
