@@ -53,6 +53,12 @@ func (r *Reader) Close() {
 	r.wg.Wait()
 }
 
+// Shutdown is Close, but cancels all reads when ctx ends. Their callers get ErrClosed.
+func (r *Reader) Shutdown(ctx context.Context) {
+	defer context.AfterFunc(ctx, r.end)()
+	r.Close()
+}
+
 // withinRead marks the context of a read, which may need other reads.
 type withinRead struct{}
 
@@ -79,6 +85,9 @@ func (r *Reader) once(ctx context.Context, key string, f func(ctx context.Contex
 	select {
 	case x := <-c:
 		r.wg.Done()
+		if x.Err != nil && r.life.Err() != nil {
+			return nil, fmt.Errorf("read %s: %w", key, ErrClosed)
+		}
 		return x.Val, x.Err
 	case <-ctx.Done():
 		go func() {

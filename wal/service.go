@@ -127,7 +127,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		err = s.chains.Open(ctx)
 	}
 	if err != nil {
-		s.free()
+		s.free(ctx)
 		return nil, err
 	}
 	s.tasks.Go(s.chains.Watch)
@@ -152,16 +152,16 @@ func (s *Service) Close(ctx context.Context) error {
 		s.tasks.Wait()
 		return nil
 	}
-	defer s.free()
+	defer s.free(ctx)
 	for _, l := range s.logs.all() {
 		l.read.Wake() // followers see that the service is closed
 	}
 	return end(ctx)
 }
 
-func (s *Service) free() {
+func (s *Service) free(ctx context.Context) {
 	s.tasks.Stop()
-	s.reads.Close()
+	s.reads.Close(ctx)
 	s.cache.Close()
 	s.metrics.Unregister()
 }

@@ -83,8 +83,8 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	}
 }
 
-// Close ends the requests to the store.
-func (s *Service) Close() { s.reader.Close() }
+// Close ends the requests to the store. It waits for those that still have a caller, as far as ctx allows.
+func (s *Service) Close(ctx context.Context) { s.reader.Shutdown(ctx) }
 
 // Peers asks other nodes about the chains and logs that they write. It is nil in the Config of a single
 // node.
