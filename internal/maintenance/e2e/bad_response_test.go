@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -409,6 +410,7 @@ func (w *responseWorld) onNode(store *flipping, home *testcluster.World, job fun
 	p, err := home.Start(w.Context())
 	require.NoError(w, err)
 	defer p.Crash()
+	synctest.Wait() // what the start does in the background would count in some runs only
 	before := warned()
 	store.pause(false)
 	result, err := job(p)
