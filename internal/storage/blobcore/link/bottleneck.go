@@ -12,11 +12,11 @@ const (
 func (e *estimate) limited() bool { return e.capacity > 0 }
 
 // detect passes a transfer of a direction without a limit to the detector.
-func (e *estimate) detect(now time.Time, s sample, delivered int64, moving time.Duration) {
+func (e *estimate) detect(now time.Time, s sample, delivered int64, p progress) {
 	if delivered <= SmallBytes || e.other.detector.trial != nil {
 		return
 	}
-	o := observation{size: delivered, latency: max(now.Sub(s.began), 1), moving: moving}
+	o := observation{size: delivered, latency: max(now.Sub(s.began), 1), moving: p.moving, moved: p.moved}
 	o.load = max(int64((e.byteSeconds-s.byteSeconds)/o.latency.Seconds()), delivered)
 	if e.detector.trial == nil {
 		e.other.loadAtTrial = e.other.inFlight

@@ -50,10 +50,12 @@ type observation struct {
 	load    int64 // the bytes in flight meanwhile, with its own
 	latency time.Duration
 	moving  time.Duration // the part of latency in which the link moved bytes
+	moved   int64         // how many those were; 0 if the driver reports no progress
 }
 
-// rate returns the bytes a second of the whole load, by Little's law.
-func (o observation) rate() float64 { return rateOf(o.load, o.latency) }
+// rate returns the bytes a second of the whole load, by Little's law. The load counts a read with its expected size,
+// which can be far too low, so the rate is at least that of the bytes that have moved.
+func (o observation) rate() float64 { return rateOf(max(o.load, o.moved), o.latency) }
 
 // resembles reports whether a transfer is too large to be much quicker than o for its size alone.
 func (o observation) resembles(size int64) bool { return size >= o.size*2/3 }
@@ -130,18 +132,20 @@ func (d *detector) typical() (median observation, count int) {
 		squares += float64(o.size) * float64(o.size)
 	}
 	median.size = int64(squares / bytes)
-	var loads []int64
+	var loads, moved []int64
 	var latencies, moving []time.Duration
 	for _, o := range d.recent {
 		if median.resembles(o.size) {
 			loads = append(loads, o.load)
 			latencies = append(latencies, o.latency)
 			moving = append(moving, o.moving)
+			moved = append(moved, o.moved)
 		}
 	}
 	median.load = medianOf(loads)
 	median.latency = medianOf(latencies)
 	median.moving = medianOf(moving)
+	median.moved = medianOf(moved)
 	return median, len(loads)
 }
 

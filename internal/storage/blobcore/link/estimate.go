@@ -104,6 +104,12 @@ type sample struct {
 	byteSeconds float64 // the estimate's, when it began
 }
 
+// progress is what all transfers of a direction have done since one of them began.
+type progress struct {
+	moved  int64         // bytes
+	moving time.Duration // the time in which any have moved
+}
+
 func newControl() control { return control{limit: limitMax, target: targetInitial} }
 
 func (e *estimate) piece() int64 {
@@ -142,8 +148,8 @@ func (e *estimate) begin(now time.Time, expected int64) sample {
 	return s
 }
 
-// end takes a transfer that has ended. moving is how much of its time the link has spent moving bytes.
-func (e *estimate) end(now time.Time, s sample, delivered int64, moving time.Duration) {
+// end takes a transfer that has ended.
+func (e *estimate) end(now time.Time, s sample, delivered int64, p progress) {
 	took := now.Sub(s.began)
 	e.extendProbes(now, s, delivered)
 	e.advance(now)
@@ -151,7 +157,7 @@ func (e *estimate) end(now time.Time, s sample, delivered int64, moving time.Dur
 	e.transfers--
 	switch {
 	case !e.limited():
-		e.detect(now, s, delivered, moving)
+		e.detect(now, s, delivered, p)
 		e.addToRound(now, took, delivered)
 	case s.began.Before(e.limitedAt):
 		e.beginRound() // its size and its latency are those of the load without a limit

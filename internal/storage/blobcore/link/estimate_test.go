@@ -40,7 +40,7 @@ func (r *estimateRig) transfer(count int, size int64, latency time.Duration) {
 	}
 	r.now = r.now.Add(latency)
 	for _, s := range samples {
-		r.end(r.now, s, size, latency)
+		r.end(r.now, s, size, progress{moving: latency})
 	}
 }
 
@@ -188,10 +188,10 @@ func TestProbeTimesOnlyATransferThatHasTheLinkAlone(t *testing.T) {
 	r.runRound(8, 400*ms)
 	download := r.other.begin(r.now, 8*mib)
 	r.transfer(1, mib, 80*ms)
-	r.other.end(r.now, download, 0, 0)
+	r.other.end(r.now, download, 0, progress{})
 	upload := r.begin(r.now, mib)
 	r.transfer(1, mib, 80*ms)
-	r.end(r.now, upload, 0, 0)
+	r.end(r.now, upload, 0, progress{})
 	require.Zero(t, r.unloaded)
 
 	r.transfer(1, mib, 80*ms)

@@ -108,12 +108,19 @@ func (t *Transfer) Moved(bytes int) {
 	}
 }
 
+func (t *Transfer) linkProgress() progress {
+	return progress{
+		moved:  t.l.moved.Load() - t.movedBefore,
+		moving: time.Duration(t.l.movingFor.Load() - t.movingBefore),
+	}
+}
+
 // noteOverload finds a very slow link without waiting for its transfers to end, which can take a minute.
 // One transfer alone may have a bad connection.
 func (t *Transfer) noteOverload() {
 	l := t.l
-	moving := time.Duration(l.movingFor.Load() - t.movingBefore)
-	if moving <= overloadLatency || t.moved.Load() <= SmallBytes {
+	p := t.linkProgress()
+	if p.moving <= overloadLatency || t.moved.Load() <= SmallBytes {
 		return
 	}
 	l.mu.Lock()
@@ -125,7 +132,7 @@ func (t *Transfer) noteOverload() {
 	e := &l.estimate
 	several := l.overloadedBytes > t.sample.expected
 	mostOfLoad := l.overloadedBytes >= max(loadMin, e.inFlight/2)
-	rate := rateOf(l.moved.Load()-t.movedBefore, time.Since(t.sample.began))
+	rate := rateOf(p.moved, time.Since(t.sample.began))
 	if several && mostOfLoad && rate < trialRateMin && !e.limited() {
 		e.foundBottleneck(time.Now(), rate)
 		l.publishLocked()
@@ -172,8 +179,7 @@ func (t *Transfer) Crawls() bool {
 	if t == nil || time.Since(t.sample.began) < t.patience {
 		return false
 	}
-	all := t.l.moved.Load() - t.movedBefore
-	return t.moved.Load() >= all*3/4
+	return t.moved.Load() >= t.linkProgress().moved*3/4
 }
 
 // Sent records that the transfer's request is sent only now, after a wait for something else.
@@ -184,6 +190,8 @@ func (t *Transfer) Sent() {
 		t.sample.began = time.Now()
 		t.l.estimate.advance(t.sample.began)
 		t.sample.byteSeconds = t.l.estimate.byteSeconds
+		t.movedBefore = t.l.moved.Load()
+		t.movingBefore = t.l.movingFor.Load()
 	}
 }
 
@@ -223,8 +231,7 @@ func (t *Transfer) End(delivered int64) {
 		l.overloadedBytes -= t.sample.expected
 	}
 	fullBefore := l.estimate.fullTime
-	moving := time.Duration(l.movingFor.Load() - t.movingBefore)
-	l.estimate.end(time.Now(), t.sample, delivered, moving)
+	l.estimate.end(time.Now(), t.sample, delivered, t.linkProgress())
 	if full := l.estimate.fullTime - fullBefore; full > 0 {
 		l.metrics.FullSeconds.Add(full.Seconds())
 	}

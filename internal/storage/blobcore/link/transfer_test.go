@@ -164,3 +164,30 @@ func TestVerySlowLinkIsFoundFromProgress(t *testing.T) {
 		})
 	}
 }
+
+// The size of an object is not known before it is read, so the expected bytes can be far below the real load.
+func TestReadsLargerThanExpectedCountInFull(t *testing.T) {
+	const reads, steps = 3, 28
+	for name, c := range map[string]struct {
+		bytes   int // that each moves in 100 ms
+		limited bool
+	}{
+		"a slow link":      {bytes: 150 << 10, limited: true},
+		"slow connections": {bytes: 300 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				down := newLink().Down
+				var transfers []*Transfer
+				for range reads {
+					transfers = append(transfers, begin(t, down, 2<<10))
+				}
+				move(steps*100*ms, c.bytes, transfers...)
+				for _, transfer := range transfers {
+					transfer.End(steps * int64(c.bytes))
+				}
+				require.Equal(t, c.limited, down.Bytes() < limitMax)
+			})
+		})
+	}
+}
