@@ -31,9 +31,7 @@ const (
 )
 
 // acceptedRatios replace costRatioMax for the costs that were raised on purpose. Empty it once a release has them.
-var acceptedRatios = figures{
-	"reading all logs, 64 at a time: GETs": 2.5, // a request no longer spans the gap between tiny slices, which halves the bytes
-}
+var acceptedRatios = figures{}
 
 // isCost matches the figures that are counts of requests, or the dollars that follow from them.
 var isCost = regexp.MustCompile(`^\$ a month: |: (GETs|PUTs|round trips)$`).MatchString
@@ -58,6 +56,7 @@ func TestBesideRelease(t *testing.T) {
 		{"journals", 2 * time.Minute, []string{"-setup", stateless}},
 		{"queue", 6 * time.Minute, []string{"-setup", stateless}},
 		{"events", 3 * time.Minute, []string{"-setup", stateless, "-logs", "1000", "-restarts", "4", "-probes", "40"}},
+		{"readmodel", time.Minute, []string{"-setup", stateless, "-logs", "1000", "-events", "5", "-away", "1m"}},
 		{"chat", 2 * time.Minute, []string{"-setup", stateless}},
 		{"budget", 2 * time.Minute, []string{"-setup", stateless}},
 		{"bulk", time.Minute, []string{"-setup", stateless, "-bulk", "500"}},

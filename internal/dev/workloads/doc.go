@@ -2,7 +2,7 @@
 //
 // The programs run on fake time and the model of S3, with default settings, tokens, an hourly backup, restarts and the
 // real background jobs. They check every entry. They use only public interfaces, so a copy of this folder also
-// measures the last release. The build tag last_release leaves out the programs that it cannot run.
+// measures the last release.
 //
 //   - database commits 200 bytes 100 times a second. After each hour it is killed with its node, and replays that hour.
 //   - journals is the same with journal durability: on three journal buckets, or on the disks of three nodes.

@@ -1,5 +1,3 @@
-//go:build !last_release
-
 package workloads
 
 import (
