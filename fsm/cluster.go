@@ -44,6 +44,9 @@ func (s *State) setFeature(c *fsmpb.SetFeature) (Result, error) {
 		return Result{}, &FeatureError{Level: c.GetLevel(), Nodes: behind}
 	}
 	s.cluster.Feature = c.GetLevel()
+	if have < LevelCursorPermission && c.GetLevel() >= LevelCursorPermission {
+		s.grantCursorPermission()
+	}
 	return Result{}, nil
 }
 

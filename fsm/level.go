@@ -9,7 +9,7 @@ import (
 )
 
 // FeatureLevel is the highest feature level that this code knows.
-const FeatureLevel uint64 = 8
+const FeatureLevel uint64 = 9
 
 // LevelCollection is the feature level of retention, holds, compaction, checkpoints and
 // garbage collection.

@@ -109,10 +109,10 @@ func TestLongestRunsFitIntoARecord(t *testing.T) {
 	run := packExtents(extents)
 	require.Equal(t, extents, run.unpack(nil, runLength))
 	require.Greater(t, len(run), 50*runLength)
-	require.Less(t, len(run), recordBytesMax-16)
+	require.Less(t, len(run), 4<<10-16)
 	items, n := packCuts(1, cuts)
 	require.Equal(t, runLength, n)
-	require.Less(t, len(items), recordBytesMax-16)
+	require.Less(t, len(items), 4<<10-16)
 }
 
 // FuzzExtentRun: whatever decodes is packed again without loss.

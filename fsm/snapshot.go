@@ -28,9 +28,9 @@ import (
 const (
 	snapshotMagic = "wpdmeta\n"
 
-	// recordBytesMax is above the largest record: a cut or chain with a key
-	// of RefKeyBytesMax and names of NameBytesMax.
-	recordBytesMax = 4 << 10
+	// recordBytesMax is above the largest record. Only a token, from level 9 on, can have more than
+	// the 4 KiB that earlier levels allow.
+	recordBytesMax = 5 << 10
 )
 
 // SnapshotVersion returns the format version of snapshots and checkpoints at a feature level. From

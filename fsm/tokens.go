@@ -12,9 +12,12 @@ import (
 
 // Like those in limits.go, these limits are part of the replicated function.
 const (
-	TokensMax          = 10_000  // of a cluster
-	tokenAllowBytesMax = 3 << 10 // so that a token fits into recordBytesMax
-	tokenHashBytes     = 32
+	TokensMax      = 10_000 // of a cluster
+	tokenHashBytes = 32
+
+	// A token must fit into recordBytesMax. From level 9 on, there is space for the permission cursor in 64 grants.
+	tokenAllowBytesMaxBelow9 = 3 << 10
+	tokenAllowBytesMax       = tokenAllowBytesMaxBelow9 + 512
 )
 
 // TokenState says whether a token is valid, apart from its expiry.
@@ -44,7 +47,7 @@ type Token struct {
 	// Hash is the SHA-256 of the secret, as raw bytes. Without it, a Subject, a User and a Claim, the
 	// token stands for the client certificates of its name.
 	Hash string
-	// Allow has the grants, separated by spaces. The state machine does not interpret them.
+	// Allow has the grants, separated by spaces. Only the raise to LevelCursorPermission interprets them.
 	Allow             string
 	Created, Expires  fragment.Micros // Expires 0: never
 	AppendBytesPerSec uint64          // 0: no limit
@@ -107,7 +110,7 @@ func findToken(tokens []*Token, name string) (int, bool) {
 
 func (s *State) createToken(t *Token) error {
 	t.State = TokenActive
-	if err := t.check(); err != nil {
+	if err := s.checkNewToken(t); err != nil {
 		return err
 	}
 	var oldest *Token // of the revoked

@@ -124,10 +124,14 @@ func records(snapshot []byte) (all []record) {
 	c := &cursor{body}
 	magic, version := string(c.take(8)), c.u32()
 	must(magic == "wpdmeta\n" && knownVersion(int(version)) && crc(body) == sum, "magic, version or checksum of the snapshot")
+	recordMax := 4 << 10
+	if version >= 9 {
+		recordMax = 5 << 10
+	}
 	for len(c.b) > 0 {
 		raw := c.bytes()
 		outer := parseMessage(raw)
-		must(len(raw) <= 4<<10 && len(outer) == 1, "a record of %d bytes and %d fields", len(raw), len(outer))
+		must(len(raw) <= recordMax && len(outer) == 1, "a record of %d bytes and %d fields", len(raw), len(outer))
 		for kind := range outer {
 			all = append(all, record{kind, outer.nested(kind)})
 		}
@@ -267,4 +271,4 @@ func (m message) text(n uint64) string    { return string(m[n].bytes) }
 func (m message) nested(n uint64) message { return parseMessage(m[n].bytes) }
 
 // knownVersion reports whether this reader knows a version of checkpoints and snapshots.
-func knownVersion(v int) bool { return v == 1 || 4 <= v && v <= 8 }
+func knownVersion(v int) bool { return v == 1 || 4 <= v && v <= 9 }

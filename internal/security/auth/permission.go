@@ -15,6 +15,7 @@ type Permission uint16
 // The permissions. Admin on a log includes the others on that log. Admin on all logs also
 // covers the cluster, Metrics, Group and Transaction. The last two are about consumer groups and
 // transactional ids, not logs. Describe shows the logs and the groups of a name, and allows nothing else.
+// Cursor allows to change a log's cursors, which Read only shows.
 const (
 	Create Permission = 1 << iota
 	Append
@@ -26,12 +27,13 @@ const (
 	Group
 	Transaction
 	Describe
+	Cursor
 
 	// Any lets a caller see that a log exists, with its size and its settings.
-	Any = Create | Append | Read | Trim | Delete | Admin | Describe
+	Any = Create | Append | Read | Trim | Delete | Admin | Describe | Cursor
 )
 
-var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics", "group", "transaction", "describe"}
+var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics", "group", "transaction", "describe", "cursor"}
 
 func (p Permission) String() string {
 	var names []string
