@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -54,6 +55,8 @@ var table = []row{
 	{logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_HELD, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_LEVEL, codes.FailedPrecondition, nil},
+	{logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS, codes.FailedPrecondition, nil},
+	{logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_UNSPECIFIED, codes.Internal, nil},
 }
 
@@ -240,6 +243,15 @@ func setDetails(err error, e *logv1.Error) bool {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_LEVEL
 		e.Have = x.Have
 		e.Want = x.Need
+	} else if x, ok := errors.AsType[*readopts.MissedDeletionsError](err); ok {
+		e.Reason = logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS
+		e.What = x.Log
+		e.Lsn = uint64(x.LSN)
+		e.Last = uint64(x.Tombstone)
+	} else if x, ok := errors.AsType[*readopts.ReplacedValuesError](err); ok {
+		e.Reason = logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES
+		e.Lsn = uint64(x.LSN)
+		e.To = uint64(x.CleanedTo)
 	} else {
 		return false
 	}
@@ -282,6 +294,10 @@ func FromError(e *logv1.Error) error {
 		return &api.HeldError{Log: e.What, Hold: api.Hold{Name: e.Hold, From: fragment.LSN(e.From)}}
 	case logv1.ErrorReason_ERROR_REASON_LEVEL:
 		return &api.LevelError{Need: e.Want, Have: e.Have}
+	case logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS:
+		return &readopts.MissedDeletionsError{LSN: fragment.LSN(e.Lsn), Tombstone: fragment.LSN(e.Last), Log: e.What}
+	case logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES:
+		return &readopts.ReplacedValuesError{LSN: fragment.LSN(e.Lsn), CleanedTo: fragment.LSN(e.To)}
 	case logv1.ErrorReason_ERROR_REASON_INVALID:
 		if e.Conflict {
 			return &remote{e.Message, api.ErrLogClosed}

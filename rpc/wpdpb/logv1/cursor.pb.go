@@ -39,9 +39,11 @@ type Cursor struct {
 	// next_lsn lies below the first LSN left. Only GetCursor and ListCursors set it.
 	Trimmed bool `protobuf:"varint,7,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
 	// This call has created the cursor. Only OpenCursor sets it.
-	Created       bool `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Created bool `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
+	// Pass it in the ReadEntriesRequest that starts at next_lsn. Only OpenCursor sets it.
+	TombstonesFrom uint64 `protobuf:"varint,9,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Cursor) Reset() {
@@ -128,6 +130,13 @@ func (x *Cursor) GetCreated() bool {
 		return x.Created
 	}
 	return false
+}
+
+func (x *Cursor) GetTombstonesFrom() uint64 {
+	if x != nil {
+		return x.TombstonesFrom
+	}
+	return 0
 }
 
 // CursorStart is a position, as in ReadRequest.
@@ -877,7 +886,7 @@ var File_wpd_log_v1_cursor_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_cursor_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/cursor.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xce\x01\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xf7\x01\n" +
 	"\x06Cursor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x14\n" +
@@ -886,7 +895,8 @@ const file_wpd_log_v1_cursor_proto_rawDesc = "" +
 	"\x0eupdated_micros\x18\x05 \x01(\x03R\rupdatedMicros\x12\x10\n" +
 	"\x03lag\x18\x06 \x01(\x04R\x03lag\x12\x18\n" +
 	"\atrimmed\x18\a \x01(\bR\atrimmed\x12\x18\n" +
-	"\acreated\x18\b \x01(\bR\acreated\"n\n" +
+	"\acreated\x18\b \x01(\bR\acreated\x12'\n" +
+	"\x0ftombstones_from\x18\t \x01(\x04R\x0etombstonesFrom\"n\n" +
 	"\vCursorStart\x12(\n" +
 	"\x04from\x18\x01 \x01(\x0e2\x14.wpd.log.v1.ReadFromR\x04from\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\x12\x1f\n" +

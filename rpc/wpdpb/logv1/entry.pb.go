@@ -1098,9 +1098,16 @@ type ReadEntriesRequest struct {
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
 	// gaps. Otherwise the chunks come as entries, also those of values that were never finished.
-	LargeValues   bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LargeValues bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
+	// A strict read of a log that is compacted by key fails rather than give a wrong table: see MISSED_DELETIONS
+	// and REPLACED_VALUES in ErrorReason. If absent, it is true, except in a call with the metadata "wpd-cluster":
+	// the clients of 0.8.0 that send it check cleaned themselves. A node of an earlier release is never strict.
+	Strict *bool `protobuf:"varint,12,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
+	// For READ_FROM_LSN: that of the response or the cursor which gave the LSN. With 0, the node assumes that
+	// the reader holds any earlier value, and a first pass that was interrupted may fail with MISSED_DELETIONS.
+	TombstonesFrom uint64 `protobuf:"varint,13,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadEntriesRequest) Reset() {
@@ -1210,6 +1217,20 @@ func (x *ReadEntriesRequest) GetLargeValues() bool {
 	return false
 }
 
+func (x *ReadEntriesRequest) GetStrict() bool {
+	if x != nil && x.Strict != nil {
+		return *x.Strict
+	}
+	return false
+}
+
+func (x *ReadEntriesRequest) GetTombstonesFrom() uint64 {
+	if x != nil {
+		return x.TombstonesFrom
+	}
+	return 0
+}
+
 // ReadEntriesResponse has about 64 KiB of entries at most, or a single larger one.
 type ReadEntriesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1226,9 +1247,12 @@ type ReadEntriesResponse struct {
 	// As in the request. A node of an earlier release ignores that field, and leaves this one unset.
 	LargeValues bool `protobuf:"varint,6,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	// Pass it when you resume at next_lsn. A node of an earlier release leaves it 0.
-	LogId         uint64 `protobuf:"varint,7,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LogId uint64 `protobuf:"varint,7,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// The reader holds no value that a tombstone below this LSN deletes. Pass it when you resume at next_lsn,
+	// or inside this response. A node of an earlier release leaves it absent.
+	TombstonesFrom *uint64 `protobuf:"varint,8,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadEntriesResponse) Reset() {
@@ -1306,6 +1330,13 @@ func (x *ReadEntriesResponse) GetLargeValues() bool {
 func (x *ReadEntriesResponse) GetLogId() uint64 {
 	if x != nil {
 		return x.LogId
+	}
+	return 0
+}
+
+func (x *ReadEntriesResponse) GetTombstonesFrom() uint64 {
+	if x != nil && x.TombstonesFrom != nil {
+		return *x.TombstonesFrom
 	}
 	return 0
 }
@@ -1406,7 +1437,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x15\n" +
-	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xd2\x02\n" +
+	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xa3\x03\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -1420,7 +1451,10 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12'\n" +
 	"\x05level\x18\n" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12!\n" +
-	"\flarge_values\x18\v \x01(\bR\vlargeValues\"\x87\x02\n" +
+	"\flarge_values\x18\v \x01(\bR\vlargeValues\x12\x1b\n" +
+	"\x06strict\x18\f \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
+	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFromB\t\n" +
+	"\a_strict\"\xc9\x02\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -1428,7 +1462,9 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
 	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12!\n" +
 	"\flarge_values\x18\x06 \x01(\bR\vlargeValues\x12\x15\n" +
-	"\x06log_id\x18\a \x01(\x04R\x05logId2\xd4\x02\n" +
+	"\x06log_id\x18\a \x01(\x04R\x05logId\x12,\n" +
+	"\x0ftombstones_from\x18\b \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01B\x12\n" +
+	"\x10_tombstones_from2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12E\n" +
@@ -1517,6 +1553,8 @@ func file_wpd_log_v1_entry_proto_init() {
 		(*AppendStreamResponse_Opened)(nil),
 		(*AppendStreamResponse_Appended)(nil),
 	}
+	file_wpd_log_v1_entry_proto_msgTypes[13].OneofWrappers = []any{}
+	file_wpd_log_v1_entry_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -45,9 +45,13 @@ type FilterEntriesRequest struct {
 	// docs/use/query.md. Empty: every entry matches.
 	Where string `protobuf:"bytes,11,opt,name=where,proto3" json:"where,omitempty"`
 	// Count the matches, and send no entries.
-	CountOnly     bool `protobuf:"varint,12,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CountOnly bool `protobuf:"varint,12,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
+	// As in ReadEntriesRequest.
+	Strict *bool `protobuf:"varint,13,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
+	// As in ReadEntriesRequest.
+	TombstonesFrom uint64 `protobuf:"varint,14,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FilterEntriesRequest) Reset() {
@@ -164,6 +168,20 @@ func (x *FilterEntriesRequest) GetCountOnly() bool {
 	return false
 }
 
+func (x *FilterEntriesRequest) GetStrict() bool {
+	if x != nil && x.Strict != nil {
+		return *x.Strict
+	}
+	return false
+}
+
+func (x *FilterEntriesRequest) GetTombstonesFrom() uint64 {
+	if x != nil {
+		return x.TombstonesFrom
+	}
+	return 0
+}
+
 // FilterEntriesResponse has about 64 KiB of entries at most, or a single larger one.
 type FilterEntriesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -185,9 +203,11 @@ type FilterEntriesResponse struct {
 	// Set if compaction by key has passed these entries.
 	Cleaned *CleanedPart `protobuf:"bytes,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	// Pass it when you resume at next_lsn. A node of an earlier release leaves it 0.
-	LogId         uint64 `protobuf:"varint,9,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LogId uint64 `protobuf:"varint,9,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// As in ReadEntriesResponse.
+	TombstonesFrom *uint64 `protobuf:"varint,10,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FilterEntriesResponse) Reset() {
@@ -279,6 +299,13 @@ func (x *FilterEntriesResponse) GetCleaned() *CleanedPart {
 func (x *FilterEntriesResponse) GetLogId() uint64 {
 	if x != nil {
 		return x.LogId
+	}
+	return 0
+}
+
+func (x *FilterEntriesResponse) GetTombstonesFrom() uint64 {
+	if x != nil && x.TombstonesFrom != nil {
+		return *x.TombstonesFrom
 	}
 	return 0
 }
@@ -378,7 +405,7 @@ var File_wpd_log_v1_filter_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/filter.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xe6\x02\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xb7\x03\n" +
 	"\x14FilterEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -394,7 +421,10 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12\x14\n" +
 	"\x05where\x18\v \x01(\tR\x05where\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\f \x01(\bR\tcountOnly\"\xd3\x02\n" +
+	"count_only\x18\f \x01(\bR\tcountOnly\x12\x1b\n" +
+	"\x06strict\x18\r \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
+	"\x0ftombstones_from\x18\x0e \x01(\x04R\x0etombstonesFromB\t\n" +
+	"\a_strict\"\x95\x03\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -405,7 +435,10 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12 \n" +
 	"\vincarnation\x18\a \x01(\x04R\vincarnation\x121\n" +
 	"\acleaned\x18\b \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12\x15\n" +
-	"\x06log_id\x18\t \x01(\x04R\x05logId\"\xbf\x01\n" +
+	"\x06log_id\x18\t \x01(\x04R\x05logId\x12,\n" +
+	"\x0ftombstones_from\x18\n" +
+	" \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01B\x12\n" +
+	"\x10_tombstones_from\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +
 	"\ascanned\x18\x01 \x01(\x04R\ascanned\x12#\n" +
 	"\rscanned_bytes\x18\x02 \x01(\x04R\fscannedBytes\x12\x18\n" +
@@ -460,6 +493,8 @@ func file_wpd_log_v1_filter_proto_init() {
 	}
 	file_wpd_log_v1_entry_proto_init()
 	file_wpd_log_v1_log_proto_init()
+	file_wpd_log_v1_filter_proto_msgTypes[0].OneofWrappers = []any{}
+	file_wpd_log_v1_filter_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -29,7 +29,10 @@ type ReadPrefixRequest struct {
 	// start of the call, though a resumption may also return earlier ones. Otherwise the position of a response.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Wait for more. Otherwise the call ends after the response that has caught_up.
-	Follow        bool `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
+	// A strict read fails with MISSED_DELETIONS where another one sets missed_deletions. If absent, it is as in
+	// ReadEntriesRequest.
+	Strict        *bool `protobuf:"varint,4,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -85,6 +88,13 @@ func (x *ReadPrefixRequest) GetFollow() bool {
 	return false
 }
 
+func (x *ReadPrefixRequest) GetStrict() bool {
+	if x != nil && x.Strict != nil {
+		return *x.Strict
+	}
+	return false
+}
+
 // ReadPrefixResponse has about 128 KiB of entries at most, or a single larger one. A response without
 // entries still moves the position.
 type ReadPrefixResponse struct {
@@ -98,7 +108,7 @@ type ReadPrefixResponse struct {
 	// began, except for those from the start of a transaction that is still open.
 	CaughtUp bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// The names of logs in which compaction by key may have removed tombstones before the reader got them.
-	// A table that was built from such a log may keep deleted keys.
+	// A table that was built from such a log may keep deleted keys. A strict read fails instead.
 	MissedDeletions []string `protobuf:"bytes,4,rep,name=missed_deletions,json=missedDeletions,proto3" json:"missed_deletions,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -232,11 +242,13 @@ var File_wpd_log_v1_prefix_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_prefix_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/prefix.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"W\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"\x7f\n" +
 	"\x11ReadPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
-	"\x06follow\x18\x03 \x01(\bR\x06follow\"\xa7\x01\n" +
+	"\x06follow\x18\x03 \x01(\bR\x06follow\x12\x1b\n" +
+	"\x06strict\x18\x04 \x01(\bH\x00R\x06strict\x88\x01\x01B\t\n" +
+	"\a_strict\"\xa7\x01\n" +
 	"\x12ReadPrefixResponse\x12-\n" +
 	"\x04logs\x18\x01 \x03(\v2\x19.wpd.log.v1.PrefixEntriesR\x04logs\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\tR\bposition\x12\x1b\n" +
@@ -287,6 +299,7 @@ func file_wpd_log_v1_prefix_proto_init() {
 		return
 	}
 	file_wpd_log_v1_entry_proto_init()
+	file_wpd_log_v1_prefix_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

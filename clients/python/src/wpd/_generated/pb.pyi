@@ -37,6 +37,8 @@ class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_REASON_HELD: _ClassVar[ErrorReason]
     ERROR_REASON_LEVEL: _ClassVar[ErrorReason]
     ERROR_REASON_GC_PAUSED: _ClassVar[ErrorReason]
+    ERROR_REASON_MISSED_DELETIONS: _ClassVar[ErrorReason]
+    ERROR_REASON_REPLACED_VALUES: _ClassVar[ErrorReason]
     ERROR_REASON_UNAUTHENTICATED: _ClassVar[ErrorReason]
     ERROR_REASON_NOT_ALLOWED: _ClassVar[ErrorReason]
 
@@ -79,6 +81,8 @@ ERROR_REASON_LAG: ErrorReason
 ERROR_REASON_HELD: ErrorReason
 ERROR_REASON_LEVEL: ErrorReason
 ERROR_REASON_GC_PAUSED: ErrorReason
+ERROR_REASON_MISSED_DELETIONS: ErrorReason
+ERROR_REASON_REPLACED_VALUES: ErrorReason
 ERROR_REASON_UNAUTHENTICATED: ErrorReason
 ERROR_REASON_NOT_ALLOWED: ErrorReason
 DURABILITY_UNSPECIFIED: Durability
@@ -538,7 +542,7 @@ class CleanedPart(_message.Message):
     def __init__(self, to_lsn: _Optional[int] = ..., dropped_tombstone_lsn: _Optional[int] = ...) -> None: ...
 
 class Cursor(_message.Message):
-    __slots__ = ("name", "next_lsn", "epoch", "hold", "updated_micros", "lag", "trimmed", "created")
+    __slots__ = ("name", "next_lsn", "epoch", "hold", "updated_micros", "lag", "trimmed", "created", "tombstones_from")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -547,6 +551,7 @@ class Cursor(_message.Message):
     LAG_FIELD_NUMBER: _ClassVar[int]
     TRIMMED_FIELD_NUMBER: _ClassVar[int]
     CREATED_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     name: str
     next_lsn: int
     epoch: int
@@ -555,7 +560,8 @@ class Cursor(_message.Message):
     lag: int
     trimmed: bool
     created: bool
-    def __init__(self, name: _Optional[str] = ..., next_lsn: _Optional[int] = ..., epoch: _Optional[int] = ..., hold: _Optional[bool] = ..., updated_micros: _Optional[int] = ..., lag: _Optional[int] = ..., trimmed: _Optional[bool] = ..., created: _Optional[bool] = ...) -> None: ...
+    tombstones_from: int
+    def __init__(self, name: _Optional[str] = ..., next_lsn: _Optional[int] = ..., epoch: _Optional[int] = ..., hold: _Optional[bool] = ..., updated_micros: _Optional[int] = ..., lag: _Optional[int] = ..., trimmed: _Optional[bool] = ..., created: _Optional[bool] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
 
 class CursorStart(_message.Message):
     __slots__ = ("from_", "value", "time_micros")
@@ -780,7 +786,7 @@ class AppendIfResponse(_message.Message):
     def __init__(self, from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., incarnation: _Optional[int] = ..., log_id: _Optional[int] = ...) -> None: ...
 
 class ReadEntriesRequest(_message.Message):
-    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values")
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from")
     LOG_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
@@ -792,6 +798,8 @@ class ReadEntriesRequest(_message.Message):
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
+    STRICT_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     log: str
     log_id: int
     from_: ReadFrom
@@ -803,10 +811,12 @@ class ReadEntriesRequest(_message.Message):
     follow: bool
     level: Level
     large_values: bool
-    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ...) -> None: ...
+    strict: bool
+    tombstones_from: int
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
-    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id")
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from")
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
@@ -814,6 +824,7 @@ class ReadEntriesResponse(_message.Message):
     CLEANED_FIELD_NUMBER: _ClassVar[int]
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     next_lsn: int
     tail_lsn: int
@@ -821,17 +832,20 @@ class ReadEntriesResponse(_message.Message):
     cleaned: CleanedPart
     large_values: bool
     log_id: int
-    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ...) -> None: ...
+    tombstones_from: int
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
 
 class ReadPrefixRequest(_message.Message):
-    __slots__ = ("prefix", "from_", "follow")
+    __slots__ = ("prefix", "from_", "follow", "strict")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
+    STRICT_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     from_: str
     follow: bool
-    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ...) -> None: ...
+    strict: bool
+    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ...) -> None: ...
 
 class ReadPrefixResponse(_message.Message):
     __slots__ = ("logs", "position", "caught_up", "missed_deletions")

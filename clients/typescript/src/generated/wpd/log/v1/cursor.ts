@@ -18,6 +18,7 @@ export interface Cursor {
   lag: bigint;
   trimmed: boolean;
   created: boolean;
+  tombstonesFrom: bigint;
 }
 
 export interface CursorStart {
@@ -93,7 +94,17 @@ export interface ListCursorsResponse {
 }
 
 function createBaseCursor(): Cursor {
-  return { name: "", nextLsn: 0n, epoch: 0n, hold: false, updatedMicros: 0n, lag: 0n, trimmed: false, created: false };
+  return {
+    name: "",
+    nextLsn: 0n,
+    epoch: 0n,
+    hold: false,
+    updatedMicros: 0n,
+    lag: 0n,
+    trimmed: false,
+    created: false,
+    tombstonesFrom: 0n,
+  };
 }
 
 export const Cursor: MessageFns<Cursor> = {
@@ -133,6 +144,12 @@ export const Cursor: MessageFns<Cursor> = {
     }
     if (message.created !== false) {
       writer.uint32(64).bool(message.created);
+    }
+    if (message.tombstonesFrom !== 0n) {
+      if (BigInt.asUintN(64, message.tombstonesFrom) !== message.tombstonesFrom) {
+        throw new globalThis.Error("value provided for field message.tombstonesFrom of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.tombstonesFrom);
     }
     return writer;
   },
@@ -214,6 +231,14 @@ export const Cursor: MessageFns<Cursor> = {
             message.created = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.tombstonesFrom = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -241,6 +266,9 @@ export const Cursor: MessageFns<Cursor> = {
     message.lag = (object.lag !== undefined && object.lag !== null) ? BigInt(object.lag) : 0n;
     message.trimmed = object.trimmed ?? false;
     message.created = object.created ?? false;
+    message.tombstonesFrom = (object.tombstonesFrom !== undefined && object.tombstonesFrom !== null)
+      ? BigInt(object.tombstonesFrom)
+      : 0n;
     return message;
   },
 };

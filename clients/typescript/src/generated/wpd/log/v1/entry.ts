@@ -118,6 +118,8 @@ export interface ReadEntriesRequest {
   follow: boolean;
   level: Level | undefined;
   largeValues: boolean;
+  strict?: boolean | undefined;
+  tombstonesFrom: bigint;
 }
 
 export interface ReadEntriesResponse {
@@ -128,6 +130,7 @@ export interface ReadEntriesResponse {
   cleaned: CleanedPart | undefined;
   largeValues: boolean;
   logId: bigint;
+  tombstonesFrom?: bigint | undefined;
 }
 
 function createBaseEntry(): Entry {
@@ -1531,6 +1534,8 @@ function createBaseReadEntriesRequest(): ReadEntriesRequest {
     follow: false,
     level: undefined,
     largeValues: false,
+    strict: undefined,
+    tombstonesFrom: 0n,
   };
 }
 
@@ -1586,6 +1591,15 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
     }
     if (message.largeValues !== false) {
       writer.uint32(88).bool(message.largeValues);
+    }
+    if (message.strict !== undefined) {
+      writer.uint32(96).bool(message.strict);
+    }
+    if (message.tombstonesFrom !== 0n) {
+      if (BigInt.asUintN(64, message.tombstonesFrom) !== message.tombstonesFrom) {
+        throw new globalThis.Error("value provided for field message.tombstonesFrom of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.tombstonesFrom);
     }
     return writer;
   },
@@ -1691,6 +1705,22 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
             message.largeValues = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.strict = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.tombstonesFrom = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1723,12 +1753,25 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
     message.follow = object.follow ?? false;
     message.level = (object.level !== undefined && object.level !== null) ? Level.fromPartial(object.level) : undefined;
     message.largeValues = object.largeValues ?? false;
+    message.strict = object.strict ?? undefined;
+    message.tombstonesFrom = (object.tombstonesFrom !== undefined && object.tombstonesFrom !== null)
+      ? BigInt(object.tombstonesFrom)
+      : 0n;
     return message;
   },
 };
 
 function createBaseReadEntriesResponse(): ReadEntriesResponse {
-  return { entries: [], nextLsn: 0n, tailLsn: 0n, incarnation: 0n, cleaned: undefined, largeValues: false, logId: 0n };
+  return {
+    entries: [],
+    nextLsn: 0n,
+    tailLsn: 0n,
+    incarnation: 0n,
+    cleaned: undefined,
+    largeValues: false,
+    logId: 0n,
+    tombstonesFrom: undefined,
+  };
 }
 
 export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
@@ -1765,6 +1808,12 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
         throw new globalThis.Error("value provided for field message.logId of type uint64 too large");
       }
       writer.uint32(56).uint64(message.logId);
+    }
+    if (message.tombstonesFrom !== undefined) {
+      if (BigInt.asUintN(64, message.tombstonesFrom) !== message.tombstonesFrom) {
+        throw new globalThis.Error("value provided for field message.tombstonesFrom of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.tombstonesFrom);
     }
     return writer;
   },
@@ -1838,6 +1887,14 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
             message.logId = reader.uint64() as bigint;
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.tombstonesFrom = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1866,6 +1923,9 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
       : undefined;
     message.largeValues = object.largeValues ?? false;
     message.logId = (object.logId !== undefined && object.logId !== null) ? BigInt(object.logId) : 0n;
+    message.tombstonesFrom = (object.tombstonesFrom !== undefined && object.tombstonesFrom !== null)
+      ? BigInt(object.tombstonesFrom)
+      : undefined;
     return message;
   },
 };

@@ -13,6 +13,7 @@ export interface ReadPrefixRequest {
   prefix: string;
   from: string;
   follow: boolean;
+  strict?: boolean | undefined;
 }
 
 export interface ReadPrefixResponse {
@@ -29,7 +30,7 @@ export interface PrefixEntries {
 }
 
 function createBaseReadPrefixRequest(): ReadPrefixRequest {
-  return { prefix: "", from: "", follow: false };
+  return { prefix: "", from: "", follow: false, strict: undefined };
 }
 
 export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
@@ -42,6 +43,9 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     }
     if (message.follow !== false) {
       writer.uint32(24).bool(message.follow);
+    }
+    if (message.strict !== undefined) {
+      writer.uint32(32).bool(message.strict);
     }
     return writer;
   },
@@ -83,6 +87,14 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
             message.follow = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.strict = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -103,6 +115,7 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     message.prefix = object.prefix ?? "";
     message.from = object.from ?? "";
     message.follow = object.follow ?? false;
+    message.strict = object.strict ?? undefined;
     return message;
   },
 };
