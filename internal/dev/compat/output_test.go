@@ -45,6 +45,9 @@ func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.
 		o.observe("backup", "--to", "file://"+filepath.ToSlash(t.TempDir()))
 	}
 	o.ofNode(s)
+	if readsPrefixes(r) {
+		o.observe("read", "--prefix=orders", "--format=json")
+	}
 	if data.Level >= 3 {
 		o.ofLevel3(data)
 	}
@@ -58,6 +61,9 @@ func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.
 	checkKept(t, r, "output.txt", o.fields)
 	return s, data
 }
+
+// readsPrefixes reports whether a release is 0.8.0 or later. Reads of a prefix came without a feature level.
+func readsPrefixes(r compat.Release) bool { return slices.Index(compat.Releases(), r) >= 7 }
 
 // ofNode runs the commands of the first release.
 func (o *output) ofNode(s server) {

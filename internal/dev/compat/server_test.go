@@ -44,7 +44,7 @@ func TestServer(t *testing.T) {
 			s.request(t, http.StatusOK, route)
 		}
 		if data.Level >= 3 {
-			checkKept(t, r, "http.txt", observeHTTP(t, s, data.Level))
+			checkKept(t, r, "http.txt", observeHTTP(t, s, r))
 		}
 		if data.Level >= 4 {
 			checkKafkaAPIs(t, r, s)
@@ -179,8 +179,9 @@ func TestReleasedClientOnEncryptedLog(t *testing.T) {
 
 // observeHTTP calls each route of the HTTP API. It returns the headers of each response,
 // and the fields of the JSON that wpd makes.
-func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
+func observeHTTP(t *testing.T, s server, r compat.Release) (lines []string) {
 	t.Helper()
+	level := r.Level(t)
 	const second = "0000000000000000_0000000000000001"
 	usersBytes := regexp.MustCompile(`/v1/stream/|GET /v1/(snapshot|value)/`)
 	observe := func(status int, route string, headers ...string) http.Header {
@@ -232,6 +233,9 @@ func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
 		observe(http.StatusNoContent, `POST /v1/stream/web-primary {"n":1}`, jsonType, writer)
 		observe(http.StatusNoContent, "GET /v1/writer/web-primary", writer)
 		observe(http.StatusNoContent, "POST /v1/trim/web-primary?offset="+second, writer)
+	}
+	if readsPrefixes(r) {
+		observe(http.StatusOK, "GET /v1/entries?prefix=web")
 	}
 	observe(http.StatusNoContent, "POST /v1/stream/web", "Stream-Closed: true")
 	observe(http.StatusOK, "GET /v1/stream/web?offset=-1&live=sse")
