@@ -186,7 +186,9 @@ func turnsOf(parts []Part) (all turns) {
 // refuse tells the writers of an append that was not queued.
 func (all turns) refuse(err error) {
 	for _, t := range all {
-		_ = t.writer.refuse(err) // the caller has the error
+		if t.writer.stopOnError { // a name is no reason to stop, because Stored does not count atomic appends
+			_ = t.writer.refuse(err) // the caller has the error
+		}
 	}
 }
 

@@ -101,7 +101,7 @@ func ExampleProducerID() {
 	log, done := exampleLog()
 	defer done()
 	ingest := func(source string) error {
-		w, err := log.Writer(ctx, wpd.ProducerID("ingest"), wpd.StopOnError())
+		w, err := log.Writer(ctx, wpd.ProducerID("ingest"))
 		if err != nil {
 			return err
 		}

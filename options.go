@@ -39,7 +39,8 @@ type writerOptions struct {
 	inFlight  int
 	codec     Codec
 
-	stopOnError bool
+	stopOnError     bool
+	continueOnError bool
 
 	generation Generation // of the exclusive writer whose chunks this writer appends; 0: none
 }
@@ -65,7 +66,9 @@ func ExclusiveAt64(term uint64) WriterOption {
 // ProducerID names the producer, with at most 255 bytes. Until it expires or is deleted, the log
 // remembers how many entries the producer has stored (Writer.Stored), so a program can resume exactly there after
 // a restart. Opening a name again fences the writer that had it. The empty name means none.
-// Use it with StopOnError.
+//
+// A named writer stops at its first refused append, as with StopOnError, because Stored would otherwise point
+// past the missing entry. It goes on after a failed condition, and after a refused atomic append.
 func ProducerID(name string) WriterOption { return func(o *writerOptions) { o.name = name } }
 
 // Linger bounds how long an entry waits for others to share its batch while earlier batches are in

@@ -36,8 +36,8 @@ func Before(next LSN) Boundary { return Boundary{next: next} }
 
 // SnapshotOptions say how to save a snapshot. The zero value replaces the log's earlier snapshots, and trims nothing.
 type SnapshotOptions struct {
-	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. A snapshot that a
-	// slow restore has pinned is kept in addition to these.
+	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1, or 2 with Trim. A snapshot
+	// that a slow restore has pinned is kept in addition to these.
 	Keep int
 	// Trim drops the entries that the oldest of those snapshots includes, in the same step that commits
 	// the new one. Like retention, it stops at the log's lowest hold.
@@ -135,14 +135,14 @@ func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSourc
 	case at.next == 0:
 		return SnapshotInfo{}, fmt.Errorf("%w: the snapshot has no boundary; LSNs start at 1, so an empty state is Through(0) or Before(1)", ErrInvalid)
 	case o.Keep < 0:
-		return SnapshotInfo{}, fmt.Errorf("%w: Keep is %d; want 1 to %d, or 0 for 1", ErrInvalid, o.Keep, api.SnapshotsMax)
+		return SnapshotInfo{}, fmt.Errorf("%w: Keep is %d; want 1 to %d, or 0 for the default", ErrInvalid, o.Keep, api.SnapshotsMax)
 	case o.Keep > api.SnapshotsMax:
 		return SnapshotInfo{}, &LimitError{What: "snapshots to keep", Limit: api.SnapshotsMax, Value: uint64(o.Keep)}
 	}
 	s.request.Log = s.log.id
 	s.request.Snapshot.Next = at.next
 	s.request.Snapshot.Metadata = o.Metadata
-	s.request.Keep = uint32(o.Keep)
+	s.request.Keep = api.SnapshotsKept(uint32(o.Keep), o.Trim)
 	s.request.Trim = o.Trim
 	info, err := s.run(ctx, data, o.Codec)
 	if trimmed, ok := errors.AsType[*TrimmedError](err); ok && trimmed.LSN == at.next {

@@ -32,7 +32,8 @@ const closeProducerWait = time.Second
 //
 // The writer ends when a newer writer takes over (*FencedError), the log is deleted (ErrDeleted), its
 // named producer is deleted or has expired (ErrUnknownProducer), the service is closed (ErrClosed), or
-// its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
+// its last acknowledged entries are lost (*DataLossError). A writer with ProducerID or StopOnError also
+// ends at a refused entry (ErrStopped). All further appends then return that error.
 // Use Done and Err to detect this without appending.
 type Writer struct {
 	// What each append uses stands together, from here to failures. With many writers it is rarely in the CPU's caches.
@@ -60,7 +61,8 @@ type Writer struct {
 	exclusive bool
 	closable  bool // Close gives the producer back
 
-	stopOnError bool
+	stopOnError   bool
+	stopOnRefusal bool // see stopsAt
 
 	handle *Log
 
@@ -107,6 +109,8 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
+		stopOnRefusal: o.name != "" && !o.continueOnError,
+
 		wake: make(chan struct{}, 1), cancel: cancel, ended: make(chan struct{}), closed: make(chan struct{}),
 		stopped: make(chan struct{}),
 		batcher: batcher{limits: limits, inFlight: o.inFlight, half: halfOf(o.inFlight), deep: opened.DeepPipeline},
@@ -312,8 +316,8 @@ func (w *Writer) release(bytes int) {
 
 // Stored returns how many entries the named producer had stored, through all its earlier writers,
 // when this writer was opened. It is 0 for a new or anonymous producer. A program that appends one
-// entry for each item of a source resumes by skipping the first Stored() items. This requires
-// StopOnError, because a refused entry is not counted. Nor are the entries of AppendAtomic.
+// entry for each item of a source resumes by skipping the first Stored() items. Refused entries
+// are not counted, and neither are those of AppendAtomic.
 func (w *Writer) Stored() uint64 { return w.stored }
 
 // Close refuses further appends, waits until the earlier ones have their outcome, and releases the writer. It

@@ -13,17 +13,28 @@ import (
 )
 
 // ErrStopped means that an append was refused because of an earlier failure, either of an append by a Writer
-// with StopOnError or of a conditional batch: see Writer.AppendBatchAsync. Any Writer also stops if the
-// outcome of its atomic append stays unknown. Nothing was stored. The message includes the earlier error.
+// with ProducerID or StopOnError, or of a conditional batch: see Writer.AppendBatchAsync. Any Writer also stops if
+// the outcome of its atomic append stays unknown. Nothing was stored. The message includes the earlier error.
 var ErrStopped = errors.New("the writer has stopped at an earlier error")
 
 // StopOnError ends the writer at its first refused append, so that the log gets a prefix of the
-// writer's entries. Use it to resume at Writer.Stored. Earlier appends still run to completion.
+// writer's entries. Earlier appends still run to completion.
 // Later ones fail with ErrStopped, even if they were in flight already.
 //
 // Every refusal counts, including a *TailError and a context that ended before the entry was
 // buffered. A context that ends later does not, because the writer still sends the entry.
 func StopOnError() WriterOption { return func(o *writerOptions) { o.stopOnError = true } }
+
+// ContinueOnError lets a writer with ProducerID go on after a refused append, as one without a name does. It is for
+// a program that uses the name only to fence, and does not resume at Writer.Stored. StopOnError overrides it.
+func ContinueOnError() WriterOption { return func(o *writerOptions) { o.continueOnError = true } }
+
+// stopsAt reports whether the refusal of an append ends the writer. A failed condition is an answer that its caller
+// expects. So is the ErrStopped of the conditional appends that follow it.
+func (w *Writer) stopsAt(refusal error) bool {
+	failedCondition := errs.Has[*TailError](refusal) || errors.Is(refusal, ErrStopped)
+	return w.stopOnError || w.stopOnRefusal && !failedCondition
+}
 
 // stoppedBy does not wrap the cause: a caller that repeats an append after a *TailError or a
 // *BusyError would never end.
@@ -42,18 +53,18 @@ func (w *Writer) refuse(err error) error {
 }
 
 func (w *Writer) refuseLocked(err error) {
-	if w.stopOnError {
+	if w.stopsAt(err) {
 		w.stopLocked(stoppedBy(err))
 		w.signal()
 	}
 }
 
-// failLocked settles a batch in flight that is not sent again. With StopOnError, all later batches
+// failLocked settles a batch in flight that is not sent again. If the writer stops at it, all later batches
 // fail too. After a conditional batch of AppendBatchAsync, the later conditional ones do.
 func (w *Writer) failLocked(failed *batch, err error) {
 	w.settleLocked(failed, api.Ack{}, err)
 	switch {
-	case w.stopOnError:
+	case w.stopsAt(err):
 		stopped := stoppedBy(failed.err)
 		w.stopLocked(stopped)
 		w.batcher.closeBatch()

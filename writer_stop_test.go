@@ -11,10 +11,10 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-func TestStopOnErrorResumesAtStored(t *testing.T) {
+func TestNamedWriterResumesAtStored(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ingest := func(rows ...string) error {
-			writer := w.writer(wpd.ProducerID("p"), wpd.StopOnError())
+			writer := w.writer(wpd.ProducerID("p"))
 			for _, row := range rows[writer.Stored():] {
 				w.async(writer, row)
 			}
@@ -74,4 +74,34 @@ func TestStopOnErrorWithBatchesInFlight(t *testing.T) {
 			w.wantContents("a")
 		})
 	}
+}
+
+func TestNamedWriterGoesOnAfterAFailedCondition(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer(wpd.ProducerID("p"))
+		_, err := writer.Append(ctx, []byte("refused"), wpd.IfTail(7))
+		require.ErrorAs(t, err, new(*wpd.TailError))
+
+		batch := []wpd.Entry{{Data: []byte("refused")}}
+		_, err = writer.AppendBatchAsync(ctx, batch, wpd.IfTail(7)).Wait(ctx)
+		require.ErrorAs(t, err, new(*wpd.TailError))
+		w.wantErr(writer.AppendBatchAsync(ctx, batch, wpd.IfTail(1)), wpd.ErrStopped)
+		require.ErrorAs(t, writer.Flush(ctx), new(*wpd.TailError))
+
+		w.wantLSN(w.async(writer, "a"), 1)
+		require.NoError(t, writer.Close())
+		w.wantContents("a")
+	})
+}
+
+func TestContinueOnError(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.writer(wpd.ProducerID("p"), wpd.ContinueOnError())
+		for _, row := range []string{"a", strings.Repeat("x", 2<<20), "c"} {
+			w.async(writer, row)
+		}
+		require.ErrorAs(t, writer.Close(), new(*wpd.LimitError))
+		w.wantContents("a", "c")
+	})
 }

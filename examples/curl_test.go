@@ -64,5 +64,11 @@ func TestPrimaryWithCurl(t *testing.T) {
 		curl -sS -o /dev/null -w ' %{http_code} %header{wpd-fenced}' -H "Wpd-Writer: $writer" $v1/writer/wal`
 	out, err := exec.CommandContext(t.Context(), "sh", "-e", "-c", script).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.Equal(t, `[][{"set":"b"}] 409 true`, string(out))
+	require.Equal(t, `[{"set":"b"}] 409 true`, string(out))
+
+	// The recipe has trimmed the log, so a successor must not take what is left for all of it.
+	script = strings.ReplaceAll(script, "term=7", "term=9")
+	out, err = exec.CommandContext(t.Context(), "sh", "-e", "-c", script).CombinedOutput()
+	require.Error(t, err, "%s", out)
+	require.Contains(t, string(out), "error: 410")
 }

@@ -27,7 +27,7 @@ func Example_readmeEmbedded() {
 	defer n.Close()
 	orders, err := n.Client().CreateOrOpen(ctx, "orders", wpd.LogConfig{})
 	check(err)
-	w, err := orders.Writer(ctx, wpd.ProducerID("importer"), wpd.StopOnError()) // after a crash, resume from w.Stored()
+	w, err := orders.Writer(ctx, wpd.ProducerID("importer")) // after a crash, resume from w.Stored()
 	check(err)
 	lsn, err := w.Append(ctx, []byte("order 1")) // durable on return
 	check(err)

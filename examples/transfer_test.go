@@ -2,6 +2,7 @@ package examples_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,4 +54,18 @@ func TestTransferThroughKill(t *testing.T) {
 			require.Equal(t, 15, moved())
 		}
 	})
+}
+
+func TestTrimmedAccountHasNoBalance(t *testing.T) {
+	ctx, account := t.Context(), newLog(t)
+	writer, err := account.Writer(ctx)
+	require.NoError(t, err)
+	_, err = writer.AppendBatch(ctx, []wpd.Entry{{Data: []byte("+10")}, {Data: []byte("-3")}})
+	require.NoError(t, err)
+	require.NoError(t, writer.Close())
+	_, err = account.SaveSnapshot(ctx, wpd.Through(1), strings.NewReader("10"), wpd.SnapshotOptions{Trim: true})
+	require.NoError(t, err)
+
+	_, err = transfer.Balance(ctx, account)
+	require.ErrorAs(t, err, new(*wpd.TrimmedError))
 }

@@ -109,7 +109,7 @@ func TestForkAtTheSnapshotOfAnAtomicAppend(t *testing.T) {
 		requireState(t, "abc", forkAt(t, fork, "fork-of-fork", ack.To))
 		requireState(t, "a", forkAt(t, log, "before-the-snapshot", ack.To-1))
 
-		require.NoError(t, saveState(t, log, ack.To, "abc", wpd.SnapshotOptions{Trim: true}))
+		require.NoError(t, saveState(t, log, ack.To, "abc", wpd.SnapshotOptions{Keep: 1, Trim: true}))
 		require.Equal(t, "abc", stateOf(t, forkAt(t, log, "trimmed", ack.To), true))
 	})
 }

@@ -13,7 +13,7 @@ import (
 func TestReplicaSavesNoLostEntries(t *testing.T) {
 	inRestoring(t, func(r *restoring) {
 		save := func(last wpd.LSN) error {
-			_, err := r.log.SaveSnapshot(r.Context(), wpd.Through(last), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
+			_, err := r.log.SaveSnapshot(r.Context(), wpd.Through(last), strings.NewReader("state"), wpd.SnapshotOptions{Keep: 1, Trim: true})
 			return err
 		}
 		r.backUp()
@@ -36,7 +36,7 @@ func TestReplicaSavesAfterARecoveryWithoutLoss(t *testing.T) {
 		for last := wpd.LSN(2); last <= 4; last++ { // the trims remove the extent from before the recovery
 			r.add("7")
 			r.readAll()
-			_, err := r.log.SaveSnapshot(r.Context(), wpd.Through(last), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
+			_, err := r.log.SaveSnapshot(r.Context(), wpd.Through(last), strings.NewReader("state"), wpd.SnapshotOptions{Keep: 1, Trim: true})
 			require.NoError(r, err)
 		}
 	})

@@ -46,6 +46,9 @@ func (a *account) apply(entry wpd.Entry) error {
 	if err := json.Unmarshal(entry.Data, &e); err != nil {
 		return fmt.Errorf("entry %d of account %s: %w", entry.LSN, a.Name, err)
 	}
+	if a.LSN == 0 && e.Type != opened { // the read of a prefix passes over trimmed entries
+		return fmt.Errorf("account %s: %w", a.Name, &wpd.TrimmedError{LSN: 1, First: entry.LSN})
+	}
 	a.Balance += e.Change
 	a.Closed = e.Type == closed
 	a.LSN = entry.LSN
@@ -124,7 +127,7 @@ func (b bank) load(ctx context.Context, name string) (loaded, error) {
 	if err != nil {
 		return loaded{}, err
 	}
-	reader, err := log.Reader(ctx, wpd.Earliest, wpd.Linearizable(), wpd.Strict())
+	reader, err := log.Reader(ctx, wpd.From(1), wpd.Linearizable(), wpd.Strict())
 	if err != nil {
 		return loaded{}, err
 	}

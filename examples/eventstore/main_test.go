@@ -68,6 +68,19 @@ func (w *world) inLogs() map[string]int64 {
 	return balances
 }
 
+func TestTrimmedAccountGivesNoBalance(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.do("open alice", "deposit alice 10", "deposit alice 5")
+		log, err := w.Client().Log(w.ctx, prefix+"alice")
+		require.NoError(t, err)
+		_, err = log.SaveSnapshot(w.ctx, wpd.Through(2), strings.NewReader("10"), wpd.SnapshotOptions{Trim: true})
+		require.NoError(t, err)
+
+		require.ErrorAs(t, w.try("deposit alice 1"), new(*wpd.TrimmedError))
+		require.ErrorAs(t, follow(w.ctx, w.Client(), w.file, func(*model) {}), new(*wpd.TrimmedError))
+	})
+}
+
 // The read model is killed again and again while tellers work, and later a node is.
 func TestBalancesSurviveKills(t *testing.T) {
 	const accounts = 4

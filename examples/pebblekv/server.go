@@ -167,7 +167,7 @@ func (s *server) saveSnapshots(ctx context.Context, log *wpd.Log, w *wpd.Writer)
 		// the flush lets a restart on this disk go on without a restore.
 		err = s.store.db.Flush()
 		if err == nil {
-			_, err = w.WriteSnapshot(ctx, wpd.Before(v.next), v.writeTo, wpd.SnapshotOptions{Keep: 2, Trim: true})
+			_, err = w.WriteSnapshot(ctx, wpd.Before(v.next), v.writeTo, wpd.SnapshotOptions{Trim: true})
 		}
 		if err = errors.Join(err, v.Close()); err != nil {
 			slog.Warn("no snapshot was saved, so the log grows until the next one", "err", err)

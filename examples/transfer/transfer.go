@@ -32,9 +32,10 @@ func (t Teller) Transfer(ctx context.Context, number uint64, from, to *wpd.Log, 
 	}
 }
 
-// Balance includes every transfer that has returned. It may be negative.
+// Balance includes every transfer that has returned. It may be negative. If the log was trimmed, it fails with
+// a *wpd.TrimmedError.
 func Balance(ctx context.Context, account *wpd.Log) (sum int, _ error) {
-	for entry, err := range account.Read(ctx, wpd.Earliest, wpd.Linearizable()) {
+	for entry, err := range account.Read(ctx, wpd.From(1), wpd.Linearizable()) {
 		if err != nil {
 			return 0, err
 		}

@@ -98,7 +98,7 @@ func trimmers(log *wpd.Log, out *wpd.Writer) []trimmer {
 
 func savedBy(save func(context.Context, wpd.Boundary, io.Reader, wpd.SnapshotOptions) (wpd.SnapshotInfo, error)) func(context.Context, wpd.LSN) error {
 	return func(ctx context.Context, at wpd.LSN) error {
-		_, err := save(ctx, wpd.Before(at), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
+		_, err := save(ctx, wpd.Before(at), strings.NewReader("state"), wpd.SnapshotOptions{Keep: 1, Trim: true})
 		return err
 	}
 }

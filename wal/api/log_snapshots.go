@@ -35,6 +35,18 @@ type Snapshots interface {
 // SnapshotsMax is the most snapshots that a log keeps.
 const SnapshotsMax = 8
 
+// SnapshotsKept returns how many snapshots a log keeps after a save that asks for keep, where 0 means the default.
+// That is one, or two if the save trims: the state can then still be rebuilt if the newest snapshot is damaged.
+func SnapshotsKept(keep uint32, trim bool) uint32 {
+	switch {
+	case keep != 0:
+		return keep
+	case trim:
+		return 2
+	}
+	return 1
+}
+
 // SnapshotHold is the name of the hold in a *HeldError if the log's newest snapshot forbids the trim.
 const SnapshotHold = "$snapshot"
 
@@ -66,7 +78,7 @@ type SnapshotRequest struct {
 	Generation fragment.Generation
 	// Snapshot has only Next and Metadata for BeginSnapshot, and all but Time for CommitSnapshot. A KeepFrom of 0 means Next.
 	Snapshot SnapshotInfo
-	// Keep is how many snapshots the log keeps, with this one. 0 means 1.
+	// Keep is how many snapshots the log keeps, with this one. For 0, see SnapshotsKept.
 	Keep uint32
 	// Trim trims the log up to the oldest of those, as far as holds allow.
 	Trim bool

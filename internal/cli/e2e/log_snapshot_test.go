@@ -27,7 +27,7 @@ func TestLogSnapshot(t *testing.T) {
 		first := w.OK("log", "snapshot", "save", "a", state, "--through", "1", "-o", "json")
 		require.Contains(t, first, `"next_lsn":2`)
 		require.Contains(t, w.Fails(exit.Usage, "log", "snapshot", "save", "a", state, "--before", "3"), "replaces 1 snapshot")
-		second := w.OK("log", "snapshot", "save", "a", state, "--before", "3", "--keep", "2", "--trim", "--yes", "-o", "json")
+		second := w.OK("log", "snapshot", "save", "a", state, "--before", "3", "--trim", "--yes", "-o", "json")
 		w.Fails(exit.Conflict, "log", "snapshot", "save", "a", state, "--through", "1")
 		require.Equal(t, first+second, w.OK("log", "snapshot", "list", "a", "-o", "json"))
 		info := clitest.ObjectOf[jsonlines.Log](w, "log", "show", "a")

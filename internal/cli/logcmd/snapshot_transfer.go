@@ -51,12 +51,12 @@ reads the log's entries that follow the snapshot, and that must fit into --patie
 
 A pipe does not tell whether the program that fills it has failed. Save a file if that can happen.`,
 		Example: `  wpd log snapshot save orders state.tar --through 1200
-  wpd log snapshot save orders state.tar --before 1201 --keep 2 --trim --yes`,
+  wpd log snapshot save orders state.tar --before 1201 --trim --yes`,
 	}
 	snapshotCommand(cmd, 2, func(ctx context.Context, log *wpd.Log) error { return f.save(ctx, cmd, log) })
 	cmd.Flags().StringVar(&f.through, "through", "", "the last `LSN` that the snapshot includes; 0 for none")
 	cmd.Flags().Var(&f.before, "before", "the first LSN that the snapshot does not include")
-	cmd.Flags().IntVar(&f.options.Keep, "keep", 1, fmt.Sprintf("how many snapshots the log keeps, with this one; at most %d", api.SnapshotsMax))
+	cmd.Flags().IntVar(&f.options.Keep, "keep", 0, fmt.Sprintf("how many snapshots the log keeps, with this one; at most %d (default 1, or 2 with --trim)", api.SnapshotsMax))
 	cmd.Flags().BoolVar(&f.options.Trim, "trim", false, "drop the entries that the oldest kept snapshot includes, as far as holds allow")
 	cmd.Flags().StringVar(&f.compress, "compress", "none", "compress the stored bytes: none, s2 or zstd")
 	cmd.Flags().StringVar(&f.options.Metadata, "metadata", "", "your own `text`, which wpd log snapshot list shows; at most 1 KiB, and never encrypted")
@@ -69,6 +69,9 @@ A pipe does not tell whether the program that fills it has failed. Save a file i
 func (f *snapshotSaveFlags) parse(cmd *cobra.Command) (next wpd.LSN, err error) {
 	if f.options.Codec, err = wpd.ParseCodec(f.compress); err != nil {
 		return 0, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", f.compress)
+	}
+	if !cmd.Flags().Changed("keep") {
+		f.options.Keep = int(api.SnapshotsKept(0, f.options.Trim))
 	}
 	if f.options.Keep < 1 || f.options.Keep > api.SnapshotsMax {
 		return 0, exit.Usagef(cmd, "--keep is %d; want 1 to %d", f.options.Keep, api.SnapshotsMax)

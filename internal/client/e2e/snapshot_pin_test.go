@@ -20,7 +20,7 @@ import (
 func (d *database) saveAfter(interval time.Duration, letters string) {
 	time.Sleep(interval)
 	d.write(letters)
-	d.save(wpd.SnapshotOptions{Trim: true})
+	d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 }
 
 // Each load lasts for three snapshots, and two more follow before the first entry is read.

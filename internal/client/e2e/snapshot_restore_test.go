@@ -44,7 +44,7 @@ func TestNoSnapshotLiesBeforeAnExpiredTombstone(t *testing.T) {
 			expireTombstones(t, d.client, d.log, 2)
 		})
 		for _, data := range []io.Reader{overtaken, strings.NewReader("late")} {
-			_, err := d.log.SaveSnapshot(d.ctx, wpd.Through(1), data, wpd.SnapshotOptions{Trim: true})
+			_, err := d.log.SaveSnapshot(d.ctx, wpd.Through(1), data, wpd.SnapshotOptions{Keep: 1, Trim: true})
 			require.ErrorAs(t, err, new(*wpd.TrimmedError))
 			require.ErrorContains(t, err, "compaction by key")
 			require.Equal(t, "2", restored(t, d.log))
@@ -132,7 +132,7 @@ func TestTrimmedValueIsRestored(t *testing.T) {
 			if trim == "without a snapshot" {
 				require.NoError(t, d.log.Trim(d.ctx, lsn+1))
 			} else {
-				d.saveAt(lsn, "value", wpd.SnapshotOptions{Trim: true})
+				d.saveAt(lsn, "value", wpd.SnapshotOptions{Keep: 1, Trim: true})
 			}
 			if trim == "after the open" {
 				_, err = io.ReadAll(opened)
@@ -163,7 +163,7 @@ func TestDamagedSnapshotNamesARemedy(t *testing.T) {
 	for remedy, o := range map[string]wpd.SnapshotOptions{
 		"to restore from an older snapshot":        {Keep: 2, Trim: true},
 		"to replay the log from LSN 1":             {},
-		"the log is trimmed and has no older snap": {Trim: true},
+		"the log is trimmed and has no older snap": {Keep: 1, Trim: true},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			mem := blobtest.NewMem()
@@ -245,7 +245,7 @@ func TestEndedContextStopsARepeatedRestore(t *testing.T) {
 		require.NoError(t, err)
 		defer follower.Close()
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		d.write("c")
 		_, err = log.Tail(d.ctx, wpd.Linearizable()) // the instance learns of the trim
 		require.NoError(t, err)

@@ -156,7 +156,7 @@ func TestSnapshotAndRestore(t *testing.T) {
 		_, err := d.log.OpenSnapshot(d.ctx)
 		require.ErrorIs(t, err, wpd.ErrNotFound)
 		require.Empty(t, restored(t, d.log))
-		empty := d.save(wpd.SnapshotOptions{Trim: true})
+		empty := d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.Equal(t, wpd.SnapshotInfo{Next: 1, KeepFrom: 1, ID: empty.ID, Time: empty.Time}, empty)
 		require.Equal(t, "[]", restored(t, d.log))
 
@@ -184,6 +184,19 @@ func TestSnapshotAndRestore(t *testing.T) {
 		require.Equal(t, []wpd.SnapshotInfo{newer}, d.info().Snapshots)
 		require.NoError(t, d.log.DeleteSnapshot(d.ctx, newer.ID))
 		require.Equal(t, &wpd.TrimmedError{LSN: 1, First: 4}, new(replica).read(d.ctx, d.log, wpd.Earliest))
+	})
+}
+
+func TestTrimKeepsTwoSnapshotsByDefault(t *testing.T) {
+	onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
+		var saved []wpd.SnapshotInfo
+		for _, entries := range []string{"ab", "cd", "ef"} {
+			d.write(entries)
+			saved = append(saved, d.save(wpd.SnapshotOptions{Trim: true}))
+		}
+		require.Equal(t, saved[1:], d.info().Snapshots)
+		require.NoError(t, d.log.DeleteSnapshot(d.ctx, saved[2].ID))
+		require.Equal(t, "[abcd]ef", restored(t, d.log))
 	})
 }
 
@@ -216,7 +229,7 @@ func TestInterruptedSnapshotIsNeverSeen(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
 		d.write("ab")
 		save := func(ctx context.Context, data io.Reader) error {
-			_, err := d.primary.SaveSnapshot(ctx, wpd.Through(2), data, wpd.SnapshotOptions{Trim: true})
+			_, err := d.primary.SaveSnapshot(ctx, wpd.Through(2), data, wpd.SnapshotOptions{Keep: 1, Trim: true})
 			require.Equal(t, "ab", restored(t, d.log))
 			require.Less(t, d.liveBytes(), 1000)
 			require.NotErrorIs(t, err, wpd.ErrUncertain)
@@ -251,11 +264,11 @@ func TestOvertakenRestoreStartsAgain(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
 		overtake := func() {
 			d.write("xy")
-			d.save(wpd.SnapshotOptions{Trim: true})
+			d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 			d.write("z")
 		}
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		r := replica{whenLoad: overtake}
 		require.NoError(t, r.read(d.ctx, d.log, wpd.Earliest))
 		require.Equal(t, replica{state: "[abxy]z", loads: 2}, r)
@@ -302,7 +315,7 @@ func TestSnapshotKeepsALargeValueAcrossItsBoundary(t *testing.T) {
 				if test.by == "replica" {
 					saver = d.log.SaveSnapshot
 				}
-				_, err := saver(d.ctx, wpd.Through(applied), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
+				_, err := saver(d.ctx, wpd.Through(applied), strings.NewReader("state"), wpd.SnapshotOptions{Keep: 1, Trim: true})
 				require.NoError(t, err)
 			}
 			d.write("ab")
@@ -382,7 +395,7 @@ func TestRetentionAndCleaningStopAtTheNewestSnapshot(t *testing.T) {
 func TestBackupHasTheSnapshot(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, n *node.Node, d *database) {
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true, Metadata: binaryMetadata})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true, Metadata: binaryMetadata})
 		d.write("c")
 		d.liveBytes()
 		copied := blobstore.New(blobtest.NewMem(), blobstore.Options{})
@@ -390,7 +403,7 @@ func TestBackupHasTheSnapshot(t *testing.T) {
 			report, err := node.Backup(d.ctx, n, node.BackupConfig{ToStore: copied})
 			require.NoError(t, err)
 			require.Equal(t, []node.BackupRange{{Log: "db", First: 3, End: 4}}, report.Logs)
-		}), wpd.SnapshotOptions{Trim: true})
+		}), wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.NoError(t, err)
 
 		dir := t.TempDir()
@@ -419,10 +432,10 @@ func TestSnapshotOutlivesAStatelessInstance(t *testing.T) {
 		old := start()
 		d := newDatabase(t, old.Client(), wpd.LogConfig{})
 		d.write("ab")
-		d.save(wpd.SnapshotOptions{Trim: true, Metadata: binaryMetadata})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true, Metadata: binaryMetadata})
 		d.write("c")
 		var successor *node.Node
-		_, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(3), midway(func() { successor = start() }), wpd.SnapshotOptions{Trim: true})
+		_, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(3), midway(func() { successor = start() }), wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.Error(t, err)
 		require.Error(t, d.primary.Trim(d.ctx, 3))
 		_ = old.Close() // it reports that it was superseded
@@ -444,7 +457,7 @@ func TestSnapshotsInACluster(t *testing.T) {
 		d := newDatabase(t, c.Client(), wpd.LogConfig{Encrypt: true, Durability: wpd.DurabilityJournal})
 		d.write("ab")
 		killed := c.Writer("db")
-		info, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(2), midway(func() { c.Kill(killed) }), wpd.SnapshotOptions{Trim: true})
+		info, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(2), midway(func() { c.Kill(killed) }), wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.NoError(t, err)
 		require.EqualValues(t, len(twoChunks), info.Size)
 		c.Start(killed)
@@ -461,7 +474,7 @@ func TestSnapshotsInACluster(t *testing.T) {
 		require.ErrorAs(t, fenced.Trim(d.ctx, 3), new(*wpd.FencedError))
 		_, err = d.log.Fork(d.ctx, "fork", wpd.ForkOptions{At: 3})
 		require.NoError(t, err)
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.ErrorContains(t, d.client.Erase(d.ctx, "db"), "a snapshot of its own")
 		require.NoError(t, d.client.Delete(d.ctx, "db"))
 		_, err = d.client.RunGC(d.ctx)
@@ -485,7 +498,7 @@ func TestOlderNodesRefuseFencedTrimsAndSnapshots(t *testing.T) {
 		require.Equal(t, "a", restored(t, d.log))
 		_, _, err = n.UpgradeCluster(d.ctx)
 		require.NoError(t, err)
-		d.save(wpd.SnapshotOptions{Trim: true})
+		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.Equal(t, "[a]", restored(t, d.log))
 	})
 }

@@ -14,7 +14,7 @@ import (
 func TestWriteSnapshot(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
 		d.write("ab")
-		trim := wpd.SnapshotOptions{Trim: true}
+		trim := wpd.SnapshotOptions{Keep: 1, Trim: true}
 		write := func(w io.Writer) error {
 			_, err := w.Write(twoChunks)
 			return err

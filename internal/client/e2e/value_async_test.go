@@ -133,7 +133,7 @@ func TestAsyncValueFails(t *testing.T) {
 			require.ErrorIs(t, l.w.Flush(t.Context()), wpd.ErrInvalid)
 			require.NoError(t, l.w.Flush(t.Context()))
 			require.Equal(t, "a", l.seen(wpd.Earliest, wpd.LargeValues()))
-		})
+		}, wpd.ContinueOnError())
 	})
 	t.Run("with StopOnError", func(t *testing.T) {
 		onDistantBucket(t, func(t *testing.T, _ *testcluster.Cluster, l valueLog) {

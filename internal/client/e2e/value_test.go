@@ -93,7 +93,7 @@ func (l valueLog) abandon() {
 	broken := iotest.ErrReader(io.ErrUnexpectedEOF)
 	_, err := l.w.AppendValue(l.t.Context(), io.MultiReader(bytes.NewReader(randomBytes(2*chunkBytes+1)), broken), nil)
 	require.ErrorIs(l.t, err, io.ErrUnexpectedEOF)
-	if l.w.Err() == nil { // StopOnError has ended it otherwise
+	if l.w.Err() == nil { // a named writer has stopped
 		require.NoError(l.t, l.w.Flush(l.t.Context()))
 	}
 }
@@ -243,7 +243,7 @@ func TestInterruptedValue(t *testing.T) {
 			c.Cluster.Heartbeat, c.Cluster.LeaseTTL = 6*time.Second, 30*time.Second // the idle hours cost fewer ticks
 		}))
 		for _, producer := range []string{"", "named"} {
-			l := newValueLog(t, c.Client(), "log"+producer, smallEntries, wpd.ProducerID(producer), wpd.Exclusive())
+			l := newValueLog(t, c.Client(), "log"+producer, smallEntries, wpd.ProducerID(producer), wpd.Exclusive(), wpd.ContinueOnError())
 			fails := func(ctx context.Context, f func(), opts ...wpd.AppendOption) error {
 				tail := l.tail()
 				_, err := l.w.AppendValue(ctx, l.halves(f), nil, opts...)
@@ -273,7 +273,7 @@ func TestValueCountsOnceForStored(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 1)
 		for name, exclusive := range map[string][]wpd.WriterOption{"shared": nil, "exclusive": {wpd.Exclusive()}} {
-			opts := append(exclusive, wpd.ProducerID("import"), wpd.StopOnError())
+			opts := append(exclusive, wpd.ProducerID("import"))
 			l := newValueLog(t, c.Client(), name, smallEntries, opts...)
 			l.append("a")
 			l.wantValue(l.appendValue(bytes.NewReader(randomBytes(900))), randomBytes(900))

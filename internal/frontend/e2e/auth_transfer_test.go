@@ -155,7 +155,7 @@ func TestTransferSnapshots(t *testing.T) {
 		require.Equal(t, []byte{0xff}, first.GetSnapshot().GetMetadata())
 
 		// The pin keeps that snapshot and the entries after it.
-		_, err = p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 5, Trim: true, Incarnation: first.GetIncarnation(), Last: true}).close()
+		_, err = p.beginSnapshot(p.ctx, &snapshotPart{NextLsn: 5, Keep: 1, Trim: true, Incarnation: first.GetIncarnation(), Last: true}).close()
 		require.NoError(t, err)
 		level := &logv1.Level{Incarnation: first.GetIncarnation()}
 		require.Equal(t, "cd", p.text(&logv1.ReadEntriesRequest{From: logv1.ReadFrom_READ_FROM_LSN, Value: first.GetNextLsn(), Level: level}))

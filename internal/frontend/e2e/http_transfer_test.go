@@ -57,7 +57,7 @@ func TestSnapshotRoutes(t *testing.T) {
 	require.Equal(t, values(t, saved, "id"), id)
 
 	// The pin keeps that snapshot and the entries after it.
-	a.want(200, "PUT", "snapshot/a?trim&through=4&bytes=0&life="+h.Get("Log-Life"), "")
+	a.want(200, "PUT", "snapshot/a?trim&keep=1&through=4&bytes=0&life="+h.Get("Log-Life"), "")
 	text, _ = a.want(200, "GET", "entries/a?from="+h.Get("Stream-Next-Offset"), "")
 	require.Equal(t, "3 4", values(t, text, "lsn"))
 	text, _ = a.want(200, "GET", "snapshots/a", "")
@@ -89,6 +89,16 @@ func TestSnapshotRoutes(t *testing.T) {
 	require.Equal(t, 400, a.cutOff("PUT /v1/snapshot/a?before=5", chunked, "0\r\n\r\n"))
 	after, _ := a.want(200, "GET", "snapshots/a", "")
 	require.Equal(t, before, after)
+}
+
+func TestSnapshotWithTrimKeepsTwo(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	a.want(200, "POST", "entries/a", numbered(1, 3))
+	for _, through := range []string{"1", "2", "3"} {
+		a.want(200, "PUT", "snapshot/a?trim&through="+through, "state")
+	}
+	text, _ := a.want(200, "GET", "snapshots/a", "")
+	require.Equal(t, "3 4", values(t, text, "next_lsn"))
 }
 
 func TestValueRoutes(t *testing.T) {

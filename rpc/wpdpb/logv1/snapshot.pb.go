@@ -161,7 +161,7 @@ type CommitSnapshotRequest struct {
 	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Without time_micros.
 	Snapshot *Snapshot `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// How many snapshots the log keeps, with this one; at most 8. 0 means 1.
+	// How many snapshots the log keeps, with this one; at most 8. 0 means 1, or 2 with trim.
 	Keep uint32 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Trim the log up to the oldest of those, as far as holds allow.
 	Trim          bool `protobuf:"varint,5,opt,name=trim,proto3" json:"trim,omitempty"`

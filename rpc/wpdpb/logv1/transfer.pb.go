@@ -31,7 +31,7 @@ type WriteSnapshotRequest struct {
 	// Of the exclusive writer that saves the snapshot. Once a successor has opened the log, the snapshot
 	// is refused. With 0, nothing fences it. Any other value needs log_id.
 	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	// How many snapshots the log keeps, with this one; at most 8. 0 means 1.
+	// How many snapshots the log keeps, with this one; at most 8. 0 means 1, or 2 with trim.
 	Keep uint32 `protobuf:"varint,5,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Trim the log up to the oldest of those, as far as holds and pins allow.
 	Trim bool `protobuf:"varint,6,opt,name=trim,proto3" json:"trim,omitempty"`

@@ -60,7 +60,7 @@ func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (frag
 // not be trimmed any more.
 func (s Service) checkRoom(ctx context.Context, r api.SnapshotRequest) error {
 	m, err := s.Meta.Log(r.Log)
-	if err != nil || len(m.Snapshots) >= int(max(r.Keep, 1)) {
+	if err != nil || len(m.Snapshots) >= int(api.SnapshotsKept(r.Keep, r.Trim)) {
 		return err
 	}
 	return Refusal(s.Meta.CheckRoom(ctx, logbudget.Unnamed(1)))
@@ -82,7 +82,7 @@ func (s Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api
 		Data: r.Snapshot.ID, Next: r.Snapshot.Next, KeepFrom: keepFrom, Time: now(),
 		Bytes: uint64(r.Snapshot.Size), Chunks: r.Snapshot.Chunks, Checksum: r.Snapshot.Checksum, Metadata: r.Snapshot.Metadata,
 	}
-	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, max(r.Keep, 1), r.Trim))
+	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, api.SnapshotsKept(r.Keep, r.Trim), r.Trim))
 	if err != nil {
 		return api.SnapshotInfo{}, Refusal(err)
 	}
