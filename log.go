@@ -184,15 +184,39 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 // Read returns the entries from a position on, as Reader does. It opens the reader when the loop
 // starts, and closes it when the loop ends. An error ends the sequence, except that it continues
 // after the lost entries of a *DataLossError.
+//
+// A read from Tail is opened by this call, so that its loop gets what is appended in between. If no
+// loop follows, it stays open until ctx ends.
 func (l *Log) Read(ctx context.Context, p Position, opts ...ReadOption) iter.Seq2[Entry, error] {
+	open := func() (*Reader, error) { return l.Reader(ctx, p, opts...) }
+	if p.from == api.FromTail {
+		open = openNow(ctx, open)
+	}
 	return func(yield func(Entry, error) bool) {
-		r, err := l.Reader(ctx, p, opts...)
+		r, err := open()
 		if err != nil {
 			yield(Entry{}, err)
 			return
 		}
 		defer r.Close()
 		r.each(ctx, yield)
+	}
+}
+
+// openNow calls open, and returns a function whose first call gives that result. Later calls open anew.
+// The reader is closed if ctx ends before the first call.
+func openNow(ctx context.Context, open func() (*Reader, error)) func() (*Reader, error) {
+	r, err := open()
+	take := context.AfterFunc(ctx, func() {
+		if err == nil {
+			_ = r.Close() // no caller has it
+		}
+	})
+	return func() (*Reader, error) {
+		if take() {
+			return r, err
+		}
+		return open()
 	}
 }
 
