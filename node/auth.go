@@ -29,8 +29,8 @@ type AuthConfig struct {
 	OIDCCAFile string
 	// OIDCAudienceClaim is the claim that must contain OIDCAudience: aud, client_id or azp. The default is aud.
 	OIDCAudienceClaim string
-	// OIDCTokenType, unless it is empty, is the typ that a JWT must have, in its header or as a claim. Use it to
-	// reject ID tokens.
+	// OIDCTokenType is the typ that a JWT must have, in its header or as a claim. If it is empty, only ID tokens
+	// are refused. "any" accepts them too.
 	OIDCTokenType string
 }
 

@@ -43,7 +43,8 @@ type Config struct {
 	Logger   *slog.Logger
 	// AudienceClaim names the claim that must have Audience; empty: aud.
 	AudienceClaim string
-	// TokenType is what a token must have as typ, in its header or as a claim; empty: any.
+	// TokenType is what a token must have as typ, in its header or as a claim. Empty: anything but an
+	// ID token; "any": that too.
 	TokenType string
 	// Transport replaces the network in tests.
 	Transport http.RoundTripper
@@ -187,21 +188,4 @@ func (v *Verifier) checkAudience(c jwt.Claims, all map[string]any) error {
 		advice = "; if the issuer's access tokens never have one, set oidc_audience_claim to client_id"
 	}
 	return refusal("has the audience %.100q, but oidc_audience is %q%s", []string(c.Audience[:min(len(c.Audience), 4)]), v.cfg.Audience, advice)
-}
-
-// checkType tells access tokens from ID tokens. RFC 9068 puts the type into the header, and Keycloak into a claim.
-func (v *Verifier) checkType(header jose.Header, all map[string]any) error {
-	inHeader, _ := header.ExtraHeaders[jose.HeaderType].(string)
-	inClaim, _ := all["typ"].(string)
-	want := v.cfg.TokenType
-	if want == "" || sameType(inHeader, want) || sameType(inClaim, want) {
-		return nil
-	}
-	return refusal("has the typ %.40q in its header and %.40q as a claim, but oidc_token_type is %q; send an access token, and not an ID token", inHeader, inClaim, want)
-}
-
-// sameType compares media types as RFC 7515 does.
-func sameType(a, b string) bool {
-	short := func(t string) string { return strings.TrimPrefix(strings.ToLower(t), "application/") }
-	return short(a) == short(b)
 }

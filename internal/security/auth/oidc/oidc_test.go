@@ -368,3 +368,43 @@ func TestAudienceClaimAndTokenType(t *testing.T) {
 		require.ErrorIs(t, verify("", "at+jwt", typed("", nil)), api.ErrUnauthenticated)
 	})
 }
+
+func TestIDTokensAreRefusedByDefault(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x, key := new(issuer), oidctest.NewKey(t, "k")
+		x.publish(t, key)
+		key.Type = "JWT"
+		verify := func(tokenType string, more claims) error {
+			v, err := New(Config{Issuer: oidctest.Issuer, Audience: oidctest.Audience, TokenType: tokenType, Logger: quiet, Transport: x})
+			require.NoError(t, err)
+			defer v.Close()
+			return errorOf(t, v, key.Sign(time.Hour, more))
+		}
+		for name, id := range map[string]claims{
+			"Keycloak":                 {"typ": "ID", "azp": oidctest.Audience},
+			"Cognito":                  {"token_use": "id"},
+			"Entra ID":                 {"tid": "t", "ver": "2.0", "roles": []string{"billing"}},
+			"Okta":                     {"ver": 1, "amr": []string{"pwd"}, "auth_time": 1},
+			"with a nonce":             {"nonce": "n"},
+			"bound to an access token": {"at_hash": "h", "scope": "openid"},
+		} {
+			for _, tokenType := range []string{"", "JWT"} {
+				err := verify(tokenType, id)
+				require.ErrorIs(t, err, api.ErrUnauthenticated, name)
+				require.ErrorContains(t, err, "is an ID token", name)
+			}
+			require.NoError(t, verify("any", id), name)
+		}
+		for name, access := range map[string]claims{
+			"Keycloak":             {"typ": "Bearer", "nonce": "n", "sid": "s"},
+			"Cognito":              {"token_use": "access", "auth_time": 1},
+			"Entra ID, for people": {"tid": "t", "ver": "2.0", "azp": "app", "scp": "logs", "sid": "s"},
+			"Entra ID, for an app": {"tid": "t", "ver": "1.0", "appid": "app", "roles": []string{"billing"}},
+			"Okta":                 {"ver": 1, "cid": "app", "scp": []string{"logs"}, "auth_time": 1},
+			"Kubernetes":           {"kubernetes.io": claims{"namespace": "shop"}},
+		} {
+			require.NoError(t, verify("", access), name)
+		}
+		require.NoError(t, verify("ID", claims{"typ": "ID"}), "that type was asked for")
+	})
+}
