@@ -82,7 +82,8 @@ A grant is PERMISSIONS:LOG, or PERMISSIONS:PREFIX* for all logs whose names begi
 What no grant allows is denied. The permissions are:
   create    create logs
   append    append entries
-  read      read entries
+  read      read entries, and see cursors
+  cursor    open, commit, set and delete cursors; a consumer needs read too
   trim      trim logs, set and release holds, and store and delete snapshots
   delete    delete logs
   describe  see logs, topics and consumer groups with their lag, but no entries
@@ -92,6 +93,7 @@ What no grant allows is denied. The permissions are:
 group and transaction take the name of a Kafka consumer group or a transactional id in
 the place of a log.`,
 		Example: `  wpd token create shop --allow 'read,append:orders/*' --allow read:prices --expires 30d
+  wpd token create worker --allow read,cursor:jobs
   wpd token create tenant --allow 'admin:tenant/*' --max-logs 100 --append-rate 10MiB
   wpd token create prometheus --allow metrics
   wpd token create monitor --allow 'describe:*'

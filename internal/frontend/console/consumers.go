@@ -67,7 +67,8 @@ func (c *console) consumers(ctx context.Context, who caller, q consumersRequest)
 	})
 	list := consumerList{Total: len(matches), Consumers: []consumer{}}
 	for _, x := range pageOf(matches, q.paging) {
-		list.Consumers = append(list.Consumers, consumer{names[x.Log], x.Log, message{rpc.CursorTo(x.Cursor)}, x.LagKnown, !x.Hold || can(auth.Trim, x.Log)})
+		canReset := can(auth.Cursor, x.Log) && (!x.Hold || can(auth.Trim, x.Log))
+		list.Consumers = append(list.Consumers, consumer{names[x.Log], x.Log, message{rpc.CursorTo(x.Cursor)}, x.LagKnown, canReset})
 	}
 	return list, nil
 }

@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -26,7 +28,7 @@ func TestHoldingCursorNeedsTrim(t *testing.T) {
 			_, err := w.writer(w.Client(), "a").Append(w.ctx, []byte("x"))
 			require.NoError(t, err)
 		}
-		read, trim := w.token("reader", wpd.TokenConfig{}, "read:a"), w.token("keeper", wpd.TokenConfig{}, "read,trim:a")
+		read, trim := w.token("reader", wpd.TokenConfig{}, "read,cursor:a"), w.token("keeper", wpd.TokenConfig{}, "cursor,trim:a")
 		for at := range 3 {
 			reader, err := w.client(at, read).Log(w.ctx, "a")
 			require.NoError(t, err)
@@ -76,5 +78,65 @@ func TestHoldingCursorNeedsTrim(t *testing.T) {
 				"keeper DeleteCursor a map[cursor:c] ok",
 			}, got)
 		}
+	})
+}
+
+func TestReadChangesNoCursor(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, key, _ := newOIDCWorld(t, 1)
+		log := w.log("a")
+		_, err := w.writer(w.Client(), "a").Append(w.ctx, []byte("x"))
+		require.NoError(t, err)
+		before, err := log.SetCursor(w.ctx, "billing", wpd.From(1))
+		require.NoError(t, err)
+		w.token("team", wpd.TokenConfig{Claim: "groups=team"}, "read:a")
+		for _, secret := range []string{w.token("reader", wpd.TokenConfig{}, "read:a", "cursor:b"), key.Sign(time.Hour, inGroups("team"))} {
+			reader, err := w.client(0, secret).Log(w.ctx, "a")
+			require.NoError(t, err)
+			_, errSet := reader.SetCursor(w.ctx, "billing", wpd.Tail)
+			_, errOpen := reader.CursorReader(w.ctx, "billing", wpd.Earliest)
+			for _, err := range []error{errSet, errOpen, reader.DeleteCursor(w.ctx, "billing")} {
+				require.ErrorIs(t, err, wpd.ErrNotAllowed)
+				require.ErrorContains(t, err, `lacks the permission cursor on log "a"`)
+			}
+			after, err := reader.Cursor(w.ctx, "billing")
+			require.NoError(t, err)
+			require.Equal(t, before.Next, after.Next)
+			require.Equal(t, before.Epoch, after.Epoch)
+		}
+	})
+}
+
+func TestConsumersGoOnAfterTheRaiseToCursorPermission(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelCursorPermission - 1 }))
+		w.log("a")
+		for range 3 {
+			_, err := w.writer(w.Client(), "a").Append(w.ctx, []byte("x"))
+			require.NoError(t, err)
+		}
+		log, err := w.client(0, w.token("consumer", wpd.TokenConfig{}, "read:a", "append:b")).Log(w.ctx, "a")
+		require.NoError(t, err)
+		r, err := log.CursorReader(w.ctx, "c", wpd.Earliest)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, r.Close()) }()
+		require.NoError(t, r.CommitTo(w.ctx, 2))
+
+		// An older node would ignore the whole grant.
+		_, _, err = w.Client().CreateToken(w.ctx, "early", wpd.TokenConfig{Allow: []string{"read,cursor:a"}})
+		require.ErrorAs(t, err, new(*wpd.LevelError))
+		_, err = w.Client().SetToken(w.ctx, "consumer", wpd.TokenChange{Add: []string{"cursor:b"}})
+		require.ErrorAs(t, err, new(*wpd.LevelError))
+
+		_, _, err = w.Node(0).Node().UpgradeCluster(w.ctx)
+		require.NoError(t, err)
+		require.NoError(t, r.CommitTo(w.ctx, 3))
+		tokens, err := w.Client().Tokens(w.ctx)
+		require.NoError(t, err)
+		require.Equal(t, []string{"read,cursor:a", "append:b"}, tokens[0].Allow)
+
+		_, err = w.Client().SetToken(w.ctx, "consumer", wpd.TokenChange{Remove: []string{"cursor:a"}})
+		require.NoError(t, err)
+		require.ErrorContains(t, r.CommitTo(w.ctx, 4), "lacks the permission cursor")
 	})
 }

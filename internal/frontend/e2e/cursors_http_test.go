@@ -35,7 +35,7 @@ func TestOverHTTP(t *testing.T) {
 		require.NoError(t, err)
 		return secret
 	}
-	reader, other := token("reader", "read:shop/*"), token("other", "create,append,trim,delete:*", "read:shop")
+	reader, other := token("reader", "read,cursor:shop/*"), token("other", "create,append,trim,delete:*", "read:shop")
 	do := func(secret, request string, status int, want string) string {
 		t.Helper()
 		method, path, _ := strings.Cut(request, " ")
@@ -57,7 +57,12 @@ func TestOverHTTP(t *testing.T) {
 	const c, zero = " /v1/cursor/billing/shop/orders", "0000000000000000_00000000000000"
 	for _, request := range []string{"GET /v1/cursors/shop/orders", "GET" + c, "POST" + c, "PUT" + c + "?offset=now", "DELETE" + c} {
 		do("wrong", request, 401, "")
-		do(other, request, 403, "lacks the permission read")
+		do(other, request, 403, "lacks the permission")
+	}
+	viewer := token("viewer", "read:shop/*")
+	do(viewer, "GET /v1/cursors/shop/orders", 200, "[]")
+	for _, request := range []string{"POST" + c, "PUT" + c + "?offset=now", "PUT" + c + "?epoch=1&offset=" + zero + "04", "DELETE" + c} {
+		do(viewer, request, 403, "lacks the permission cursor")
 	}
 	do(reader, "GET /v1/cursors/shop/orders", 200, "[]")
 	do(reader, "GET"+c, 404, "billing")

@@ -30,7 +30,7 @@ func (c *Call) Describe(log string) Caller {
 	for _, g := range who.grants() {
 		d.Grants = append(d.Grants, g.String())
 	}
-	for p := Create; p <= Admin; p <<= 1 {
+	for _, p := range []Permission{Create, Append, Read, Trim, Delete, Admin, Cursor} {
 		if who.grants().allow(p, log) {
 			d.Can = append(d.Can, p.String())
 		}

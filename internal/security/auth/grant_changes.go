@@ -10,6 +10,9 @@ import (
 // AboutDescribing reports whether the grant has the permission Describe.
 func (g Grant) AboutDescribing() bool { return g.permissions&Describe != 0 }
 
+// AboutCursors reports whether the grant has the permission Cursor.
+func (g Grant) AboutCursors() bool { return g.permissions&Cursor != 0 }
+
 func (g Grant) sameScope(other Grant) bool { return g.name == other.name && g.prefix == other.prefix }
 
 // AddGrant returns the grants with one more, unless one of the same name or prefix has its permissions.

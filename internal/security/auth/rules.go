@@ -44,12 +44,12 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.PrefixService/ReadPrefix": onPrefix(Read, "prefix"),
 
-	"wpd.log.v1.CursorService/OpenCursor":   onLog(Read, "log", "log_id"),
-	"wpd.log.v1.CursorService/CommitCursor": onLog(Read, "log", "log_id"),
-	"wpd.log.v1.CursorService/SetCursor":    onLog(Read, "log", "log_id"), // and Trim for a holding cursor
-	"wpd.log.v1.CursorService/DeleteCursor": onLog(Read, "log", "log_id"), // likewise
-	"wpd.log.v1.CursorService/GetCursor":    onLog(Read, "log", "log_id"),
-	"wpd.log.v1.CursorService/ListCursors":  onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/OpenCursor":   onLog(Cursor, "log", "log_id"),
+	"wpd.log.v1.CursorService/CommitCursor": onLog(Cursor, "log", "log_id"),
+	"wpd.log.v1.CursorService/SetCursor":    onLog(Cursor, "log", "log_id"), // and Trim for a holding cursor
+	"wpd.log.v1.CursorService/DeleteCursor": onLog(Cursor, "log", "log_id"), // likewise
+	"wpd.log.v1.CursorService/GetCursor":    onLog(Read|Cursor, "log", "log_id"),
+	"wpd.log.v1.CursorService/ListCursors":  onLog(Read|Cursor, "log", "log_id"),
 
 	"wpd.log.v1.RetentionService/TrimLogByTime": onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/TrimLogFenced": onLog(Trim, "log_id"),
@@ -176,11 +176,11 @@ var rules = map[string]rule{
 	"GET /v1/writer/{name...}":  onLog(Append, "name"),
 	"POST /v1/trim/{name...}":   onLog(Trim, "name"),
 
-	"GET /v1/cursors/{name...}":            onLog(Read, "name"),
-	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"),
-	"POST /v1/cursor/{cursor}/{name...}":   onLog(Read, "name"),
-	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a holding cursor
-	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"), // likewise
+	"GET /v1/cursors/{name...}":            onLog(Read|Cursor, "name"),
+	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read|Cursor, "name"),
+	"POST /v1/cursor/{cursor}/{name...}":   onLog(Cursor, "name"),
+	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Cursor, "name"), // and Trim for a holding cursor
+	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Cursor, "name"), // likewise
 
 	"PUT /v1/snapshot/{name...}":    onLog(Trim, "name"), // the handler checks Append too
 	"GET /v1/snapshot/{name...}":    onLog(Read, "name"),
@@ -266,7 +266,7 @@ func (r rule) waiting() rule {
 }
 
 // administrative reports whether the audit log gets a call that was allowed.
-func (r rule) administrative() bool { return r.need != 0 && r.need&(Append|Read|Metrics) == 0 }
+func (r rule) administrative() bool { return r.need != 0 && r.need&(Append|Read|Cursor|Metrics) == 0 }
 
 func ruleOf(action string) rule {
 	if r, ok := rules[action]; ok {

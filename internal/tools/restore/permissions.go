@@ -47,7 +47,7 @@ func (r *restore) checkGroupAllowed(ctx context.Context, group string) error {
 // checkCursorAllowed returns what setting a cursor would be denied with.
 func (r *restore) checkCursorAllowed(ctx context.Context, holds bool) error {
 	if holds {
-		return r.checkAllowed(ctx, r.As, auth.Read, auth.Trim)
+		return r.checkAllowed(ctx, r.As, auth.Cursor, auth.Trim)
 	}
-	return r.checkAllowed(ctx, r.As, auth.Read)
+	return r.checkAllowed(ctx, r.As, auth.Cursor)
 }

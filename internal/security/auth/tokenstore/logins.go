@@ -57,10 +57,12 @@ func (s *Store) SetToken(ctx context.Context, name string, verifier []byte, c ap
 	if err := checkChange(name, verifier, c); err != nil {
 		return api.Token{}, err
 	}
+	given, _ := parseGrants(slices.Concat(c.Allow, c.Add)) // change reports a bad grant
+	level := max(fsm.LevelLogins, levelOf(given))
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for {
-		if err := s.require(ctx, fsm.LevelLogins); err != nil {
+		if err := s.require(ctx, level); err != nil {
 			return api.Token{}, err
 		}
 		t, ok := s.find(name)

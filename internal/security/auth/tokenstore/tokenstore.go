@@ -42,13 +42,21 @@ func New(m *cluster.Member) *Store { return &Store{member: m} }
 // Tokens implements auth.Metadata.
 func (s *Store) Tokens() (all []auth.Token, changed bool) {
 	var now []*fsm.Token
-	s.member.View(func(st *fsm.State) { now = st.Tokens() })
+	var readHasCursor bool // the raise of the level also makes a new slice of tokens
+	s.member.View(func(st *fsm.State) {
+		now = st.Tokens()
+		readHasCursor = st.Cluster().Feature < fsm.LevelCursorPermission
+	})
 	if len(now) == len(s.seen) && (len(now) == 0 || &now[0] == &s.seen[0]) {
 		return nil, false
 	}
 	s.seen = now
 	for _, t := range now {
-		all = append(all, auth.Token{Token: tokenOf(t), Hash: t.Hash, Verifier: secret.Verifier(t.Verifier), DecoyKey: t.DecoyKey})
+		token := tokenOf(t)
+		if readHasCursor {
+			token.Allow = strings.Fields(fsm.WithCursorPermission(t.Allow))
+		}
+		all = append(all, auth.Token{Token: token, Hash: t.Hash, Verifier: secret.Verifier(t.Verifier), DecoyKey: t.DecoyKey})
 	}
 	return all, true
 }
@@ -150,6 +158,9 @@ func levelOf(grants []auth.Grant) (level uint64) {
 		}
 		if g.AboutDescribing() {
 			level = max(level, fsm.LevelLogins)
+		}
+		if g.AboutCursors() {
+			level = max(level, fsm.LevelCursorPermission)
 		}
 	}
 	return level

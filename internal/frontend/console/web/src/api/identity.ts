@@ -1,6 +1,6 @@
 import { call, type Options } from "./transport";
 
-export type Permission = "create" | "append" | "read" | "trim" | "delete" | "admin";
+export type Permission = "create" | "append" | "read" | "trim" | "delete" | "admin" | "cursor";
 
 export interface Identity {
   /** None: the node needs no token. */
