@@ -57,6 +57,7 @@ var table = []row{
 	{logv1.ErrorReason_ERROR_REASON_LEVEL, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES, codes.FailedPrecondition, nil},
+	{logv1.ErrorReason_ERROR_REASON_OPEN_TRANSACTION, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_UNSPECIFIED, codes.Internal, nil},
 }
 
@@ -252,6 +253,12 @@ func setDetails(err error, e *logv1.Error) bool {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES
 		e.Lsn = uint64(x.LSN)
 		e.To = uint64(x.CleanedTo)
+	} else if x, ok := errors.AsType[*readopts.OpenTransactionError](err); ok {
+		e.Reason = logv1.ErrorReason_ERROR_REASON_OPEN_TRANSACTION
+		e.Lsn = uint64(x.LSN)
+		e.What = x.Log
+		e.LogId = uint64(x.LogID)
+		e.Object = x.Transactions
 	} else {
 		return false
 	}
@@ -298,6 +305,8 @@ func FromError(e *logv1.Error) error {
 		return &readopts.MissedDeletionsError{LSN: fragment.LSN(e.Lsn), Tombstone: fragment.LSN(e.Last), Log: e.What}
 	case logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES:
 		return &readopts.ReplacedValuesError{LSN: fragment.LSN(e.Lsn), CleanedTo: fragment.LSN(e.To)}
+	case logv1.ErrorReason_ERROR_REASON_OPEN_TRANSACTION:
+		return &readopts.OpenTransactionError{LSN: fragment.LSN(e.Lsn), Log: e.What, LogID: fragment.LogID(e.LogId), Transactions: e.Object}
 	case logv1.ErrorReason_ERROR_REASON_INVALID:
 		if e.Conflict {
 			return &remote{e.Message, api.ErrLogClosed}

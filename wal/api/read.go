@@ -22,6 +22,10 @@ type Level struct {
 	Incarnation uint64
 	// Stable makes Tail return the first LSN of the oldest open transaction, if there is one. A read ignores it.
 	Stable bool
+	// ByDefault says that the other fields stand for the default of package wpd, and not for a caller's choice. A read that
+	// ends below the tail that the node knows then needs no confirmation, and a read-only instance may lack the entries
+	// of the last second. A read without Follow waits up to 20 s for open transactions, and then fails.
+	ByDefault bool
 }
 
 // From says which position of a log a read starts at.

@@ -88,6 +88,9 @@ const (
 	// to_lsn or until_micros has ended a strict read at lsn, inside the cleaned part, which ends at to. The reader
 	// lacks the keys whose values were replaced after lsn. It comes after the last response.
 	ErrorReason_ERROR_REASON_REPLACED_VALUES ErrorReason = 27
+	// A read has waited in vain for the transaction that is open at lsn, in the log log_id, whose name is in what.
+	// Later entries may be acknowledged already. object has the ids of the transactions that the caller may see.
+	ErrorReason_ERROR_REASON_OPEN_TRANSACTION ErrorReason = 28
 	// The call has no valid token or client certificate; message has the cause.
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 32
 	// The caller's permissions do not cover the call.
@@ -125,6 +128,7 @@ var (
 		25: "ERROR_REASON_GC_PAUSED",
 		26: "ERROR_REASON_MISSED_DELETIONS",
 		27: "ERROR_REASON_REPLACED_VALUES",
+		28: "ERROR_REASON_OPEN_TRANSACTION",
 		32: "ERROR_REASON_UNAUTHENTICATED",
 		33: "ERROR_REASON_NOT_ALLOWED",
 	}
@@ -157,6 +161,7 @@ var (
 		"ERROR_REASON_GC_PAUSED":        25,
 		"ERROR_REASON_MISSED_DELETIONS": 26,
 		"ERROR_REASON_REPLACED_VALUES":  27,
+		"ERROR_REASON_OPEN_TRANSACTION": 28,
 		"ERROR_REASON_UNAUTHENTICATED":  32,
 		"ERROR_REASON_NOT_ALLOWED":      33,
 	}
@@ -461,7 +466,7 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x04hold\x18\x16 \x01(\tR\x04hold\x12\x16\n" +
 	"\x06resume\x18\x17 \x01(\tR\x06resume\x12(\n" +
 	"\rlast_sequence\x18\x18 \x01(\x04H\x00R\flastSequence\x88\x01\x01B\x10\n" +
-	"\x0e_last_sequence*\xc9\x06\n" +
+	"\x0e_last_sequence*\xec\x06\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
@@ -491,7 +496,8 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x12ERROR_REASON_LEVEL\x10\x18\x12\x1a\n" +
 	"\x16ERROR_REASON_GC_PAUSED\x10\x19\x12!\n" +
 	"\x1dERROR_REASON_MISSED_DELETIONS\x10\x1a\x12 \n" +
-	"\x1cERROR_REASON_REPLACED_VALUES\x10\x1b\x12 \n" +
+	"\x1cERROR_REASON_REPLACED_VALUES\x10\x1b\x12!\n" +
+	"\x1dERROR_REASON_OPEN_TRANSACTION\x10\x1c\x12 \n" +
 	"\x1cERROR_REASON_UNAUTHENTICATED\x10 \x12\x1c\n" +
 	"\x18ERROR_REASON_NOT_ALLOWED\x10!B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 

@@ -816,8 +816,8 @@ type Log struct {
 	NotUploaded uint64 `protobuf:"varint,20,opt,name=not_uploaded,json=notUploaded,proto3" json:"not_uploaded,omitempty"`
 	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
 	Fallback bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
-	// Journals may have acknowledged entries from tail_lsn on, because the log's writer does not answer
-	// or its takeover has not ended.
+	// The log may have acknowledged entries from tail_lsn on, because its writer or the leader does not
+	// answer, or its takeover has not ended.
 	TailUnconfirmed bool `protobuf:"varint,22,opt,name=tail_unconfirmed,json=tailUnconfirmed,proto3" json:"tail_unconfirmed,omitempty"`
 	// The log takes only the batches of its importer; see ImportService.
 	Importing bool `protobuf:"varint,160,opt,name=importing,proto3" json:"importing,omitempty"`
@@ -1474,7 +1474,9 @@ type GetLogRequest struct {
 	Log isGetLogRequest_Log `protobuf_oneof:"log"`
 	// Of a log asked for by name, tell only name, id, writer_addr, importing and a journal log's durability. All else may
 	// take requests to the object store.
-	IdOnly        bool `protobuf:"varint,3,opt,name=id_only,json=idOnly,proto3" json:"id_only,omitempty"`
+	IdOnly bool `protobuf:"varint,3,opt,name=id_only,json=idOnly,proto3" json:"id_only,omitempty"`
+	// Answer with what the node knows. Otherwise it confirms the tail first, as GetTail does by default.
+	AllowStale    bool `protobuf:"varint,4,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1537,6 +1539,13 @@ func (x *GetLogRequest) GetId() uint64 {
 func (x *GetLogRequest) GetIdOnly() bool {
 	if x != nil {
 		return x.IdOnly
+	}
+	return false
+}
+
+func (x *GetLogRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
 	}
 	return false
 }
@@ -1608,7 +1617,15 @@ type ListLogsRequest struct {
 	// Only logs whose names come after it.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
 	// Most logs to return; 0, or more than 1,000: 1,000.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Answer with what the node knows. Otherwise it asks the leader, and each node that writes a log
+	// of the page. The call fails with UNAVAILABLE if one of them does not answer.
+	AllowStale bool `protobuf:"varint,4,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	// In place of that failure, set tail_unconfirmed on the logs concerned. An empty page still fails.
+	MarkUnconfirmed bool `protobuf:"varint,5,opt,name=mark_unconfirmed,json=markUnconfirmed,proto3" json:"mark_unconfirmed,omitempty"`
+	// For a node that confirms its own page: only the names, ids and LSNs of the logs up to this name
+	// that the node called writes.
+	WrittenUpTo   string `protobuf:"bytes,6,opt,name=written_up_to,json=writtenUpTo,proto3" json:"written_up_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1662,6 +1679,27 @@ func (x *ListLogsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListLogsRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
+}
+
+func (x *ListLogsRequest) GetMarkUnconfirmed() bool {
+	if x != nil {
+		return x.MarkUnconfirmed
+	}
+	return false
+}
+
+func (x *ListLogsRequest) GetWrittenUpTo() string {
+	if x != nil {
+		return x.WrittenUpTo
+	}
+	return ""
 }
 
 type ListLogsResponse struct {
@@ -2097,12 +2135,15 @@ func (x *GetWriterResponse) GetAddr() string {
 	return ""
 }
 
-// Level is how fresh an answer must be; without it, what the node knows.
+// Level is how fresh an answer must be. By default, an answer has all that was acknowledged before the
+// call. To accept less, set allow_stale, at_least_lsn or max_lag_micros. A read that follows gets every
+// entry in the end, and so needs no default. A node before 0.9.0 has none: set linearizable and by_default.
 type Level struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Wait until the durable tail is past this LSN; 0: no.
 	AtLeastLsn uint64 `protobuf:"varint,1,opt,name=at_least_lsn,json=atLeastLsn,proto3" json:"at_least_lsn,omitempty"`
-	// All that was acknowledged before the call is seen.
+	// All that was acknowledged before the call is seen. Without by_default, the tail is always confirmed,
+	// and a read waits for open transactions for as long as they last.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	// Refuse if the answer may be older; 0: no bound.
 	MaxLagMicros uint64 `protobuf:"varint,3,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
@@ -2114,7 +2155,13 @@ type Level struct {
 	// since, the call fails with ERROR_REASON_BEYOND_TAIL and conflict set. 0: no check.
 	Incarnation uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// For GetTail alone: end before the oldest open transaction.
-	Stable        bool `protobuf:"varint,6,opt,name=stable,proto3" json:"stable,omitempty"`
+	Stable bool `protobuf:"varint,6,opt,name=stable,proto3" json:"stable,omitempty"`
+	// Accept what the node knows, which may lack acknowledged entries.
+	AllowStale bool `protobuf:"varint,7,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	// The other fields stand for the default. A read that ends below the tail that the node knows then needs no
+	// confirmation, and a read-only instance may lack the entries of the last second. A read waits up to
+	// 20 s for open transactions, and then fails with ERROR_REASON_OPEN_TRANSACTION.
+	ByDefault     bool `protobuf:"varint,8,opt,name=by_default,json=byDefault,proto3" json:"by_default,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2187,6 +2234,20 @@ func (x *Level) GetIncarnation() uint64 {
 func (x *Level) GetStable() bool {
 	if x != nil {
 		return x.Stable
+	}
+	return false
+}
+
+func (x *Level) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
+}
+
+func (x *Level) GetByDefault() bool {
+	if x != nil {
+		return x.ByDefault
 	}
 	return false
 }
@@ -4119,18 +4180,24 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
 	"\x11CreateLogResponse\x12!\n" +
-	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"W\n" +
+	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"x\n" +
 	"\rGetLogRequest\x12\x14\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x12\x10\n" +
 	"\x02id\x18\x02 \x01(\x04H\x00R\x02id\x12\x17\n" +
-	"\aid_only\x18\x03 \x01(\bR\x06idOnlyB\x05\n" +
+	"\aid_only\x18\x03 \x01(\bR\x06idOnly\x12\x1f\n" +
+	"\vallow_stale\x18\x04 \x01(\bR\n" +
+	"allowStaleB\x05\n" +
 	"\x03log\"3\n" +
 	"\x0eGetLogResponse\x12!\n" +
-	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"U\n" +
+	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"\xc5\x01\n" +
 	"\x0fListLogsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"7\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1f\n" +
+	"\vallow_stale\x18\x04 \x01(\bR\n" +
+	"allowStale\x12)\n" +
+	"\x10mark_unconfirmed\x18\x05 \x01(\bR\x0fmarkUnconfirmed\x12\"\n" +
+	"\rwritten_up_to\x18\x06 \x01(\tR\vwrittenUpTo\"7\n" +
 	"\x10ListLogsResponse\x12#\n" +
 	"\x04logs\x18\x01 \x03(\v2\x0f.wpd.log.v1.LogR\x04logs\"\x82\x01\n" +
 	"\x13ConfigureLogRequest\x12\x15\n" +
@@ -4154,7 +4221,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x10GetWriterRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"'\n" +
 	"\x11GetWriterResponse\x12\x12\n" +
-	"\x04addr\x18\x01 \x01(\tR\x04addr\"\xc9\x01\n" +
+	"\x04addr\x18\x01 \x01(\tR\x04addr\"\x89\x02\n" +
 	"\x05Level\x12 \n" +
 	"\fat_least_lsn\x18\x01 \x01(\x04R\n" +
 	"atLeastLsn\x12\"\n" +
@@ -4162,7 +4229,11 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0emax_lag_micros\x18\x03 \x01(\x04R\fmaxLagMicros\x12\x1a\n" +
 	"\buploaded\x18\x04 \x01(\bR\buploaded\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x16\n" +
-	"\x06stable\x18\x06 \x01(\bR\x06stable\"P\n" +
+	"\x06stable\x18\x06 \x01(\bR\x06stable\x12\x1f\n" +
+	"\vallow_stale\x18\a \x01(\bR\n" +
+	"allowStale\x12\x1d\n" +
+	"\n" +
+	"by_default\x18\b \x01(\bR\tbyDefault\"P\n" +
 	"\x0eGetTailRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12'\n" +
 	"\x05level\x18\x02 \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"K\n" +

@@ -56,9 +56,9 @@ const (
 // ErrorInfo has the domain "wpd", a reason such as "FENCED", and as metadata the
 // other fields of the Error that are not 0, by name. The trailer "wpd-reason"
 // has that reason as text.
-// A read that an open transaction cuts short ends with the status OK and the
-// trailer "wpd-open-transaction". A read that ends at the last uploaded entry of a journal log,
-// because its writer does not answer, has the trailer "wpd-tail-unconfirmed".
+// A read whose Level accepts less than the default may end early with the status OK: before an open
+// transaction, with the trailer "wpd-open-transaction", or at the last uploaded entry of a journal log
+// whose writer does not answer, with the trailer "wpd-tail-unconfirmed".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the
@@ -319,9 +319,9 @@ type LogService_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 // ErrorInfo has the domain "wpd", a reason such as "FENCED", and as metadata the
 // other fields of the Error that are not 0, by name. The trailer "wpd-reason"
 // has that reason as text.
-// A read that an open transaction cuts short ends with the status OK and the
-// trailer "wpd-open-transaction". A read that ends at the last uploaded entry of a journal log,
-// because its writer does not answer, has the trailer "wpd-tail-unconfirmed".
+// A read whose Level accepts less than the default may end early with the status OK: before an open
+// transaction, with the trailer "wpd-open-transaction", or at the last uploaded entry of a journal log
+// whose writer does not answer, with the trailer "wpd-tail-unconfirmed".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the

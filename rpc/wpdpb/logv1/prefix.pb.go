@@ -32,7 +32,10 @@ type ReadPrefixRequest struct {
 	Follow bool `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
 	// A strict read fails with MISSED_DELETIONS where another one sets missed_deletions. If absent, it is as in
 	// ReadEntriesRequest.
-	Strict        *bool `protobuf:"varint,4,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
+	Strict *bool `protobuf:"varint,4,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
+	// Without follow, end before the transactions that are open. Otherwise the read waits up to 20 s for
+	// them, and then fails with OPEN_TRANSACTION.
+	AllowStale    bool `protobuf:"varint,5,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,6 +98,13 @@ func (x *ReadPrefixRequest) GetStrict() bool {
 	return false
 }
 
+func (x *ReadPrefixRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
+}
+
 // ReadPrefixResponse has about 128 KiB of entries at most, or a single larger one. A response without
 // entries still moves the position.
 type ReadPrefixResponse struct {
@@ -105,7 +115,7 @@ type ReadPrefixResponse struct {
 	// and is no secret.
 	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
 	// Set in one response of a call: the reader now has all entries that were acknowledged when the call
-	// began, except for those from the start of a transaction that is still open.
+	// began. With follow or allow_stale, it lacks those from the start of a transaction that is still open.
 	CaughtUp bool `protobuf:"varint,3,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
 	// The names of logs in which compaction by key may have removed tombstones before the reader got them.
 	// A table that was built from such a log may keep deleted keys. A strict read fails instead.
@@ -242,12 +252,14 @@ var File_wpd_log_v1_prefix_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_prefix_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/prefix.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"\x7f\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"\xa0\x01\n" +
 	"\x11ReadPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
 	"\x06follow\x18\x03 \x01(\bR\x06follow\x12\x1b\n" +
-	"\x06strict\x18\x04 \x01(\bH\x00R\x06strict\x88\x01\x01B\t\n" +
+	"\x06strict\x18\x04 \x01(\bH\x00R\x06strict\x88\x01\x01\x12\x1f\n" +
+	"\vallow_stale\x18\x05 \x01(\bR\n" +
+	"allowStaleB\t\n" +
 	"\a_strict\"\xa7\x01\n" +
 	"\x12ReadPrefixResponse\x12-\n" +
 	"\x04logs\x18\x01 \x03(\v2\x19.wpd.log.v1.PrefixEntriesR\x04logs\x12\x1a\n" +

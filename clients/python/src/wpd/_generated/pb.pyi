@@ -39,6 +39,7 @@ class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_REASON_GC_PAUSED: _ClassVar[ErrorReason]
     ERROR_REASON_MISSED_DELETIONS: _ClassVar[ErrorReason]
     ERROR_REASON_REPLACED_VALUES: _ClassVar[ErrorReason]
+    ERROR_REASON_OPEN_TRANSACTION: _ClassVar[ErrorReason]
     ERROR_REASON_UNAUTHENTICATED: _ClassVar[ErrorReason]
     ERROR_REASON_NOT_ALLOWED: _ClassVar[ErrorReason]
 
@@ -83,6 +84,7 @@ ERROR_REASON_LEVEL: ErrorReason
 ERROR_REASON_GC_PAUSED: ErrorReason
 ERROR_REASON_MISSED_DELETIONS: ErrorReason
 ERROR_REASON_REPLACED_VALUES: ErrorReason
+ERROR_REASON_OPEN_TRANSACTION: ErrorReason
 ERROR_REASON_UNAUTHENTICATED: ErrorReason
 ERROR_REASON_NOT_ALLOWED: ErrorReason
 DURABILITY_UNSPECIFIED: Durability
@@ -398,14 +400,16 @@ class CreateLogResponse(_message.Message):
     def __init__(self, log: _Optional[_Union[Log, _Mapping]] = ...) -> None: ...
 
 class GetLogRequest(_message.Message):
-    __slots__ = ("name", "id", "id_only")
+    __slots__ = ("name", "id", "id_only", "allow_stale")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     ID_ONLY_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
     name: str
     id: int
     id_only: bool
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., id_only: _Optional[bool] = ...) -> None: ...
+    allow_stale: bool
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., id_only: _Optional[bool] = ..., allow_stale: _Optional[bool] = ...) -> None: ...
 
 class GetLogResponse(_message.Message):
     __slots__ = ("log",)
@@ -414,14 +418,20 @@ class GetLogResponse(_message.Message):
     def __init__(self, log: _Optional[_Union[Log, _Mapping]] = ...) -> None: ...
 
 class ListLogsRequest(_message.Message):
-    __slots__ = ("prefix", "after", "limit")
+    __slots__ = ("prefix", "after", "limit", "allow_stale", "mark_unconfirmed", "written_up_to")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
+    MARK_UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    WRITTEN_UP_TO_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     after: str
     limit: int
-    def __init__(self, prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    allow_stale: bool
+    mark_unconfirmed: bool
+    written_up_to: str
+    def __init__(self, prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., allow_stale: _Optional[bool] = ..., mark_unconfirmed: _Optional[bool] = ..., written_up_to: _Optional[str] = ...) -> None: ...
 
 class ListLogsResponse(_message.Message):
     __slots__ = ("logs",)
@@ -458,20 +468,24 @@ class TrimLogResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Level(_message.Message):
-    __slots__ = ("at_least_lsn", "linearizable", "max_lag_micros", "uploaded", "incarnation", "stable")
+    __slots__ = ("at_least_lsn", "linearizable", "max_lag_micros", "uploaded", "incarnation", "stable", "allow_stale", "by_default")
     AT_LEAST_LSN_FIELD_NUMBER: _ClassVar[int]
     LINEARIZABLE_FIELD_NUMBER: _ClassVar[int]
     MAX_LAG_MICROS_FIELD_NUMBER: _ClassVar[int]
     UPLOADED_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     STABLE_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
+    BY_DEFAULT_FIELD_NUMBER: _ClassVar[int]
     at_least_lsn: int
     linearizable: bool
     max_lag_micros: int
     uploaded: bool
     incarnation: int
     stable: bool
-    def __init__(self, at_least_lsn: _Optional[int] = ..., linearizable: _Optional[bool] = ..., max_lag_micros: _Optional[int] = ..., uploaded: _Optional[bool] = ..., incarnation: _Optional[int] = ..., stable: _Optional[bool] = ...) -> None: ...
+    allow_stale: bool
+    by_default: bool
+    def __init__(self, at_least_lsn: _Optional[int] = ..., linearizable: _Optional[bool] = ..., max_lag_micros: _Optional[int] = ..., uploaded: _Optional[bool] = ..., incarnation: _Optional[int] = ..., stable: _Optional[bool] = ..., allow_stale: _Optional[bool] = ..., by_default: _Optional[bool] = ...) -> None: ...
 
 class GetTailRequest(_message.Message):
     __slots__ = ("log_id", "level")
@@ -836,16 +850,18 @@ class ReadEntriesResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
 
 class ReadPrefixRequest(_message.Message):
-    __slots__ = ("prefix", "from_", "follow", "strict")
+    __slots__ = ("prefix", "from_", "follow", "strict", "allow_stale")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     from_: str
     follow: bool
     strict: bool
-    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ...) -> None: ...
+    allow_stale: bool
+    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ..., allow_stale: _Optional[bool] = ...) -> None: ...
 
 class ReadPrefixResponse(_message.Message):
     __slots__ = ("logs", "position", "caught_up", "missed_deletions")

@@ -169,6 +169,7 @@ export interface GetLogRequest {
   name?: string | undefined;
   id?: bigint | undefined;
   idOnly: boolean;
+  allowStale: boolean;
 }
 
 export interface GetLogResponse {
@@ -179,6 +180,9 @@ export interface ListLogsRequest {
   prefix: string;
   after: string;
   limit: number;
+  allowStale: boolean;
+  markUnconfirmed: boolean;
+  writtenUpTo: string;
 }
 
 export interface ListLogsResponse {
@@ -228,6 +232,8 @@ export interface Level {
   uploaded: boolean;
   incarnation: bigint;
   stable: boolean;
+  allowStale: boolean;
+  byDefault: boolean;
 }
 
 export interface GetTailRequest {
@@ -2451,7 +2457,7 @@ export const CreateLogResponse: MessageFns<CreateLogResponse> = {
 };
 
 function createBaseGetLogRequest(): GetLogRequest {
-  return { name: undefined, id: undefined, idOnly: false };
+  return { name: undefined, id: undefined, idOnly: false, allowStale: false };
 }
 
 export const GetLogRequest: MessageFns<GetLogRequest> = {
@@ -2467,6 +2473,9 @@ export const GetLogRequest: MessageFns<GetLogRequest> = {
     }
     if (message.idOnly !== false) {
       writer.uint32(24).bool(message.idOnly);
+    }
+    if (message.allowStale !== false) {
+      writer.uint32(32).bool(message.allowStale);
     }
     return writer;
   },
@@ -2508,6 +2517,14 @@ export const GetLogRequest: MessageFns<GetLogRequest> = {
             message.idOnly = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.allowStale = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2528,6 +2545,7 @@ export const GetLogRequest: MessageFns<GetLogRequest> = {
     message.name = object.name ?? undefined;
     message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : undefined;
     message.idOnly = object.idOnly ?? false;
+    message.allowStale = object.allowStale ?? false;
     return message;
   },
 };
@@ -2588,7 +2606,7 @@ export const GetLogResponse: MessageFns<GetLogResponse> = {
 };
 
 function createBaseListLogsRequest(): ListLogsRequest {
-  return { prefix: "", after: "", limit: 0 };
+  return { prefix: "", after: "", limit: 0, allowStale: false, markUnconfirmed: false, writtenUpTo: "" };
 }
 
 export const ListLogsRequest: MessageFns<ListLogsRequest> = {
@@ -2601,6 +2619,15 @@ export const ListLogsRequest: MessageFns<ListLogsRequest> = {
     }
     if (message.limit !== 0) {
       writer.uint32(24).uint32(message.limit);
+    }
+    if (message.allowStale !== false) {
+      writer.uint32(32).bool(message.allowStale);
+    }
+    if (message.markUnconfirmed !== false) {
+      writer.uint32(40).bool(message.markUnconfirmed);
+    }
+    if (message.writtenUpTo !== "") {
+      writer.uint32(50).string(message.writtenUpTo);
     }
     return writer;
   },
@@ -2642,6 +2669,30 @@ export const ListLogsRequest: MessageFns<ListLogsRequest> = {
             message.limit = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.allowStale = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.markUnconfirmed = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.writtenUpTo = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2662,6 +2713,9 @@ export const ListLogsRequest: MessageFns<ListLogsRequest> = {
     message.prefix = object.prefix ?? "";
     message.after = object.after ?? "";
     message.limit = object.limit ?? 0;
+    message.allowStale = object.allowStale ?? false;
+    message.markUnconfirmed = object.markUnconfirmed ?? false;
+    message.writtenUpTo = object.writtenUpTo ?? "";
     return message;
   },
 };
@@ -3232,7 +3286,16 @@ export const GetWriterResponse: MessageFns<GetWriterResponse> = {
 };
 
 function createBaseLevel(): Level {
-  return { atLeastLsn: 0n, linearizable: false, maxLagMicros: 0n, uploaded: false, incarnation: 0n, stable: false };
+  return {
+    atLeastLsn: 0n,
+    linearizable: false,
+    maxLagMicros: 0n,
+    uploaded: false,
+    incarnation: 0n,
+    stable: false,
+    allowStale: false,
+    byDefault: false,
+  };
 }
 
 export const Level: MessageFns<Level> = {
@@ -3263,6 +3326,12 @@ export const Level: MessageFns<Level> = {
     }
     if (message.stable !== false) {
       writer.uint32(48).bool(message.stable);
+    }
+    if (message.allowStale !== false) {
+      writer.uint32(56).bool(message.allowStale);
+    }
+    if (message.byDefault !== false) {
+      writer.uint32(64).bool(message.byDefault);
     }
     return writer;
   },
@@ -3328,6 +3397,22 @@ export const Level: MessageFns<Level> = {
             message.stable = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.allowStale = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.byDefault = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3357,6 +3442,8 @@ export const Level: MessageFns<Level> = {
       ? BigInt(object.incarnation)
       : 0n;
     message.stable = object.stable ?? false;
+    message.allowStale = object.allowStale ?? false;
+    message.byDefault = object.byDefault ?? false;
     return message;
   },
 };

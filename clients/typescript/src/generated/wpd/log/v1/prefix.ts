@@ -14,6 +14,7 @@ export interface ReadPrefixRequest {
   from: string;
   follow: boolean;
   strict?: boolean | undefined;
+  allowStale: boolean;
 }
 
 export interface ReadPrefixResponse {
@@ -30,7 +31,7 @@ export interface PrefixEntries {
 }
 
 function createBaseReadPrefixRequest(): ReadPrefixRequest {
-  return { prefix: "", from: "", follow: false, strict: undefined };
+  return { prefix: "", from: "", follow: false, strict: undefined, allowStale: false };
 }
 
 export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
@@ -46,6 +47,9 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     }
     if (message.strict !== undefined) {
       writer.uint32(32).bool(message.strict);
+    }
+    if (message.allowStale !== false) {
+      writer.uint32(40).bool(message.allowStale);
     }
     return writer;
   },
@@ -95,6 +99,14 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
             message.strict = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.allowStale = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -116,6 +128,7 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     message.from = object.from ?? "";
     message.follow = object.follow ?? false;
     message.strict = object.strict ?? undefined;
+    message.allowStale = object.allowStale ?? false;
     return message;
   },
 };

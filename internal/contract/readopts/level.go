@@ -1,0 +1,61 @@
+package readopts
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// TransactionWait is how long a read at the default level waits for the transactions that were open when it began.
+const TransactionWait = 20 * time.Second
+
+// acceptStale ends the errors of calls at the default level. Every client prints them.
+const acceptStale = "accept a result that may lack acknowledged entries with --linearizable=false " +
+	"(in Go: AllowStale; in a library: linearizable: false; in gRPC: allow_stale)"
+
+// DefaultLevel is the level of a caller that has asked for none.
+func DefaultLevel() api.Level { return api.Level{Linearizable: true, ByDefault: true} }
+
+// OrDefault returns l with the default level, unless it asks for a freshness of its own.
+func OrDefault(l api.Level) api.Level {
+	if !l.Linearizable && l.AtLeast == 0 && l.MaxLag == 0 && !l.Uploaded {
+		l.Linearizable = true
+		l.ByDefault = true
+	}
+	return l
+}
+
+// OfferStale names the way to ask for less, if err may come from a confirmation that has failed.
+func OfferStale(err error) error {
+	if !errors.Is(err, api.ErrUnavailable) || errs.Has[*api.BusyError](err) {
+		return err
+	}
+	return fmt.Errorf("%w; try again, or %s", err, acceptStale)
+}
+
+// OpenTransactionError says that a read has stopped before the log's tail, because a transaction is still open there.
+type OpenTransactionError struct {
+	LSN fragment.LSN // where the read has stopped
+
+	// These are set only if the read has waited for the transaction.
+	Log   string // the log's name
+	LogID fragment.LogID
+	// Transactions has the ids of the transactions, separated by commas, as far as the caller may see them.
+	Transactions string
+}
+
+func (e *OpenTransactionError) Error() string {
+	if e.Log == "" {
+		return fmt.Sprintf("the read ends at LSN %d, before an open transaction; a read that is linearizable or follows gets the later entries", e.LSN)
+	}
+	which := "a transaction"
+	if e.Transactions != "" {
+		which = "transaction " + e.Transactions
+	}
+	return fmt.Sprintf("the read of log %s has waited %v at LSN %d for %s, which is still open; wait for its end or abort it (wpd transaction list --log %[1]s), or %[5]s",
+		e.Log, TransactionWait, e.LSN, which, acceptStale)
+}
