@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -58,4 +59,19 @@ func TestBackupTargets(t *testing.T) {
 	require.NotContains(t, BackupTargets(r.State), oldest)
 	r.recover()
 	require.Len(t, BackupTargets(r.State), backupTargetsMax)
+}
+
+func TestBackupDetailsNeedLevel9(t *testing.T) {
+	b := LastBackup{Time: 100, Target: "file:///mnt/disk/copy", Incarnation: 1, MountPoint: "/mnt/disk", Keep: time.Hour}
+	require.Equal(t, &LevelError{Need: 9, Have: 8}, newRecovering(t, 8).Proposable(NewRecordBackup(b, 1000)))
+
+	r := newRecovering(t, levelBackupDetails)
+	r.do(NewRecordBackup(b, 1000))
+	snapshot := snapshotOf(t, r.State)
+	golden, err := os.ReadFile("testdata/backup_details.hex")
+	require.NoError(t, err)
+	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot))
+	require.NoError(t, err)
+	require.Equal(t, []LastBackup{b}, BackupTargets(restored))
 }

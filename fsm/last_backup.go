@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"time"
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -11,7 +12,10 @@ import (
 // LevelLastBackup is the feature level at which the cluster remembers its last good backup.
 const LevelLastBackup uint64 = 6
 
-// BackupTargetBytesMax bounds LastBackup.Target.
+// levelBackupDetails is the feature level of LastBackup.MountPoint and LastBackup.Keep.
+const levelBackupDetails uint64 = 9
+
+// BackupTargetBytesMax bounds LastBackup.Target and LastBackup.MountPoint.
 const BackupTargetBytesMax = 512
 
 // LastBackup is the newest backup that was committed without damage or missing entries.
@@ -22,6 +26,10 @@ type LastBackup struct {
 	// Incarnation is the one that was backed up. A recovery keeps the record, so that the
 	// alert fires if the backups do not resume.
 	Incarnation uint64
+	// MountPoint is where the volume of a directory was mounted. It is empty for the root file system.
+	MountPoint string
+	// Keep is the period that was chosen for the copy, if any. The next copy at the target takes it.
+	Keep time.Duration
 }
 
 // LastBackup returns the cluster's last good backup.
@@ -65,6 +73,10 @@ func (b LastBackup) check() error {
 		return &InvalidError{Field: "time of the backup", Reason: "is not after 1970"}
 	case len(b.Target) > BackupTargetBytesMax || !utf8.ValidString(b.Target):
 		return &InvalidError{Field: "target of the backup", Reason: fmt.Sprintf("is not UTF-8 of at most %d bytes", BackupTargetBytesMax)}
+	case len(b.MountPoint) > BackupTargetBytesMax || !utf8.ValidString(b.MountPoint):
+		return &InvalidError{Field: "mount point of the backup", Reason: fmt.Sprintf("is not UTF-8 of at most %d bytes", BackupTargetBytesMax)}
+	case b.Keep < 0:
+		return &InvalidError{Field: "period of the backup", Reason: "is negative"}
 	}
 	return nil
 }
@@ -73,9 +85,15 @@ func (b LastBackup) proto() *fsmpb.LastBackup {
 	if b == (LastBackup{}) {
 		return nil
 	}
-	return &fsmpb.LastBackup{TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation}
+	return &fsmpb.LastBackup{
+		TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation,
+		MountPoint: b.MountPoint, KeepMicros: b.Keep.Microseconds(),
+	}
 }
 
 func lastBackupOf(p *fsmpb.LastBackup) LastBackup {
-	return LastBackup{Time: fragment.Micros(p.GetTimeMicros()), Target: p.GetTarget(), Incarnation: p.GetIncarnation()}
+	return LastBackup{
+		Time: fragment.Micros(p.GetTimeMicros()), Target: p.GetTarget(), Incarnation: p.GetIncarnation(),
+		MountPoint: p.GetMountPoint(), Keep: time.Duration(p.GetKeepMicros()) * time.Microsecond,
+	}
 }

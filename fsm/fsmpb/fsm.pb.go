@@ -5679,6 +5679,8 @@ type LastBackup struct {
 	TimeMicros    int64                  `protobuf:"varint,1,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"` // URL without secrets
 	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	MountPoint    string                 `protobuf:"bytes,4,opt,name=mount_point,json=mountPoint,proto3" json:"mount_point,omitempty"`  // feature level 9; of the target's volume
+	KeepMicros    int64                  `protobuf:"varint,5,opt,name=keep_micros,json=keepMicros,proto3" json:"keep_micros,omitempty"` // feature level 9; the period that was chosen for the copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5730,6 +5732,20 @@ func (x *LastBackup) GetTarget() string {
 func (x *LastBackup) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *LastBackup) GetMountPoint() string {
+	if x != nil {
+		return x.MountPoint
+	}
+	return ""
+}
+
+func (x *LastBackup) GetKeepMicros() int64 {
+	if x != nil {
+		return x.KeepMicros
 	}
 	return 0
 }
@@ -8931,13 +8947,17 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"now_micros\x18\x02 \x01(\x03R\tnowMicros\",\n" +
 	"\x12ForgetBackupTarget\x12\x16\n" +
-	"\x06target\x18\x01 \x01(\tR\x06target\"g\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\"\xa9\x01\n" +
 	"\n" +
 	"LastBackup\x12\x1f\n" +
 	"\vtime_micros\x18\x01 \x01(\x03R\n" +
 	"timeMicros\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\")\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x1f\n" +
+	"\vmount_point\x18\x04 \x01(\tR\n" +
+	"mountPoint\x12\x1f\n" +
+	"\vkeep_micros\x18\x05 \x01(\x03R\n" +
+	"keepMicros\")\n" +
 	"\x0fPauseCollection\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x11\n" +
 	"\x0fBeginCollection\"r\n" +

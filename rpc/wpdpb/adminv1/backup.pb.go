@@ -128,7 +128,12 @@ type LastBackup struct {
 	// The copy's URL, without secrets.
 	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// The incarnation that was backed up.
-	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Where the volume of a directory was mounted; empty for the root file system. The cluster keeps
+	// this field and the next from feature level 9 on.
+	MountPoint string `protobuf:"bytes,4,opt,name=mount_point,json=mountPoint,proto3" json:"mount_point,omitempty"`
+	// The period for which the copy keeps its runs; 0 unless one was chosen.
+	KeepMicros    int64 `protobuf:"varint,5,opt,name=keep_micros,json=keepMicros,proto3" json:"keep_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +189,20 @@ func (x *LastBackup) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *LastBackup) GetMountPoint() string {
+	if x != nil {
+		return x.MountPoint
+	}
+	return ""
+}
+
+func (x *LastBackup) GetKeepMicros() int64 {
+	if x != nil {
+		return x.KeepMicros
+	}
+	return 0
+}
+
 var File_wpd_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_backup_proto_rawDesc = "" +
@@ -194,13 +213,17 @@ const file_wpd_admin_v1_backup_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
 	"\x06backup\x18\x02 \x01(\v2\x18.wpd.admin.v1.LastBackupR\x06backup\x12$\n" +
 	"\rforget_target\x18\xc8\x01 \x01(\bR\fforgetTarget\"\x16\n" +
-	"\x14RecordBackupResponse\"g\n" +
+	"\x14RecordBackupResponse\"\xa9\x01\n" +
 	"\n" +
 	"LastBackup\x12\x1f\n" +
 	"\vtime_micros\x18\x01 \x01(\x03R\n" +
 	"timeMicros\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation2f\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x1f\n" +
+	"\vmount_point\x18\x04 \x01(\tR\n" +
+	"mountPoint\x12\x1f\n" +
+	"\vkeep_micros\x18\x05 \x01(\x03R\n" +
+	"keepMicros2f\n" +
 	"\rBackupService\x12U\n" +
 	"\fRecordBackup\x12!.wpd.admin.v1.RecordBackupRequest\x1a\".wpd.admin.v1.RecordBackupResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
 
