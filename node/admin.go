@@ -42,7 +42,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
 		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), BackupTargets: backupTargets(n.member), SickNodes: sickNodes(n.member),
 	}
-	if err := cmp.Or(spaceRefusal(n), cluster.Stalled(n.member)); err != nil {
+	if err := cmp.Or(spaceRefusal(n), cluster.Stalled(n.member), drainRefusal(n)); err != nil {
 		s.Refusal = err.Error()
 	}
 	s.MemoryShortage = memlimit.Shortage()

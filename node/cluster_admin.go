@@ -102,7 +102,7 @@ func listNodes(ctx context.Context, n *Node) ([]*adminv1.Node, error) {
 		own := cluster.Standing{Identity: n.member.Identity(), Alive: true}
 		if logs := n.router.Local(); logs != nil {
 			r := logs.Report()
-			own.Report = cluster.Report{Logs: r.Logs, BytesPerSec: r.BytesPerSec}
+			own.Report = cluster.Report{Logs: r.Logs, BytesPerSec: r.BytesPerSec, Draining: n.drained.Load()}
 		}
 		n.member.View(func(s *fsm.State) { own.Applied = s.AppliedIndex() })
 		standings = []cluster.Standing{own}

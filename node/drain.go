@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/rpc"
@@ -63,6 +64,46 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 		return err
 	}
 	return n.dispensable(ctx, began, progress)
+}
+
+// drainRefusal returns an error if this node is drained, and is the only one. It makes no request.
+func drainRefusal(n *Node) error {
+	if !n.drained.Load() {
+		return nil
+	}
+	members := 0
+	n.member.View(func(s *fsm.State) {
+		for x := range s.Nodes() {
+			if !x.Removed {
+				members++
+			}
+		}
+	})
+	if members > 1 {
+		return nil
+	}
+	return noWriterError(n)
+}
+
+// checkOtherWriter returns an error if this node is drained, and has no node to forward appends to.
+func checkOtherWriter(ctx context.Context, n *Node) error {
+	if !n.drained.Load() {
+		return nil
+	}
+	nodes, _ := listNodes(ctx, n) // readiness has its own check of the leader
+	if len(nodes) == 0 {
+		return drainRefusal(n)
+	}
+	for _, x := range nodes {
+		if x.GetNodeId() != n.member.Name() && x.GetLeaseHeld() && !x.GetDraining() {
+			return nil
+		}
+	}
+	return noWriterError(n)
+}
+
+func noWriterError(n *Node) error {
+	return fmt.Errorf("%w: this node is drained, and no other takes logs; end the drain with wpd cluster fill %s", api.ErrUnavailable, n.member.Name())
 }
 
 // checkTakers refuses to drain a node whose logs could go to one that cannot use the bucket. They would stall there.

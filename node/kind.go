@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -101,7 +102,7 @@ func (k writerKind) ready(ctx context.Context, logs *wal.Service) error {
 	return k.n.readyToWrite(ctx, logs)
 }
 
-func (k writerKind) knownReady() error { return k.n.logs.Ready() }
+func (k writerKind) knownReady() error { return cmp.Or(k.n.logs.Ready(), drainRefusal(k.n)) }
 
 // raftKind is a node that keeps its metadata with Raft, alone or in a cluster.
 type raftKind struct{ writerKind }

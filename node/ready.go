@@ -69,6 +69,9 @@ func (n *Node) readyToWrite(ctx context.Context, logs *wal.Service) error {
 	case n.awaitsVote():
 		errs = append(errs, fmt.Errorf("%w: the cluster lacks a voter, and this node is about to become one", api.ErrUnavailable))
 	}
+	if err := checkOtherWriter(ctx, n); err != nil {
+		errs = append(errs, fmt.Errorf("appends: %w", err))
+	}
 	if n.peers != nil {
 		if err := n.reach.Check(); err != nil {
 			errs = append(errs, fmt.Errorf("%w: %v", api.ErrUnavailable, err))

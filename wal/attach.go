@@ -128,7 +128,7 @@ func (s *Service) attach(ctx context.Context, l *log, st chains.Location) error 
 // mayAttach returns an error if this node accepts no further logs now.
 func (s *Service) mayAttach() error {
 	if s.draining.Load() {
-		return fmt.Errorf("%w: this node is being drained, and takes no logs", api.ErrUnavailable)
+		return fmt.Errorf("%w: this node is being drained, and takes no logs until wpd cluster fill or its next start", api.ErrUnavailable)
 	}
 	if err := s.meta.MayAttach(); err != nil {
 		return fmt.Errorf("%w: this node takes no logs: %w", api.ErrUnavailable, err)

@@ -187,6 +187,28 @@ func TestClusterAdvertises(t *testing.T) {
 	w.RequireNumbers("a", 10)
 }
 
+func TestDrainedOnlyNodeIsNotServing(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "a")
+		w.AppendNumbers("a", 1, 1)
+		name := nodesOf(w)[0].Node
+		require.Contains(t, w.Said("cluster", "drain", name), "it is the only node")
+
+		code, health, _ := w.Run("health")
+		require.Equal(t, exit.Unavailable, code)
+		require.Regexp(t, "^not serving .*wpd cluster fill "+name, health)
+		_, status, _ := w.Run("status")
+		require.Contains(t, status, "wpd cluster fill "+name)
+		require.Contains(t, w.OK("cluster", "nodes"), "draining")
+		require.Contains(t, w.Fails(exit.Unavailable, "append", "a", clitest.InputFile(t, "x\n")), "wpd cluster fill")
+
+		w.OK("cluster", "fill", name)
+		w.OK("health")
+		w.AppendNumbers("a", 2, 1)
+		w.RequireNumbers("a", 2)
+	})
+}
+
 // A node that is drained, stopped and removed is out for good, and says so.
 func TestClusterRemove(t *testing.T) {
 	t.Parallel()
