@@ -234,6 +234,20 @@ func TestKeyBackupReportsMissingKey(t *testing.T) {
 	})
 }
 
+func TestKeyRotateWithoutItsServerNeedsConsent(t *testing.T) {
+	withKeys(t, func(t *testing.T, w *keyWorld) {
+		w.server.OK("log", "create", "orders", "--encrypt")
+		require.NoError(t, w.node.Close())
+		unanswered := w.with(w.server, "keys", "old.key")
+		store := w.with(w.World, "keys", "old.key")
+		rotate := []string{"key", "rotate", "--new-master-key-file", w.path("new.key")}
+		require.Contains(t, unanswered.Fails(exit.Usage, rotate...), "add --yes")
+		store.OK("key", "status", "--store-only")
+		unanswered.OK(append(rotate, "--yes")...)
+		store.Fails(exit.Conflict, "key", "status", "--store-only")
+	})
+}
+
 func TestCloneDoesNotReplaceBackup(t *testing.T) {
 	withKeys(t, func(t *testing.T, w *keyWorld) {
 		w.server.OK("backup", "--to", w.path("backup"))

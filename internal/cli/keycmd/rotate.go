@@ -54,7 +54,8 @@ get new keys for what is appended from now on. That needs a server, and this com
 must reach every node. Back up the keys afterwards.
 
 The command is refused if the server is of a copy of the cluster that owns the key store.
-If no server of the owner answers, it warns, and at a terminal it asks first.`,
+If no server of the owner answers, it asks before it removes a master key, and without a
+terminal it needs --yes.`,
 		Example: `  wpd key generate new.key
   wpd key rotate --key-store s3://our-wal-keys --master-key-file old.key --new-master-key-file new.key --keep-old
   wpd key rotate --new-master-key-url 'awskms://alias/wpd?region=eu-central-1'
@@ -161,7 +162,7 @@ func (r *rotation) advice(result rotationResult) (fields [][2]string) {
 
 // checkOwner keeps a drill from taking the master key away from the original. It asks the server that
 // any other command would reach, and fails if that is of a copy. A rotation must also work while all
-// nodes are down. So if no server of the owner answers, it warns, and at a terminal it asks.
+// nodes are down. So if no server of the owner answers, the operator must confirm it.
 func (r *rotation) checkOwner(cmd *cobra.Command, store *keystore.Store) error {
 	t, err := connect.TargetOf(cmd)
 	var s *adminv1.GetKeyStoreResponse
@@ -186,7 +187,7 @@ func (r *rotation) checkOwner(cmd *cobra.Command, store *keystore.Store) error {
 	}
 	whose := fmt.Sprintf("the key store belongs to the cluster on the bucket %s", owner.Bucket)
 	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s, and no server of that cluster has confirmed this rotation: %v\n", whose, err)
-	if r.keepOld || !output.IsTerminalInput(cmd.InOrStdin()) || !output.IsTerminal(cmd.ErrOrStderr()) {
+	if r.keepOld {
 		return nil
 	}
 	return cmdline.Confirm(ctx, cmd, "The nodes of that cluster will start only with the new master key", "rotate")

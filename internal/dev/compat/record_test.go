@@ -103,7 +103,7 @@ func TestRecordData(t *testing.T) {
 	r.append("journal", 2, "commits") // the second start takes these from the journals
 	r.append("secret-journal", 2, "commits")
 	r.stop()
-	run(t, current(t), nil, append([]string{"key", "rotate", "--new-master-key-file=second.key"}, keyFlags(data)...)...)
+	run(t, current(t), nil, append([]string{"key", "rotate", "--new-master-key-file=second.key", "--yes"}, keyFlags(data)...)...)
 	require.NoError(t, os.Rename("second.key", "master.key"))
 
 	// What the second start changes is in fragments. What follows the fork of a topic is in no checkpoint.
