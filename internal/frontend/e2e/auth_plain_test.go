@@ -256,7 +256,7 @@ func TestPlainCallsUnderTokens(t *testing.T) {
 		require.ErrorIs(t, rpc.FromStatus(err, true), api.ErrDeleted)
 		require.Empty(t, p.text(&logv1.ReadEntriesRequest{Level: &logv1.Level{Linearizable: true}}), "the permission on one log does not reach another")
 
-		p.ctx = with(p.world.ctx, p.token("slow", wpd.TokenConfig{AppendBytesPerSec: 1000}, "read,append:a"))
+		p.ctx = with(p.world.ctx, p.token("slow", wpd.TokenConfig{AppendBytesPerSec: 1000}, "read,append,cursor:a"))
 		began := time.Now()
 		p.stores(1, &logv1.AppendEntriesRequest{Entries: []*logv1.Entry{{Data: make([]byte, 4000)}}})
 		require.GreaterOrEqual(t, time.Since(began), 3*time.Second)
