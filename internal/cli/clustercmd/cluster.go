@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
+	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -164,6 +165,15 @@ cluster is off until wpd trash window turns it on.`,
 		if err != nil {
 			return err
 		}
+		if from == level {
+			nodes, err := a.Nodes(ctx)
+			if err != nil {
+				return err
+			}
+			if err := refuseMixedVersions(nodes, level); err != nil {
+				return err
+			}
+		}
 		result := struct {
 			From      uint64   `json:"from"`
 			Level     uint64   `json:"feature_level"`
@@ -172,7 +182,7 @@ cluster is off until wpd trash window turns it on.`,
 		}{From: from, Level: level}
 		if level >= fsm.LevelCleaning {
 			if result.Uncleaned, err = logconfig.UncleanedTopics(ctx, a); err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the compacted topics that are not cleaned could not be listed; run this command again: %v\n", err)
+				return exit.Advise(fmt.Errorf("the feature level is %d, but the compacted topics that are not cleaned could not be listed: %w", level, err), "run it again")
 			}
 		}
 		var advice strings.Builder
@@ -188,4 +198,20 @@ cluster is off until wpd trash window turns it on.`,
 		}
 		return tellResult(cmd, result, "feature level raised from %d to %d%s", from, level, &advice)
 	})
+}
+
+// refuseMixedVersions fails if some nodes know a higher level than the cluster can have. A node of the
+// older version does not refuse the upgrade, because the cluster has the highest level that it knows.
+func refuseMixedVersions(nodes []*adminv1.Node, level uint64) error {
+	var older []string
+	for _, x := range nodes {
+		if x.GetFeatureLevelMax() <= level {
+			older = append(older, x.GetNodeId())
+		}
+	}
+	if len(older) == 0 || len(older) == len(nodes) {
+		return nil
+	}
+	err := fmt.Errorf("the cluster stays at feature level %d, because these nodes run an older version: %s", level, strings.Join(older, ", "))
+	return exit.Advise(exit.WithCode(exit.Conflict, err), "restart them with the new version, or remove them")
 }
