@@ -276,3 +276,9 @@ func TestDevNeedsNoKeys(t *testing.T) {
 	require.Contains(t, d.OK("key", "status"), "1 of 1 can be unwrapped")
 	require.Contains(t, d.OK("key", "backup", "--to", t.TempDir()), "1 of 1 key")
 }
+
+func TestDevObeysEncryptNewLogs(t *testing.T) {
+	t.Setenv("WPD_ENCRYPT_NEW_LOGS", "true")
+	d := clitest.NewDevServer(t)
+	require.Contains(t, d.OK("log", "create", "orders", "-o", "json"), `"encrypted":true`)
+}

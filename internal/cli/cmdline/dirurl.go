@@ -21,7 +21,12 @@ func DirURL(s string) (string, error) {
 		return "", fmt.Errorf("%w: %s is a file; the command works with many files, so it needs a directory", api.ErrInvalid, s)
 	}
 	dir, err := filepath.Abs(s)
-	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String(), err
+	return FileURL(dir), err
+}
+
+// FileURL names a directory as a bucket. It escapes what a URL would read otherwise: #, ? and %.
+func FileURL(dir string) string {
+	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String()
 }
 
 // BucketURL returns the URL of a directory that is given as a cluster's bucket, and any other value as it is.

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/connect"
 )
 
 // bucketsValue is a list of directories or URLs of buckets.
@@ -32,7 +31,7 @@ func (v bucketsValue) Set(s string) error {
 		}
 		url, err := cmdline.BucketURL(item)
 		if err != nil {
-			url = connect.FileURL(item) // it is no directory
+			url = cmdline.FileURL(item) // it is no directory
 		}
 		if !hasQuery(item) {
 			url = strings.ReplaceAll(url, ",", "%2C") // from the name of the working directory

@@ -7,14 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
 func TestJournalBucketsAsPeopleWriteThem(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "x")
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "there"), 0o700))
 	t.Chdir(dir)
-	local := func(name string) string { return connect.FileURL(filepath.Join(dir, name)) }
+	local := func(name string) string { return cmdline.FileURL(filepath.Join(dir, name)) }
 	two := []string{"s3://a?region=r", "s3://b"}
 	for _, c := range []struct {
 		flags, variable, file string

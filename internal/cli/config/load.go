@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
@@ -18,6 +18,16 @@ const (
 	// configEnv names the file where --config does not.
 	configEnv = "WPD_CONFIG"
 )
+
+// foreign are variables that others make: those of other commands, of wpd's own
+// tests, and those that Kubernetes gives every container for a service whose
+// name begins with wpd.
+var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|CONTEXT|CONTEXTS_FILE|TLS|TOKEN|TOKEN_FILE|TEST_.*|(.*_)?SERVICE_(HOST|PORT(_.*)?)|(.*_)?PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+
+// IsSetting reports whether wpd serve takes the variable for one of its settings.
+func IsSetting(variable string) bool {
+	return strings.HasPrefix(variable, "WPD_") && !foreign.MatchString(variable)
+}
 
 // origin is where a setting came from.
 type origin struct {
@@ -51,7 +61,7 @@ func (s *Settings) Load(cmd *cobra.Command, environ []string) error {
 		return err
 	}
 	variables := readEnvironment(environ)
-	errs := s.unknown(s.unknownKeys(file), func(key string) string { return fmt.Sprintf("%s: unknown key %q", path, key) }, func(k *setting) string { return k.key })
+	errs := s.unknownInFile(path, file)
 	errs = append(errs, s.unknown(slices.Collect(maps.Keys(variables)), func(key string) string { return "unknown variable " + envPrefix + strings.ToUpper(key) }, (*setting).env)...)
 	s.NoteFlags(cmd) // their values are parsed already
 	scratch := New()
@@ -76,10 +86,18 @@ func (s *Settings) Load(cmd *cobra.Command, environ []string) error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return exit.Advise(exit.WithCode(exit.Usage, err), "correct or remove it; docs/reference/configuration.md has every setting and its values")
+		return adviseCorrection(err)
 	}
 	s.warnUnusedCluster()
 	return nil
+}
+
+func (s *Settings) unknownInFile(path string, file configFile) []error {
+	return s.unknown(s.unknownKeys(file), func(key string) string { return fmt.Sprintf("%s: unknown key %q", path, key) }, func(k *setting) string { return k.key })
+}
+
+func adviseCorrection(err error) error {
+	return exit.Advise(exit.WithCode(exit.Usage, err), "correct or remove it; docs/reference/configuration.md has every setting and its values")
 }
 
 func (s *Settings) given(k *setting) bool { return s.source(k).kind != sourceDefault }
@@ -99,12 +117,16 @@ func configPath(cmd *cobra.Command, environ []string) (string, error) {
 		}
 		return f.Value.String(), nil
 	}
+	return configVariable(environ), nil
+}
+
+func configVariable(environ []string) string {
 	for _, v := range environ {
 		if path, ok := strings.CutPrefix(v, configEnv+"="); ok {
-			return path, nil
+			return path
 		}
 	}
-	return "", nil
+	return ""
 }
 
 // readEnvironment takes our variables out of the environment. An empty one
@@ -113,7 +135,7 @@ func readEnvironment(environ []string) map[string]string {
 	variables := make(map[string]string)
 	for _, v := range environ {
 		name, value, _ := strings.Cut(v, "=")
-		if key, ours := strings.CutPrefix(name, envPrefix); ours && key != "" && value != "" && connect.IsSetting(name) {
+		if key, ours := strings.CutPrefix(name, envPrefix); ours && key != "" && value != "" && IsSetting(name) {
 			variables[strings.ToLower(key)] = value
 		}
 	}
@@ -125,7 +147,7 @@ func readEnvironment(environ []string) map[string]string {
 func WithoutSettings(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return name == configEnv || connect.IsSetting(name)
+		return name == configEnv || IsSetting(name)
 	})
 }
 

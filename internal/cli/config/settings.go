@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
@@ -61,6 +60,9 @@ const (
 	// UnsafeKey is the setting that accepts an unsafe bucket. Its name spells out the risk.
 	UnsafeKey = "unsafe_bucket_i_accept_data_loss"
 
+	// AddrDefault is where wpd dev and wpd serve listen.
+	AddrDefault = "127.0.0.1:7070"
+
 	httpAddrDefault = "127.0.0.1:7073"
 	giB             = 1 << 30
 )
@@ -69,7 +71,7 @@ const (
 func New() *Settings {
 	s := &Settings{LogLevel: "info", LogFormat: "text", from: make(map[string]origin)}
 	n := &s.Node
-	n.Listen, n.HTTPListen = connect.AddrDefault, httpAddrDefault
+	n.Listen, n.HTTPListen = AddrDefault, httpAddrDefault
 	n.RequestTimeout, n.CloseTimeout = 15*time.Second, 30*time.Second
 	n.Log = n.Log.WithDefaults()
 	// The node derives these from other settings and from its memory limit.

@@ -26,11 +26,11 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 	closeNode := func() error { return nil }
 	if t.Bucket != "" {
 		t.warnOfIgnoredSettings(cmd)
-		config, err := listenOnLoopback(ctx)
+		cfg, err := listenOnLoopback(ctx, t.settings)
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		n, closer, err := openFor(ctx, t, cmd, config)
+		n, closer, err := openFor(ctx, t, cmd, cfg)
 		if err != nil {
 			return nil, nil, nil, err
 		}

@@ -19,7 +19,9 @@ func ClientAndAdmin(cmd *cobra.Command) (context.Context, *wpd.Client, *client.A
 		return t.Dial(ctx)
 	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		listener := newInProcessListener()
-		n, closer, err := openFor(ctx, t, cmd, node.Config{Listener: listener})
+		cfg := t.settings
+		cfg.Listener = listener
+		n, closer, err := openFor(ctx, t, cmd, cfg)
 		if err != nil {
 			return nil, nil, err
 		}

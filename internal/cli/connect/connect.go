@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -16,6 +14,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
@@ -31,7 +31,7 @@ const (
 	// zoneEnv names the zone that a command runs in. wpd serve takes it as its setting zone.
 	zoneEnv = "WPD_ZONE"
 	// AddrDefault is where wpd dev and wpd serve listen.
-	AddrDefault = "127.0.0.1:7070"
+	AddrDefault = config.AddrDefault
 	// dialWait is how long a server may take to answer at all, if --timeout
 	// allows so much. A server that is silent for longer is taken to be down.
 	dialWait = 10 * time.Second
@@ -67,7 +67,7 @@ type Target struct {
 	unsafeBucket    bool                  // that it works on all the same
 	keys            node.EncryptionConfig // of that node
 	requireExisting bool                  // that node founds no deployment
-	lacksKeyStore   bool                  // that node is asked to encrypt new logs, and cannot
+	settings        node.Config           // its other settings, from the environment
 	timeout         time.Duration
 
 	credentials Credentials
@@ -123,7 +123,7 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	switch {
 	case t.Bucket != "":
 		if t.keys, err = KeysOf(cmd); err == nil {
-			err = t.readGuards(cmd)
+			err = t.readSettings(cmd)
 		}
 	case cmd.Annotations[UsesKeys] != "":
 	case f.Lookup("data-dir") != nil: // with AddServerFlags, the command itself may use the keys
@@ -137,7 +137,7 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 // done closes everything and must be called, unless there is an error.
 func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		n, err := openNode(ctx, t, node.Config{})
+		n, err := openNode(ctx, t, t.settings)
 		return n, n.Close, err
 	})
 }
@@ -148,7 +148,7 @@ func ClientAndCluster(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, c
 		c, cluster, err = t.dial(ctx)
 		return c, err
 	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		n, err := openNode(ctx, t, node.Config{})
+		n, err := openNode(ctx, t, t.settings)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -225,7 +225,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
 	cfg.RequireExisting = t.requireExisting
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
-	memory.Prepare(&cfg.Log)
+	memory.PrepareWithin(&cfg.Log, cfg.MemoryLimit)
 	n, err := node.Open(ctx, cfg)
 	if errors.Is(err, node.ErrNoDeployment) {
 		return nil, adviseNoDeployment(err)
@@ -234,7 +234,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 }
 
 func adviseNoDeployment(err error) error {
-	return exit.Advise(err, "check the bucket's URL and prefix; to found a new deployment, unset "+requireExistingEnv)
+	return exit.Advise(err, "check the bucket's URL and prefix; to found a new deployment, unset WPD_REQUIRE_EXISTING, and require_existing in the file of settings")
 }
 
 // Dial connects to a server.
@@ -247,9 +247,9 @@ func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ erro
 	memory.TakeBallast(memory.ClientBallast)
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
-	config := t.ClientConfig(ctx)
-	config.CallerLimitsBytes = true
-	s, err := client.Dial(dialing, config)
+	cfg := t.ClientConfig(ctx)
+	cfg.CallerLimitsBytes = true
+	s, err := client.Dial(dialing, cfg)
 	if err != nil {
 		return nil, "", t.unreachable(err)
 	}
@@ -272,10 +272,8 @@ func (t Target) unreachable(err error) error {
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
 }
 
-// FileURL names a directory as a bucket. It escapes what a URL would read otherwise: #, ? and %.
-func FileURL(dir string) string {
-	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String()
-}
+// FileURL names a directory as a bucket.
+func FileURL(dir string) string { return cmdline.FileURL(dir) }
 
 // JoinDone ends a connection, and adds the error of that, if there was none
 // before.

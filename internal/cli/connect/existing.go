@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/sandbox"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/wal"
 )
 
 // Existing is Client for commands that maintain a cluster. An embedded node must exist
@@ -24,7 +23,11 @@ import (
 // that a wrong directory or bucket changes nothing. With readOnly, it stays there.
 func Existing(cmd *cobra.Command, readOnly bool) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		cfg := node.Config{DataDir: t.dataDir, JournalDir: t.journalDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
+		cfg := t.settings
+		cfg.DataDir = t.dataDir
+		cfg.JournalDir = t.journalDir
+		cfg.GC.Interval = -1
+		cfg.Log.ScrubBytesPerSec = -1
 		n, done, err := openSandbox(ctx, t, cfg)
 		if err != nil || readOnly {
 			return n, done, t.explain(err)

@@ -34,13 +34,14 @@ func dialerOf(ctx context.Context) func(context.Context, string) (net.Conn, erro
 	return nil
 }
 
-// listenOnLoopback returns the configuration of an embedded node that serves gRPC on a free port.
-func listenOnLoopback(ctx context.Context) (node.Config, error) {
+// listenOnLoopback makes an embedded node serve gRPC on a free port.
+func listenOnLoopback(ctx context.Context, cfg node.Config) (_ node.Config, err error) {
 	const addr = "127.0.0.1:0"
 	network := networkOf(ctx)
 	if network == nil {
-		return node.Config{Listen: addr}, nil
+		cfg.Listen = addr
+		return cfg, nil
 	}
-	listener, err := network.Listen(addr)
-	return node.Config{Listener: listener}, err
+	cfg.Listener, err = network.Listen(addr)
+	return cfg, err
 }

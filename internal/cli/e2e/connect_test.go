@@ -85,8 +85,18 @@ func TestEmbeddedNodeRequiresExisting(t *testing.T) {
 func TestEmbeddedNodeEncryptsNewLogs(t *testing.T) {
 	dir := t.TempDir()
 	w := clitest.EmbeddedWorld(t, dir)
+	w.OK("log", "create", "earlier")
 	t.Setenv("WPD_ENCRYPT_NEW_LOGS", "true")
-	require.Contains(t, w.Said("log", "create", "plain"), "NOT encrypted")
+	for _, args := range [][]string{
+		{"append", "plain", clitest.InputFile(t, "secret\n"), "--create"}, {"log", "create", "plain"},
+		{"topic", "create", "plain"}, {"log", "fork", "earlier", "plain"},
+	} {
+		code, _, said := w.Run(args...)
+		require.Equal(t, exit.Unavailable, code, said)
+		require.Contains(t, said, "--key-store", args)
+	}
+	require.NotContains(t, w.OK("log", "list"), "plain")
+	w.AppendNumbers("earlier", 1, 1)
 
 	master := filepath.Join(dir, "master.key")
 	code, _, said := clitest.Run("key", "generate", master)
@@ -97,13 +107,40 @@ func TestEmbeddedNodeEncryptsNewLogs(t *testing.T) {
 	require.Contains(t, w.OK("log", "show", "a", "-o", "json"), `"encrypted":true`)
 }
 
+func TestEmbeddedNodeObeysTheFileOfSettings(t *testing.T) {
+	dir := t.TempDir()
+	w := clitest.EmbeddedWorld(t, dir)
+	master := filepath.Join(dir, "master.key")
+	code, _, said := clitest.Run("key", "generate", master)
+	require.Zero(t, code, said)
+	settings := "listen: 127.0.0.1:1\nencrypt_new_logs: true\nkey_store: " + filepath.Join(dir, "keys") + "\nmaster_key_file: " + master + "\n"
+
+	t.Setenv("WPD_CONFIG", clitest.InputFile(t, settings+"require_existing: true\n"))
+	w.Fails(exit.NotFound, "log", "create", "a")
+	t.Setenv("WPD_CONFIG", clitest.InputFile(t, "encrypt_new_log: true\n"))
+	require.Contains(t, w.Fails(exit.Usage, "log", "create", "a"), "did you mean encrypt_new_logs?")
+
+	t.Setenv("WPD_CONFIG", clitest.InputFile(t, settings+"named_producers_max: 1\n"))
+	require.NotContains(t, w.Said("log", "create", "a"), "ignores")
+	require.Contains(t, w.OK("log", "show", "a", "-o", "json"), `"encrypted":true`)
+	input := clitest.InputFile(t, "x\n")
+	w.OK("append", "a", input, "--producer", "first")
+	w.Fails(exit.Limit, "append", "a", input, "--producer", "second")
+	t.Setenv("WPD_NAMED_PRODUCERS_MAX", "2")
+	w.OK("append", "a", input, "--producer", "second")
+
+	t.Setenv("WPD_READ_ONLY", "true")
+	require.Contains(t, w.Fails(exit.Usage, "append", "a", input), "read_only")
+}
+
 func TestEmbeddedNodeWarnsOfIgnoredSettings(t *testing.T) {
 	w := clitest.EmbeddedWorld(t, t.TempDir())
 	t.Setenv("WPD_MIN_FREE", "1GiB")
-	t.Setenv("WPD_CONFIG", "wpd.yaml")
+	t.Setenv("WPD_LISTEN", "127.0.0.1:1")
+	t.Setenv("WPD_JOURNAL_COPIES", "1")
 	t.Setenv("WPD_BUCKET", "mem://") // the flag overrides it
 	t.Setenv("WPD_SERVICE_HOST", "set by Kubernetes")
 	for _, noun := range []string{"log", "topic"} {
-		require.Equal(t, 1, strings.Count(w.Said(noun, "list"), "an embedded node ignores WPD_CONFIG, WPD_MIN_FREE;"), noun)
+		require.Equal(t, 1, strings.Count(w.Said(noun, "list"), "an embedded node ignores WPD_JOURNAL_COPIES, WPD_LISTEN;"), noun)
 	}
 }

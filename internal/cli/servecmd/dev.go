@@ -74,6 +74,10 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if len(d.Node.JournalBuckets) > 0 && d.dir == "" {
 		return exit.Usagef(cmd, "--journal-buckets needs --dir: they would stay bound to a deployment that is removed at exit")
 	}
+	if err := readEncryptVariable(cmd); err != nil {
+		return err
+	}
+	connect.WarnOfIgnoredVariables(cmd)
 	ctx, stop := daemon.UntilTerminalCloses(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)

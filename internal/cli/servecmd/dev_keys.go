@@ -6,11 +6,28 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/spf13/cobra"
+
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
+
+// readEncryptVariable sets --encrypt-new-logs from the environment. The other variables of wpd serve describe
+// another server, but ignoring this one would store plain text against the user's wish.
+func readEncryptVariable(cmd *cobra.Command) error {
+	const flag, variable = "encrypt-new-logs", "WPD_ENCRYPT_NEW_LOGS"
+	text := os.Getenv(variable)
+	if text == "" || cmd.Flags().Changed(flag) {
+		return nil
+	}
+	if err := cmd.Flags().Set(flag, text); err != nil {
+		return exit.Usagef(cmd, "%s is %q; want true or false", variable, text)
+	}
+	return nil
+}
 
 // setUpKeys gives the development server a key store and a master key in its directory.
 func (d *dev) setUpKeys() error {
