@@ -3,7 +3,6 @@ package wpd
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -192,7 +191,7 @@ func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 // The cycle stops when ctx ends or the node closes. Completed work is not undone, and is in the
 // report even if the cycle fails. Errors: ErrGCPaused, *LevelError.
 //
-// Unlike the background cycles, it first empties the trash. [KeepTrash] prevents that.
+// The trash keeps the items that have not expired. To free their space too, call [Client.EmptyTrash] first.
 func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	if err := c.check(); err != nil {
 		return GCReport{}, err
@@ -200,11 +199,8 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	return c.service.RunGC(ctx)
 }
 
-// KeepTrash returns a context that makes RunGC, StartGC and PlanGC keep the trash items that have not
-// expired yet.
-func KeepTrash(ctx context.Context) context.Context {
-	return logservice.WithCycle(ctx, logservice.Cycle{KeepTrash: true})
-}
+// KeepTrash returns ctx. RunGC, StartGC and PlanGC always keep the trash items that have not expired.
+func KeepTrash(ctx context.Context) context.Context { return ctx }
 
 // StartGC starts the same cycle as RunGC, but does not wait for it. GCStatus reports when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/node"
@@ -93,7 +94,7 @@ func (c *cleaning) recoverFrom(mem *blobtest.Mem) []cluster.LostRange {
 
 func (c *cleaning) gc() api.GCReport {
 	c.Helper()
-	r, err := c.node.Client().RunGC(c.Context())
+	r, err := c.node.Client().RunGC(logservice.WithCycle(c.Context(), logservice.EmptyingCycle))
 	require.NoError(c, err)
 	return r
 }

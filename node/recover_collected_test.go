@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -45,7 +46,7 @@ func putAll(t *testing.T, p *testcluster.Proc, log string, entries []string, o .
 
 func collectNow(t *testing.T, p *testcluster.Proc) {
 	t.Helper()
-	r, err := p.Client().RunGC(t.Context())
+	r, err := p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
 	require.NoError(t, err)
 	require.NotZero(t, r.DeletedObjects)
 }
@@ -116,7 +117,7 @@ func (c *collectedCluster) requireLogs(t *testing.T, w *testcluster.World) {
 		producer, err := create(t, p, "kept").Producer(t.Context(), "p")
 		require.NoError(t, err)
 		require.EqualValues(t, 40, producer.Last)
-		_, err = p.Client().RunGC(t.Context())
+		_, err = p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
 		require.NoError(t, err)
 	}
 	stop(t, p)

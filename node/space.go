@@ -43,7 +43,7 @@ func spaceRefusal(n *Node) error {
 	return n.gc.AdviseTrash(err)
 }
 
-const trashAdvice = "deleted logs keep their space in the trash until wpd gc run purges it"
+const trashAdvice = "deleted logs keep their space in the trash until wpd gc run --keep-trash=false purges it"
 
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -124,7 +125,7 @@ func (f *family) delete(name string) {
 // collect runs a whole cycle, and returns how many entries the bucket still has room for.
 func (f *family) collect() (entries int) {
 	f.Helper()
-	_, err := f.Client().RunGC(f.ctx())
+	_, err := f.Client().RunGC(logservice.WithCycle(f.ctx(), logservice.EmptyingCycle))
 	require.NoError(f, err)
 	for _, key := range slices.Concat(f.mem.Keys("chains/"), f.mem.Keys("packs/")) {
 		body, _ := f.mem.Object(key)
@@ -386,7 +387,7 @@ func TestForkDuringCompaction(t *testing.T) {
 		held := f.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "packs/", Hang: true, Count: 1})
 		done := make(chan error)
 		go func() {
-			_, err := f.Client().RunGC(f.ctx())
+			_, err := f.Client().RunGC(logservice.WithCycle(f.ctx(), logservice.EmptyingCycle))
 			done <- err
 		}()
 		require.NoError(f, held.Wait(f.ctx(), 1))

@@ -119,7 +119,7 @@ func TestLostBaseIsNotCalledLostInTheCopy(t *testing.T) {
 		w.appendLine("table", "a=replaced\nb=survivor\na=new", "--key-separator", "=")
 		w.server.OK("backup", "--to", w.copy)
 		for range 2 {
-			w.server.OK("gc", "run", "--wait", "--yes")
+			w.server.OK("gc", "run", "--keep-trash=false", "--wait", "--yes")
 		}
 		w.loseHolders("survivor")
 		require.Contains(w, w.server.Fails(exit.DataLoss, "backup", "--to", w.copy), "before the log's last cleaning")

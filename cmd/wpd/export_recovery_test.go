@@ -39,7 +39,7 @@ func TestExportAfterARecoveryWithNothingToCompare(t *testing.T) {
 		offline := after.Offline()
 		put(w, "b=3")
 		w.OK("topic", "set", "t", "--compact")
-		w.OK("gc", "run", "--wait")
+		w.OK("gc", "run", "--keep-trash=false", "--wait")
 		require.Equal(t, "1\n3\n", w.OK("topic", "read", "t"))
 
 		require.Empty(t, w.Said(kept...), "it was compared in time")

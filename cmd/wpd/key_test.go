@@ -172,7 +172,7 @@ func TestKeyLossBackupAndErasure(t *testing.T) {
 		require.ErrorIs(t, w.eraseKey(strings.Repeat("0", 32)), wpd.ErrInvalid, "the id of no key")
 		w.server.OK("log", "delete", "fork", "--yes", "--erase")
 		require.Regexp(t, deleted+` .* deleted \(in the trash\)\n(?s:.*)can be unwrapped\n`, admin.OK("key", "status", "--all"))
-		w.server.OK("gc", "run", "--wait")
+		w.server.OK("gc", "run", "--keep-trash=false", "--wait")
 		require.Contains(t, admin.OK("key", "status"), "1 used by no log")
 		admin.Fails(exit.Usage, "key", "erase", "deleted")
 		admin.Fails(exit.NotFound, "key", "erase", strings.Repeat("0", 32))

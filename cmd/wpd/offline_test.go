@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -42,7 +43,7 @@ func TestOfflineCommandsOnCollectedBucket(t *testing.T) {
 		require.Contains(t, stderr, "the bucket has no checkpoint")
 		require.Contains(t, stdout, "gone")
 
-		_, err := server.Node.Client().RunGC(t.Context())
+		_, err := server.Node.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
 		require.NoError(t, err)
 		manifests := keys("checkpoints/*")
 		newest := manifests[len(manifests)-1]

@@ -66,7 +66,7 @@ func benchmarkRestore(b *testing.B, partitions int) {
 		rss = max(rss, peak)
 		require.NoError(b, os.RemoveAll(copied))
 		run(target, "topic", "delete", "t", "--yes")
-		run(target, "gc", "run", "--wait")
+		run(target, "gc", "run", "--keep-trash=false", "--wait")
 	}
 	for unit, values := range map[string][]float64{"backup-MB/s": backups, "restore-MB/s": restores, "restore/backup": ratios} {
 		slices.Sort(values)

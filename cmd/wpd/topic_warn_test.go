@@ -40,7 +40,7 @@ Dry run`, dryRun("--config", "cleanup.policy=compact"))
 
 		// The limit is stored, and begins to trim only with the policy delete.
 		require.Contains(t, w.Said("topic", "set", "t", "--config", "cleanup.policy=compact", "--config", "retention.ms=1"), "warning: with compaction by key, this")
-		w.OK("gc", "run", "--wait")
+		w.OK("gc", "run", "--keep-trash=false", "--wait")
 		require.Contains(t, dryRun("--delete-config", "cleanup.policy"), "With a retention age of 1 millisecond, this releases 2 records")
 		report := clitest.ObjectOf[warn.Report](w.World, "topic", "delete", "t", "--dry-run")
 		require.EqualValues(t, 2, *report.Entries, "cleaning has kept one record of each partition")

@@ -34,7 +34,7 @@ func TestGCRunPurgesOnlyWhatWasConfirmed(t *testing.T) {
 	t.Parallel()
 	w := clitest.ServerWorld(t)
 	createAndDelete(w, "early")
-	for late, args := range map[string][]string{"started": {"gc", "run"}, "awaited": {"gc", "run", "--wait"}} {
+	for late, args := range map[string][]string{"started": {"gc", "run", "--keep-trash=false"}, "awaited": {"gc", "run", "--keep-trash=false", "--wait"}} {
 		terminal := clitest.StartTerminal(w, nil, args...)
 		terminal.WaitFor("This removes 1 item")
 		createAndDelete(w, late)
@@ -64,7 +64,7 @@ func TestAScriptWithALogFileGoesOn(t *testing.T) {
 		require.Equal(t, exit.Done, code, said)
 		require.Contains(t, said, "warning")
 	}
-	code, said := run("gc run --wait")
+	code, said := run("gc run --wait --keep-trash=false")
 	require.Equal(t, exit.Done, code, said)
 	require.Empty(t, trashed(w))
 }

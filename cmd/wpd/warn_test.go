@@ -202,7 +202,7 @@ func TestTrashCallsAreLoggedWithTheirCaller(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, file.Close()) })
 		w := base.Serve(node.Config{Bucket: "mem://", Logger: slog.New(slog.NewTextHandler(file, nil))})
 		createAndDelete(w, "restored", "purged", "collected")
-		for _, args := range []string{"trash restore restored --as b", "trash purge purged --yes", "trash window 2d", "gc run --wait"} {
+		for _, args := range []string{"trash restore restored --as b", "trash purge purged --yes", "trash window 2d", "gc run --wait --keep-trash=false"} {
 			w.OK(strings.Fields(args)...)
 		}
 		logged, err := os.ReadFile(file.Name())

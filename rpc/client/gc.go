@@ -50,7 +50,7 @@ func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
 
 // RunCycle implements logservice.Collector.
 func (s calls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.GCReport, error) {
-	request := &adminv1.RunGCRequest{KeepTrash: cycle.KeepTrash, PurgeThrough: cycle.PurgeThrough}
+	request := &adminv1.RunGCRequest{KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
 	m, err := ask(ctx, s.pool, nonIdempotent, request, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
 		return api.GCReport{}, err
@@ -69,7 +69,7 @@ func (s *Service) StartGC(ctx context.Context) error {
 
 // StartCycle implements logservice.Collector.
 func (s calls) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
-	request := &adminv1.StartGCRequest{KeepTrash: cycle.KeepTrash, PurgeThrough: cycle.PurgeThrough}
+	request := &adminv1.StartGCRequest{KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
 	_, err := ask(ctx, s.pool, idempotent, request, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
 }
@@ -83,7 +83,8 @@ func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api
 func (s calls) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
 	var p *adminv1.GCPlan
 	var stopped error
-	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: cycle.KeepTrash}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
+	request := &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
+	err := receiveFrom(ctx, s.pool, request, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
 		if p = m.GetPlan(); each == nil {
 			return nil
 		}

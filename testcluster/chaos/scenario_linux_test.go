@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -227,7 +228,7 @@ func (sc *scenario) configure(log *wpd.Log, change func(*wpd.LogConfig)) {
 func (sc *scenario) runGC() {
 	sc.Helper()
 	sc.persist("start a collection", func() error {
-		_, err := sc.client.RunGC(sc.ctx)
+		_, err := sc.client.RunGC(logservice.WithCycle(sc.ctx, logservice.EmptyingCycle))
 		return err
 	})
 }

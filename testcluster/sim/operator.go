@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 )
@@ -128,12 +129,13 @@ func (w *world) fragmentKeys(ctx context.Context) []string {
 }
 
 func wholeCycle(ctx context.Context, n *node.Node) error {
-	_, err := n.Client().RunGC(ctx)
+	_, err := n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
 	return err
 }
 
 func cycleBesideTrash(ctx context.Context, n *node.Node) error {
-	return wholeCycle(wpd.KeepTrash(ctx), n)
+	_, err := n.Client().RunGC(ctx)
+	return err
 }
 
 // purges remembers when whole cycles may have emptied the trash.

@@ -14,7 +14,7 @@ type Collector interface {
 	GCStatus(ctx context.Context) (GCStatus, error)
 	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
 	SetGCPaused(ctx context.Context, paused bool) error
-	// RunGC empties the trash, does a whole cycle of retention, compaction and collection, and returns
+	// RunGC does a whole cycle of retention, compaction and collection, and returns
 	// when the space is free. The cycle stops when ctx ends or the node closes. Completed work is not
 	// undone, and is in the report even if the cycle fails. Errors: ErrGCPaused.
 	RunGC(ctx context.Context) (GCReport, error)

@@ -20,7 +20,7 @@ type Repair string
 // The repairs. A problem has none if no command of wpd ends it.
 const (
 	RepairCopy       Repair = "copy"       // copy an intact object from Problem.CopyFrom
-	RepairCheckpoint Repair = "checkpoint" // wpd gc run --keep-trash
+	RepairCheckpoint Repair = "checkpoint" // wpd gc run
 	RepairRecover    Repair = "recover"    // wpd cluster recover
 	RepairAccept     Repair = "accept"     // no intact copy is known: wpd cluster accept-loss
 	RepairRecheck    Repair = "recheck"    // the bucket is a backup copy: wpd backup --recheck
@@ -195,7 +195,7 @@ func (r *Report) checkpointStep() *Step {
 		return nil
 	}
 	return &Step{
-		Repair: RepairCheckpoint, Args: []string{"gc", "run", "--keep-trash"},
+		Repair: RepairCheckpoint, Args: []string{"gc", "run"},
 		Text: "Let the cluster write a new checkpoint. If no node can start, run wpd cluster recover instead." + r.metadataAdvice(),
 	}
 }
@@ -283,7 +283,7 @@ func (r *Report) beforeAcceptance(problems []Problem) (text string, restores [][
 			", and no recovery can put them back. First restore them as a new log, because backups delete them after an acceptance.", restores
 	case !slices.ContainsFunc(problems, func(p Problem) bool { return !strings.Contains(p.Detail, noEntryLost) }):
 		// A collection does not always drop them, so it cannot be the step.
-		return "No entry is lost with these objects. Try wpd gc run --keep-trash first, which may drop them.", nil
+		return "No entry is lost with these objects. Try wpd gc run first, which may drop them.", nil
 	}
 	return "No intact copy is known.", nil
 }

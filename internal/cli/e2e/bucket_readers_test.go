@@ -120,7 +120,7 @@ func TestReadersWithoutANodeAgree(t *testing.T) {
 		"trimmed": {entries: 8, write: func(w readersWorld) {
 			w.create("t", 12)
 			w.OK("log", "trim", "t", "--before", "5", "--yes")
-			w.OK("gc", "run", "--wait")
+			w.OK("gc", "run", "--keep-trash=false", "--wait")
 		}},
 		"fork": {entries: 18, write: func(w readersWorld) {
 			w.create("source", 12)
@@ -149,13 +149,13 @@ func TestReadersWithoutANodeAgree(t *testing.T) {
 			for i, key := range strings.Fields("a b a b a") {
 				w.OK("topic", "append", "t", "--key", key, clitest.InputFile(w.T, fmt.Sprintln("value", i)))
 			}
-			require.Contains(w.T, w.OK("gc", "run", "--wait"), "removed 3 entries")
+			require.Contains(w.T, w.OK("gc", "run", "--keep-trash=false", "--wait"), "removed 3 entries")
 			w.OK("topic", "append", "t", "--key", "a", clitest.InputFile(w.T, "later\n"))
 		}},
 		"spare copy": {entries: 12, damage: func(w readersWorld) { w.losePacks("t-11") }, write: func(w readersWorld) {
 			w.create("t", 12)
 			w.OK("backup", "--to", w.backup, "--keep", "30d") // it keeps the fragments
-			w.OK("gc", "run", "--wait")
+			w.OK("gc", "run", "--keep-trash=false", "--wait")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -137,7 +137,7 @@ func TestCleaningOvertakesAReadInSmallPages(t *testing.T) {
 			require.NoError(t, err)
 		}
 		w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=new", 200, 297))
-		require.Contains(t, w.OK("gc", "run", "--wait"), "removed 97 entries")
+		require.Contains(t, w.OK("gc", "run", "--keep-trash=false", "--wait"), "removed 97 entries")
 		for out, r := range readers {
 			require.NoError(t, r.Merge(t.Context()))
 			require.Len(t, out.lines, 300)

@@ -192,7 +192,7 @@ func (w *readWorld) loseAnEntry() {
 
 func (w *readWorld) trim() {
 	w.OK("log", "trim", "t~0", "--before", "3", "--yes")
-	w.OK("gc", "run", "--wait") // its checkpoint tells the bucket
+	w.OK("gc", "run", "--keep-trash=false", "--wait") // its checkpoint tells the bucket
 	w.serve()
 }
 
@@ -201,7 +201,7 @@ func (w *readWorld) expireATombstone() {
 	w.OK("topic", "append", "t", "-p", "0", "--format", "json", clitest.InputFile(w.T, `{"key":"c","tombstone":true}`))
 	w.append("0", `d={"n":8}`)
 	for range 2 {
-		w.OK("gc", "run", "--wait")
+		w.OK("gc", "run", "--keep-trash=false", "--wait")
 	}
 	w.serve()
 }

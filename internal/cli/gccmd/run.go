@@ -19,15 +19,15 @@ import (
 func newGCRunCommand() *cobra.Command {
 	var wait, dryRun, keepTrash bool
 	cmd := &cobra.Command{
-		Use:   "run [--wait | --dry-run] [--keep-trash]",
+		Use:   "run [--wait | --dry-run] [--keep-trash=false]",
 		Short: "Do a whole cycle now",
 		Long: `Do a whole cycle for the whole cluster now: apply retention, clean the logs with
 --compact that are due, compact all that is durable, and delete what is dead. The node
 that answers does the work.
 
-The cycle first empties the trash, so deletions and trims can no longer be undone. A
-terminal asks before that, and an item that arrives meanwhile stays. --keep-trash leaves
-the items that are within the window.
+The trash keeps the items that are within its window. --keep-trash=false empties it first,
+so deletions and trims can no longer be undone. A terminal asks before that, and an item
+that arrives meanwhile stays.
 
 Without flags, the command starts the cycle and returns; wpd gc status shows how it ends.
 With --wait, it returns when the space is free, and says what was freed. There is no time
@@ -38,21 +38,21 @@ cycle, and what it did stays done. With --bucket, the command always waits.
 nothing, with --bucket neither in the bucket nor in the data directory. It also works
 during a pause. It does not foresee what cleaning frees.`,
 		Example: `  wpd gc run --wait
-  wpd gc run --wait --keep-trash
+  wpd gc run --wait --keep-trash=false
   wpd gc run --dry-run -o json | jq -r '.key // empty'
   wpd gc run --bucket file:///var/lib/wpd/objects --data-dir /var/lib/wpd/node`,
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "return when the space is free")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be deleted, and change nothing")
-	cmd.Flags().BoolVar(&keepTrash, "keep-trash", false, "do not empty the trash")
+	cmd.Flags().BoolVar(&keepTrash, "keep-trash", true, "keep the items of the trash; false empties it first")
 	cmdline.AddYesFlag(cmd)
 	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) (err error) {
 		var items uint64
 		var cycle logservice.Cycle
-		if keepTrash {
-			cycle.KeepTrash = true
-		} else if cycle, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
-			return err
+		if !keepTrash {
+			if cycle, items, err = confirmPurge(ctx, cmd, c, dryRun); err != nil {
+				return err
+			}
 		}
 		collector := logservice.Of(c)
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
@@ -79,9 +79,9 @@ func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun
 	case err != nil:
 		return logservice.Cycle{}, 0, err
 	case dryRun, !cmdline.Asks(cmd):
-		return logservice.Cycle{}, s.TrashItems, nil
+		return logservice.EmptyingCycle, s.TrashItems, nil
 	case s.TrashItems == 0, s.Paused: // during a pause, the cycle is refused
-		return logservice.Cycle{KeepTrash: true}, 0, nil
+		return logservice.Cycle{}, 0, nil
 	}
 	var newest uint64
 	for item, err := range c.Trash(ctx, "") {
@@ -92,10 +92,10 @@ func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client, dryRun
 		items++
 	}
 	if items > 0 {
-		what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(items))
+		what := fmt.Sprintf("This removes %s from the trash for good", itemsText(items))
 		err = cmdline.Confirm(ctx, cmd, what, "purge")
 	}
-	return logservice.Cycle{KeepTrash: true, PurgeThrough: newest}, items, err
+	return logservice.Cycle{PurgeThrough: newest}, items, err
 }
 
 func itemsText(items uint64) string { return output.Plural(int(items), "item") }

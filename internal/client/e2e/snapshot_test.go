@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -82,7 +83,7 @@ func (d *database) info() wpd.LogInfo {
 
 // liveBytes returns what the bucket holds of the log and its snapshots, after a cycle of garbage collection.
 func (d *database) liveBytes() int {
-	_, err := d.client.RunGC(d.ctx)
+	_, err := d.client.RunGC(logservice.WithCycle(d.ctx, logservice.EmptyingCycle))
 	require.NoError(d.t, err)
 	usage, err := d.client.Usage(d.ctx, "")
 	require.NoError(d.t, err)
@@ -477,7 +478,7 @@ func TestSnapshotsInACluster(t *testing.T) {
 		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.ErrorContains(t, d.client.Erase(d.ctx, "db"), "a snapshot of its own")
 		require.NoError(t, d.client.Delete(d.ctx, "db"))
-		_, err = d.client.RunGC(d.ctx)
+		_, err = d.client.RunGC(logservice.WithCycle(d.ctx, logservice.EmptyingCycle))
 		require.NoError(t, err)
 		for _, i := range c.All() {
 			fork, err := c.Dial("replica", i).Log(d.ctx, "fork")

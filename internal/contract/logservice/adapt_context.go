@@ -7,8 +7,8 @@ import (
 )
 
 // Another program may put its own implementation of a released interface between a client or server and this module's
-// implementation. A request's options must get through that, or a trim could not be undone and a cycle would empty the
-// trash. So the adapter puts them into the context, and each released method of this module makes a request of
+// implementation. A request's options must get through that, or a trim could not be undone and a cycle would purge other
+// items than it was asked to. So the adapter puts them into the context, and each released method of this module makes a request of
 // them again, with TrimFrom or one of its like. No other code reads them there.
 
 type (
@@ -29,7 +29,7 @@ func optionsFrom(ctx context.Context) options {
 	return o
 }
 
-// WithCycle returns the context in which the methods of an api.Collector serve r. It is for wpd.KeepTrash.
+// WithCycle returns the context in which the methods of an api.Collector serve r.
 func WithCycle(ctx context.Context, r Cycle) context.Context { return options{cycle: r}.into(ctx) }
 
 // TrimFrom returns the request of a call of api.Service.Trim.

@@ -156,7 +156,7 @@ func TestOverriddenMethodsGetTheRequests(t *testing.T) {
 	require.ErrorIs(t, service.DeleteLog(ctx, deletion), api.ErrForbidden)
 	require.ErrorIs(t, service.EraseLog(ctx, deletion), api.ErrForbidden)
 
-	cycle := logservice.Cycle{KeepTrash: true, PurgeThrough: 4}
+	cycle := logservice.Cycle{PurgeThrough: 4}
 	require.ErrorIs(t, service.StartCycle(ctx, cycle), api.ErrForbidden)
 	_, err = service.RunCycle(ctx, cycle)
 	require.ErrorIs(t, err, api.ErrForbidden)

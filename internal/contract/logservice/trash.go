@@ -1,6 +1,10 @@
 package logservice
 
-import "github.com/wpd-io/wpd/fragment"
+import (
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+)
 
 // These requests say what a call does with the trash. The released methods of wal/api cannot gain parameters, so
 // this module's own code calls their counterparts that take a request.
@@ -28,11 +32,15 @@ type Delete struct {
 	Owner string
 }
 
-// Cycle is the request of a cycle of collection, or of its forecast. The zero value empties the trash.
+// Cycle is the request of a cycle of collection, or of its forecast. The zero value keeps the items of the trash
+// that are within the window, even if the disk is full.
 type Cycle struct {
-	// KeepTrash leaves the items that are within the window, even if the disk is full.
-	KeepTrash bool
-	// PurgeThrough exempts the items up to this id from KeepTrash. Those that came later have higher ids.
-	// A forecast ignores it.
+	// PurgeThrough removes the items up to this id all the same. Those that came later have higher ids.
 	PurgeThrough uint64
 }
+
+// EmptyingCycle spares no item of the trash.
+var EmptyingCycle = Cycle{PurgeThrough: math.MaxUint64}
+
+// KeepsTrash reports whether the cycle spares any item.
+func (c Cycle) KeepsTrash() bool { return c != EmptyingCycle }

@@ -65,7 +65,7 @@ func TestStoredData(t *testing.T) {
 		if data.Level >= 7 {
 			continueLevel7(t, s, data)
 		}
-		s.wpd(t, "gc", "run", "--wait")
+		s.wpd(t, "gc", "run", "--wait", "--keep-trash=false")
 		if !isBrief(t, data) {
 			useData(t, s, data)
 		}

@@ -98,7 +98,7 @@ func TestRecordData(t *testing.T) {
 	r.fillTables()
 	r.beginTransactions()
 	r.wpd(t, "topic", "export", "payments", "--to=topic-export")
-	r.wpd(t, "gc", "run", "--wait")
+	r.wpd(t, "gc", "run", "--wait", "--keep-trash=false")
 	r.createToDamage("damaged", wpd.LogConfig{})
 	r.append("journal", 2, "commits") // the second start takes these from the journals
 	r.append("secret-journal", 2, "commits")

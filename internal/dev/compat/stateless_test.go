@@ -43,9 +43,9 @@ func TestStoredStateless(t *testing.T) {
 		if data.Level >= 7 {
 			continueLevel7(t, s, data)
 		}
-		s.wpd(t, "gc", "run", "--wait")
+		s.wpd(t, "gc", "run", "--wait", "--keep-trash=false")
 		upgrade(t, s, data)
-		s.wpd(t, "gc", "run", "--wait")
+		s.wpd(t, "gc", "run", "--wait", "--keep-trash=false")
 		s.stop()
 
 		s = serve(t, data)

@@ -49,7 +49,7 @@ var contextValues = map[string]struct {
 	"internal/storage/blobcore/storecall/logger.go":   {1, "a command's logger, through node.Open and blobstore.Open"},
 	"internal/storage/blobcore/storecall/wrapper.go":  {1, "a command's view of all requests, through node.Open and blobstore.Open"},
 	"internal/membership/health/callee.go":            {1, "the node that a call is meant for, through cluster.Peers and rpc/peer"},
-	"internal/contract/logservice/adapt_context.go":   {1, "wpd.KeepTrash, and requests that pass another program's api.Service"},
+	"internal/contract/logservice/adapt_context.go":   {1, "requests that pass another program's api.Service"},
 	"internal/maintenance/gc/reserve/call.go":         {2, "a collector's claim on the reserve, through blobstore.Bucket"},
 	"internal/storage/feedslices/subscription.go":     {1, "a feed's subscription, through wal.Service.Feed and segment.Writer.Feed"},
 	"internal/storage/journal/fencing.go":             {1, "the progress of Member.Fence, which rpc/peer exports"},

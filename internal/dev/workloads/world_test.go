@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
@@ -241,7 +242,7 @@ func (w *world) runGC() {
 	require.NoError(w.t, w.operator().SetGCPaused(w.ctx, false))
 	before := w.meter.total()
 	took, gets := w.traced(func() {
-		_, err := w.operator().RunGC(w.ctx)
+		_, err := w.operator().RunGC(logservice.WithCycle(w.ctx, logservice.EmptyingCycle))
 		require.NoError(w.t, err)
 	})
 	written := w.meter.total().minus(before)[byNodes][packs][put]

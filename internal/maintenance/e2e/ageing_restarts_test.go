@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -70,7 +71,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 			write(c, "busy", []byte("own"))
 		})
 		withNode(func(c *wpd.Client) {
-			_, err := c.RunGC(ctx)
+			_, err := c.RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
 			require.NoError(t, err)
 			for _, name := range []string{"fork", "busy"} {
 				log, err := c.Log(ctx, name)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
@@ -149,7 +150,7 @@ func (w *ageingWorld) commit(group, topic string) {
 }
 
 func (w *ageingWorld) collect() {
-	_, err := w.client().RunGC(w.Context())
+	_, err := w.client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
 	require.NoError(w, err)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -91,7 +92,7 @@ func (w *backupWorld) append(name string, n int) {
 }
 
 func (w *backupWorld) collect() wpd.GCReport {
-	r, err := w.proc.Client().RunGC(w.Context())
+	r, err := w.proc.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
 	require.NoError(w, err)
 	return r
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -59,7 +60,7 @@ func TestDiskThatJournalsShareWithTheBucket(t *testing.T) {
 	for _, name := range names {
 		require.NoError(t, n.Client().Delete(ctx, name))
 	}
-	_, err = n.Client().RunGC(ctx)
+	_, err = n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
 	require.NoError(t, err)
 	awaitFull(t, n, false)
 	lsn, err := kept.Append(ctx, []byte("second"))

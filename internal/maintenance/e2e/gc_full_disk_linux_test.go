@@ -18,6 +18,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -138,7 +139,7 @@ func deleteAndCollect(t *testing.T, n *node.Node, freed uint64) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	require.NoError(t, n.Client().Delete(ctx, "big"))
-	r, err := n.Client().RunGC(ctx)
+	r, err := n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
 	require.NoError(t, err)
 	require.Greater(t, r.DeletedBytes, freed)
 	awaitFull(t, n, false)

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -117,7 +118,7 @@ func (w *lossWorld) endLoss(accept bool) {
 }
 
 func (w *lossWorld) gc() error {
-	_, err := w.node.Client().RunGC(w.Context())
+	_, err := w.node.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -182,7 +183,7 @@ func (w *quotaWorld) status() wpd.GCStatus {
 func (w *quotaWorld) run() error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Minute)
 	defer cancel()
-	_, err := w.RunGC(ctx)
+	_, err := w.RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
 	require.NoError(w.t, ctx.Err(), "the cycle ends")
 	return err
 }

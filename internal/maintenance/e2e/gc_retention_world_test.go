@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -55,7 +56,7 @@ func (w *retentionWorld) restart() {
 
 func (w *retentionWorld) cycle() {
 	w.t.Helper()
-	_, err := w.Client().RunGC(w.t.Context())
+	_, err := w.Client().RunGC(logservice.WithCycle(w.t.Context(), logservice.EmptyingCycle))
 	require.NoError(w.t, err)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -124,7 +125,7 @@ func (r *rig) appendToAll(writers []*wpd.Writer, entries, size int) {
 
 func (r *rig) collect() time.Duration {
 	began := time.Now()
-	if _, err := r.node.Client().RunGC(r.b.Context()); err != nil {
+	if _, err := r.node.Client().RunGC(logservice.WithCycle(r.b.Context(), logservice.EmptyingCycle)); err != nil {
 		r.b.Error(err)
 	}
 	return time.Since(began)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -133,7 +134,7 @@ func TestReserveLeavesSpaceForTheDataDirectory(t *testing.T) {
 	require.Greater(t, free, uint64(sharedMinFree/8))
 
 	require.NoError(t, n.Client().Delete(t.Context(), "big"))
-	_, err = n.Client().RunGC(t.Context())
+	_, err = n.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
 	require.ErrorContains(t, err, "nearly full", "the other program still has too much")
 	after, err := localdisk.Free(dir)
 	require.NoError(t, err)
@@ -233,7 +234,7 @@ func TestRefusalNamesATrashThatNeverYields(t *testing.T) {
 		leaveFree(t, dir, sharedMinFree-1<<20)
 		require.NotContains(t, awaitUnready(t, n, "nearly full"), "wpd gc run")
 		require.NoError(t, n.Client().Delete(t.Context(), "a"))
-		awaitUnready(t, n, "in the trash until wpd gc run")
+		awaitUnready(t, n, "in the trash until wpd gc run --keep-trash=false")
 		require.NoError(t, n.Close())
 		require.NoError(t, os.Remove(filepath.Join(dir, "other")))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -116,7 +117,7 @@ func (w *indexWorld) round(logs int) {
 
 func (w *indexWorld) gc() {
 	w.Helper()
-	_, err := w.client().RunGC(w.Context())
+	_, err := w.client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
 	require.NoError(w, err)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 )
@@ -226,7 +227,7 @@ func (h *history) fork(source *modelLog) {
 
 // collect cleans the logs that are compacted by key, and compacts the chains.
 func (h *history) collect() {
-	value(h.Client().RunGC(h.Context()))
+	value(h.Client().RunGC(logservice.WithCycle(h.Context(), logservice.EmptyingCycle)))
 	if h.info("table").Cleaning.To > 0 {
 		h.occurred["cleaning"]++
 	}

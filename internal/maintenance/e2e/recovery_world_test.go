@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -72,7 +73,7 @@ func (w *world) append(log *wpd.Log) {
 }
 
 func (w *world) gc() {
-	_, err := w.Node(0).Client().RunGC(w.Context())
+	_, err := w.Node(0).Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
 	require.NoError(w, err)
 }
 

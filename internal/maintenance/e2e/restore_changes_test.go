@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -70,7 +71,7 @@ func TestRestoreKeepsTheCleanedPart(t *testing.T) {
 		w.restore(restore.Config{Name: "restored", As: "twice"})
 		requireCleaned("twice")
 
-		value(w.Client().RunGC(ctx))
+		value(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)))
 		cleaning := w.info("restored").Cleaning
 		require.Equal(w, []wpd.LSN{15, 5}, []wpd.LSN{cleaning.To, cleaning.DroppedTombstone})
 		require.True(w, errs.Has[*wpd.MissedDeletionsError](w.readStrictly("restored", 5)), "its own cleaning forgets nothing")

@@ -191,7 +191,7 @@ func TestRestoreDoesNotLetADeposedPrimaryBack(t *testing.T) {
 			requireRaised(name)
 		}
 		require.NoError(w, w.Client().Delete(ctx, "db"))
-		value(w.Client().RunGC(ctx)) // it empties the trash
+		value(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))) // it empties the trash
 		require.Regexp(w, "would have the backup's term 3", w.restore(restore.Config{Name: "db", DryRun: true}).Notes)
 		require.Regexp(w, "the backup's term 3, and the cluster knows no later one: .* open the log", w.restore(restore.Config{Name: "db"}).Notes)
 	})

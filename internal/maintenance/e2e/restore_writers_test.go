@@ -40,7 +40,7 @@ func afterEachRestore(t *testing.T, script func(w *restoreWorld, bringBack func(
 					} else {
 						require.NotContains(w, fmt.Sprint(w.restore(restore.Config{Name: name, As: as, Keys: w.keys()}).Notes), "not restored")
 					}
-					value(w.Client().RunGC(w.Context())) // nothing of the old log is needed for its state
+					value(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))) // nothing of the old log is needed for its state
 				})
 			}, testcluster.WithEncryption())
 		})
@@ -233,7 +233,7 @@ func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 		w.append("ring", 5)
 		restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: "ring", As: "before"}))
 		require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention before")
-		value(w.Client().RunGC(w.Context()))
+		value(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle)))
 		entries := 0
 		for _, err := range w.log("before").Read(w.Context(), wpd.Earliest) {
 			require.NoError(w, err)
@@ -246,11 +246,13 @@ func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 	for name, remove := range map[string]func(w *restoreWorld) error{
 		"purge": func(w *restoreWorld) error { return errorOf(w.Client().PurgeTrash(w.Context(), "log", 0)) },
-		"cycle": func(w *restoreWorld) error { return errorOf(w.Client().RunGC(w.Context())) },
+		"cycle": func(w *restoreWorld) error {
+			return errorOf(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle)))
+		},
 		"expiry": func(w *restoreWorld) error {
 			require.NoError(w, w.Client().SetTrashWindow(w.Context(), time.Second))
 			time.Sleep(2 * time.Second)
-			return errorOf(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.Cycle{KeepTrash: true})))
+			return errorOf(w.Client().RunGC(w.Context()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

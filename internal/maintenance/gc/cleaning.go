@@ -38,7 +38,7 @@ func (s *Service) cleanerJob(wake <-chan struct{}) jobs.Job {
 			return context.Cause(ctx)
 		},
 		Round: func(ctx context.Context) {
-			err := s.clean(ctx, &Report{}, logservice.Cycle{}, false)
+			err := s.clean(ctx, &Report{}, backgroundCycle, false)
 			if err != nil && ctx.Err() == nil && time.Since(warned) >= s.cfg.Interval {
 				warned = time.Now()
 				s.cfg.Logger.Warn("garbage collection", "err", err)

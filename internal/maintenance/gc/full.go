@@ -218,7 +218,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report, cycle logservice.Cycl
 			err = errors.Join(err, failed)
 		}
 		left := &shortage{changed: changed, headroom: s.headroom(), shortfall: s.shortfall(), full: full != nil, starved: errors.Is(err, reserve.ErrFull)}
-		if cycle.KeepTrash {
+		if cycle.KeepsTrash() {
 			left.changed = 0
 		}
 		s.shortage.Store(left)

@@ -21,7 +21,7 @@ func TestDeletionAtAnyMomentWakesTheCollector(t *testing.T) {
 			disk := &diskOfFragments{most: 1}
 			w, s, logs := withTrash(t, 2, Config{Space: disk})
 			disk.w = w
-			_, err := s.Collect(t.Context(), logservice.Cycle{})
+			_, err := s.Collect(t.Context(), logservice.EmptyingCycle)
 			require.ErrorIs(t, err, errDiskFull)
 
 			var commands atomic.Int32

@@ -147,7 +147,7 @@ func TestKeptGarbageHoldsBackOnlyItsOwnTrash(t *testing.T) {
 		s.cfg.Space = &diskOfFragments{w: w}
 		deleteToTrash(w, logs...)
 		purge := func(kept ...fragment.Epoch) int {
-			purged, err := s.purgeForRoom(t.Context(), &Report{}, logservice.Cycle{}, 1, kept)
+			purged, err := s.purgeForRoom(t.Context(), &Report{}, logservice.EmptyingCycle, 1, kept)
 			require.NoError(t, err)
 			return purged
 		}
@@ -163,7 +163,7 @@ func TestFullDiskWithKeptGarbageAdvisesNoDeletion(t *testing.T) {
 		require.NoError(t, cycles(t, s, 1))
 		require.True(t, w.Mem.Lose(w.Mem.Keys("packs/")[0]))
 		s.cfg.Space = &diskOfFragments{w: w, most: 1}
-		_, err := s.Collect(t.Context(), logservice.Cycle{})
+		_, err := s.Collect(t.Context(), logservice.EmptyingCycle)
 		require.ErrorIs(t, err, errDiskFull)
 		require.ErrorContains(t, err, "wpd verify")
 		require.NotContains(t, err.Error(), "trim")

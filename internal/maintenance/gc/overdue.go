@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // A process may end before its first cycle, and so may all that follow it. So the time of the last collection, which the
@@ -62,8 +61,8 @@ func (s *Service) CatchUp(ctx context.Context) {
 	released := s.inTurn(ctx, &Report{}, s.release)
 	var cleaned error
 	var cleaner sync.WaitGroup
-	cleaner.Go(func() { cleaned = s.clean(ctx, &Report{}, logservice.Cycle{}, false) })
-	err := errors.Join(released, s.inTurn(ctx, &Report{}, s.withRoom(logservice.Cycle{}, s.freeOverdue)))
+	cleaner.Go(func() { cleaned = s.clean(ctx, &Report{}, backgroundCycle, false) })
+	err := errors.Join(released, s.inTurn(ctx, &Report{}, s.withRoom(backgroundCycle, s.freeOverdue)))
 	s.record(ctx, err)
 	cleaner.Wait()
 	if err = errors.Join(err, cleaned); err != nil && ctx.Err() == nil {

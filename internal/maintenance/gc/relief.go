@@ -63,7 +63,7 @@ func (s *Service) AdviseTrash(full error) error {
 	if !matters || !s.staysFull() || len(s.trashItems()) == 0 {
 		return full
 	}
-	return fmt.Errorf("%w; appends lack %.1f MiB, and the trash keeps only about %.1f MiB, so it stays until that is enough; wpd gc run purges it anyway",
+	return fmt.Errorf("%w; appends lack %.1f MiB, and the trash keeps only about %.1f MiB, so it stays until that is enough; wpd gc run --keep-trash=false purges it anyway",
 		full, float64(lacking)/(1<<20), float64(spared)/(1<<20))
 }
 

@@ -98,6 +98,9 @@ type Report struct {
 // often frees space too.
 const firstCycle = time.Minute
 
+// backgroundCycle lets the background purge any item of the trash if a full disk needs that.
+var backgroundCycle = logservice.EmptyingCycle
+
 // Service frees space for one node. Safe for concurrent use.
 type Service struct {
 	cfg     Config
@@ -178,7 +181,7 @@ func (s *Service) Jobs() []jobs.Job {
 			if s.require() != nil {
 				return
 			}
-			err := s.inTurn(ctx, &Report{}, s.withRoom(logservice.Cycle{}, s.background))
+			err := s.inTurn(ctx, &Report{}, s.withRoom(backgroundCycle, s.background))
 			s.record(ctx, err)
 			if err != nil && ctx.Err() == nil {
 				s.cfg.Logger.Warn("garbage collection", "err", adviseQuota(err))
@@ -195,7 +198,7 @@ func (s *Service) Jobs() []jobs.Job {
 }
 
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
-// of the trash that are within the window, unless the disk is full and cycle.KeepTrash is not set; see EmptyTrash.
+// of the trash that are within the window, unless the disk is full and the cycle spares none; see EmptyTrash.
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context, cycle logservice.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {

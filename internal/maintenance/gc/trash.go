@@ -14,18 +14,20 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 )
 
-// EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
-// It removes none if Collect would refuse to begin, and leaves those that the cycle keeps.
+// EmptyTrash removes the items of the trash that an operator's cycle asks it to, and returns their number.
+// It removes none if Collect would refuse to begin.
 func (s *Service) EmptyTrash(ctx context.Context, cycle logservice.Cycle) (uint64, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return 0, s.recordIfFull(ctx, err)
 	}
-	items := s.trashItems()
-	if cycle.KeepTrash {
-		items = slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
-	}
+	items := purgedBy(cycle, s.trashItems())
 	n, err := s.purgeTrash(ctx, s.finishRestores(ctx, items), "a cycle was asked for", changelog.Caller(ctx)...)
 	return n, s.recordIfFull(ctx, err)
+}
+
+// purgedBy removes from items those that a cycle spares.
+func purgedBy(cycle logservice.Cycle, items []*fsm.TrashItem) []*fsm.TrashItem {
+	return slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
 }
 
 // expireTrash removes the items that have outlived the window.
@@ -82,7 +84,7 @@ func expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem
 // The items of unfinished restores go last. Those that lie only on chains whose garbage is kept would free nothing, and stay.
 func (s *Service) purgeForRoom(ctx context.Context, r *Report, cycle logservice.Cycle, most int, kept []fragment.Epoch) (int, error) {
 	items := slices.DeleteFunc(s.trashItems(), func(item *fsm.TrashItem) bool { return liesOnlyOn(item, kept) })
-	if len(items) == 0 || cycle.KeepTrash || s.unlessPaused() != nil {
+	if len(items) == 0 || cycle.KeepsTrash() || s.unlessPaused() != nil {
 		return 0, nil
 	}
 	items, err := s.relieving(ctx, items)
@@ -148,10 +150,8 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
 func forecastPurge(private *fsm.State, cycle logservice.Cycle) error {
-	items := slices.Collect(private.Trash())
-	if cycle.KeepTrash {
-		items = expiredTrash(private, fsm.Select(retention.Paused))
-	}
+	items := purgedBy(cycle, slices.Collect(private.Trash()))
+	items = append(items, expiredTrash(private, fsm.Select(retention.Paused))...)
 	if len(items) == 0 {
 		return nil
 	}

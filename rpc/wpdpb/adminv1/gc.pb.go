@@ -426,9 +426,10 @@ func (*SetGCPausedResponse) Descriptor() ([]byte, []int) {
 
 type RunGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave the items of the trash that are within its window.
+	// Only nodes before 0.9.0 read it. Without it, they empty the trash.
 	KeepTrash bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
-	// With keep_trash: purge the items up to this id all the same. An item has a higher id than all earlier ones.
+	// Purge the items of the trash up to this id, even if they are within its window. An item has a higher id than
+	// all earlier ones, so the highest uint64 empties the trash.
 	PurgeThrough  uint64 `protobuf:"varint,191,opt,name=purge_through,json=purgeThrough,proto3" json:"purge_through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -611,9 +612,9 @@ func (x *RunGCResponse) GetPurgedItems() uint64 {
 
 type StartGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave the items of the trash that are within its window.
+	// As in RunGCRequest.
 	KeepTrash bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
-	// With keep_trash: purge the items up to this id all the same. An item has a higher id than all earlier ones.
+	// As in RunGCRequest.
 	PurgeThrough  uint64 `protobuf:"varint,191,opt,name=purge_through,json=purgeThrough,proto3" json:"purge_through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -703,8 +704,10 @@ type PlanGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Send only the totals.
 	TotalsOnly bool `protobuf:"varint,1,opt,name=totals_only,json=totalsOnly,proto3" json:"totals_only,omitempty"`
-	// Leave the items of the trash that are within its window.
-	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	// As in RunGCRequest.
+	KeepTrash bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
+	// As in RunGCRequest.
+	PurgeThrough  uint64 `protobuf:"varint,191,opt,name=purge_through,json=purgeThrough,proto3" json:"purge_through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,6 +754,13 @@ func (x *PlanGCRequest) GetKeepTrash() bool {
 		return x.KeepTrash
 	}
 	return false
+}
+
+func (x *PlanGCRequest) GetPurgeThrough() uint64 {
+	if x != nil {
+		return x.PurgeThrough
+	}
+	return 0
 }
 
 type PlanGCResponse struct {
@@ -1425,12 +1435,13 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\n" +
 	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\x12$\n" +
 	"\rpurge_through\x18\xbf\x01 \x01(\x04R\fpurgeThrough\"\x11\n" +
-	"\x0fStartGCResponse\"P\n" +
+	"\x0fStartGCResponse\"v\n" +
 	"\rPlanGCRequest\x12\x1f\n" +
 	"\vtotals_only\x18\x01 \x01(\bR\n" +
 	"totalsOnly\x12\x1e\n" +
 	"\n" +
-	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"k\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\x12$\n" +
+	"\rpurge_through\x18\xbf\x01 \x01(\x04R\fpurgeThrough\"k\n" +
 	"\x0ePlanGCResponse\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.wpd.admin.v1.GarbageR\aobjects\x12(\n" +
 	"\x04plan\x18\x02 \x01(\v2\x14.wpd.admin.v1.GCPlanR\x04plan\"l\n" +

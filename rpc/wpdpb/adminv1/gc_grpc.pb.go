@@ -39,9 +39,9 @@ type GCServiceClient interface {
 	GetGCStatus(ctx context.Context, in *GetGCStatusRequest, opts ...grpc.CallOption) (*GetGCStatusResponse, error)
 	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
 	SetGCPaused(ctx context.Context, in *SetGCPausedRequest, opts ...grpc.CallOption) (*SetGCPausedResponse, error)
-	// RunGC empties the trash, does a whole cycle of retention, compaction and
-	// collection, and returns when the space is free. The cycle stops if the call
-	// ends or the node closes. Refused with ERROR_REASON_GC_PAUSED.
+	// RunGC does a whole cycle of retention, compaction and collection, and
+	// returns when the space is free. The cycle stops if the call ends or the
+	// node closes. Refused with ERROR_REASON_GC_PAUSED.
 	RunGC(ctx context.Context, in *RunGCRequest, opts ...grpc.CallOption) (*RunGCResponse, error)
 	// StartGC begins the same cycle, and does not wait for it.
 	StartGC(ctx context.Context, in *StartGCRequest, opts ...grpc.CallOption) (*StartGCResponse, error)
@@ -145,9 +145,9 @@ type GCServiceServer interface {
 	GetGCStatus(context.Context, *GetGCStatusRequest) (*GetGCStatusResponse, error)
 	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
 	SetGCPaused(context.Context, *SetGCPausedRequest) (*SetGCPausedResponse, error)
-	// RunGC empties the trash, does a whole cycle of retention, compaction and
-	// collection, and returns when the space is free. The cycle stops if the call
-	// ends or the node closes. Refused with ERROR_REASON_GC_PAUSED.
+	// RunGC does a whole cycle of retention, compaction and collection, and
+	// returns when the space is free. The cycle stops if the call ends or the
+	// node closes. Refused with ERROR_REASON_GC_PAUSED.
 	RunGC(context.Context, *RunGCRequest) (*RunGCResponse, error)
 	// StartGC begins the same cycle, and does not wait for it.
 	StartGC(context.Context, *StartGCRequest) (*StartGCResponse, error)

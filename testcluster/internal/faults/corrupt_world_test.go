@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
@@ -100,7 +101,7 @@ func (w world) collect(t *testing.T, dir string) world {
 	w = w.copied(t, dir)
 	p, err := w.life(1000).Start(t.Context())
 	require.NoError(t, err)
-	_, err = p.Client().RunGC(t.Context())
+	_, err = p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
 	require.NoError(t, err)
 	require.NoError(t, p.Stop())
 	w.collected = true

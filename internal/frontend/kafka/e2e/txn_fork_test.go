@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
@@ -247,7 +248,7 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		must(a.GrowTopic(ctx, "f", 4))
 		must(w.forkTopic("f", "second", nil))
 		w.ok(a.DeleteTopic(ctx, "t", 0), a.DeleteTopic(ctx, "f", 0))
-		must(w.Client().RunGC(ctx))
+		must(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)))
 		w.kill(0)
 		w.holds("second", "a own", "c", "", "")
 
