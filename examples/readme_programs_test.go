@@ -22,7 +22,7 @@ func Example_readmeEmbedded() {
 	check(err)
 	defer func() { check(os.RemoveAll(dir)) }()
 
-	n, err := node.Open(ctx, node.Config{Bucket: "file://" + dir + "/objects", Stateless: true})
+	n, err := node.Open(ctx, node.Config{Bucket: "file://" + dir, Stateless: true})
 	check(err) // your way to handle an error
 	defer n.Close()
 	orders, err := n.Client().CreateOrOpen(ctx, "orders", wpd.LogConfig{})

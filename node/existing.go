@@ -16,13 +16,16 @@ import (
 // ErrNoDeployment means that Config.RequireExisting is set, and the bucket holds no deployment. No object was created.
 var ErrNoDeployment = openerr.ErrNoDeployment
 
-// openNodeStore is openStore with the check of RequireExisting.
+// openNodeStore is openStore with the checks that keep a node from founding a deployment by mistake.
 func (c *Config) openNodeStore(ctx context.Context) (*blobstore.Bucket, func() error, error) {
-	if !c.RequireExisting {
-		return c.openStore(ctx)
-	}
-	if c.Store == nil && isAbsentDirectory(c.Bucket) { // opening would make it
+	absent := c.Store == nil && isAbsentDirectory(c.Bucket) // opening would make it
+	switch {
+	case absent && c.RequireExisting:
 		return nil, nil, fmt.Errorf("%s: %w", blobstore.Redact(c.Bucket), ErrNoDeployment)
+	case absent && c.Stateless: // it has no data directory that would remember an earlier start
+		return nil, nil, fmt.Errorf("%s: %w", blobstore.Redact(c.Bucket), openerr.ErrNoBucketDirectory)
+	case !c.RequireExisting:
+		return c.openStore(ctx)
 	}
 	store, closeStore, err := c.openStore(ctx)
 	if err != nil {

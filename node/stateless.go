@@ -3,12 +3,14 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -43,6 +45,23 @@ func (c *Config) validateStateless() error {
 		return errors.New("a stateless node has no journals without journal_buckets: set that, or leave out kafka_group_journal")
 	case inCluster:
 		return errors.New("a stateless node cannot join or found a cluster, because Raft needs a data directory: leave out join, expect, bootstrap and the addresses of Raft and gossip, or use wpd cluster convert")
+	}
+	return c.validateOutlivesMachine()
+}
+
+// validateOutlivesMachine refuses directories that a stateless node on a remote bucket would lose with its machine.
+func (c *Config) validateOutlivesMachine() error {
+	bucket := c.Bucket
+	if c.Store != nil {
+		bucket = c.Store.URL()
+	}
+	if dirs := bucketjournal.LostWithMachine(bucket, c.JournalBuckets); len(dirs) > 0 {
+		return &bucketjournal.RefusedError{URL: dirs[0], Err: errors.New("it is a directory, but the stateless node's bucket is remote, " +
+			"so acknowledged entries would be lost with this machine: name remote journal buckets, or leave out journal_buckets")}
+	}
+	if keyStore := c.Encryption.KeyStore; bucketurl.IsRemote(bucket) && bucketurl.Dir(keyStore) != "" {
+		return fmt.Errorf("the key store %s is a directory, but the stateless node's bucket is remote, so all encrypted logs would be lost with this machine: "+
+			"name a remote key store; wpd key backup copies this one there", keyStore)
 	}
 	return nil
 }
@@ -102,9 +121,6 @@ func (k statelessKind) openJournals() (*journal.Cluster, error) {
 	n.journals.store = store
 	if !n.cfg.hasJournalBuckets() {
 		return journals, nil
-	}
-	if dirs := bucketjournal.LostWithMachine(n.store.URL(), n.cfg.JournalBuckets); len(dirs) > 0 {
-		n.cfg.Logger.Warn(bucketjournal.LocalWarning, "directories", dirs)
 	}
 	return journals, n.register(store.Collectors()...)
 }

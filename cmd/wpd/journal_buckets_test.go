@@ -28,6 +28,7 @@ func TestOperatorSeesJournalBuckets(t *testing.T) {
 	require.NoError(t, os.MkdirAll(in("c"), 0o700))
 	require.NoError(t, os.WriteFile(in("c/member.json"), []byte("{"), 0o600))
 	serve := func(bucket string, members ...string) *clitest.Server {
+		require.NoError(t, os.MkdirAll(bucket, 0o700))
 		return clitest.Serve(t, "serve", "--stateless", "--bucket", bucket, "--journal-buckets", strings.Join(members, ","), "--upload-interval", "10m")
 	}
 	s := serve(in("main"), in("a"), in("b"), in("c")).WaitReady()

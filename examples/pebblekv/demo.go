@@ -24,6 +24,9 @@ func demo(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // it is temporary
+	if err := os.Mkdir(filepath.Join(dir, "bucket"), 0o750); err != nil {
+		return err
+	}
 	ctx, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	d := &demonstration{ctx: ctx, out: out, dir: dir}

@@ -20,6 +20,12 @@ func Dir(bucketURL string) string {
 	return filepath.Join(filepath.FromSlash(u.Path), filepath.FromSlash(u.Query().Get("prefix")))
 }
 
+// IsRemote reports whether a URL names a bucket that is neither a directory nor in memory.
+func IsRemote(bucketURL string) bool {
+	u, err := url.Parse(bucketURL)
+	return err == nil && u.Scheme != "" && u.Scheme != "file" && u.Scheme != "mem"
+}
+
 // Same reports whether a cluster still runs on the bucket that it had earlier. noRecovery says
 // that it has data directories, and has not been recovered in between.
 func Same(earlier, later string, noRecovery bool) bool {

@@ -32,7 +32,8 @@ func withJournalBuckets[T any](cmd *cobra.Command, bucket string, urls *[]string
 	}
 	refusal := config.JournalBucketsFlag(urls).Set(os.Getenv(connect.JournalBucketsEnv))
 	if refusal == nil {
-		refusal = node.Config{Bucket: bucket, Stateless: true, JournalBuckets: *urls}.Validate()
+		// A recovery also reads the journal buckets that a stateless node refuses to write to.
+		refusal = node.Config{Bucket: bucket, DataDir: "unset", JournalBuckets: *urls}.Validate()
 	}
 	if refusal == nil {
 		result, err := open()

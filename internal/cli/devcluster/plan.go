@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -24,7 +25,7 @@ type Plan struct {
 	CORSOrigins  string
 }
 
-// Nodes returns n nodes that are not started yet, on ports PortSpacing apart.
+// Nodes returns n nodes that are not started yet, on ports PortSpacing apart. It creates a stateless node's bucket.
 func (p Plan) Nodes(n int) ([]*Node, error) {
 	host, port, err := net.SplitHostPort(p.Listen)
 	if err != nil {
@@ -33,6 +34,11 @@ func (p Plan) Nodes(n int) ([]*Node, error) {
 	first, err := strconv.Atoi(port)
 	if err != nil || first == 0 || first+PortSpacing*n > 1<<16 {
 		return nil, fmt.Errorf("--listen %s: several nodes need a port that their others follow from, for example %s", p.Listen, connect.AddrDefault)
+	}
+	if p.Stateless {
+		if err := os.MkdirAll(p.bucket(), 0o750); err != nil {
+			return nil, err
+		}
 	}
 	at := func(i, k int) string { return net.JoinHostPort(host, strconv.Itoa(first+PortSpacing*i+k)) }
 	var join []string

@@ -57,7 +57,11 @@ func (c *doctorConfig) readJournalBuckets(cmd *cobra.Command) error {
 	if len(c.journalBuckets) == 0 {
 		return nil
 	}
-	if err := (node.Config{Bucket: c.bucket, Stateless: true, JournalBuckets: c.journalBuckets}).Validate(); err != nil {
+	settings := node.Config{Bucket: c.bucket, Stateless: cmd.Flags().Changed("prove"), JournalBuckets: c.journalBuckets}
+	if !settings.Stateless {
+		settings.DataDir = "unset" // a node with a data directory may have journal buckets that a stateless one refuses
+	}
+	if err := settings.Validate(); err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	return nil

@@ -140,6 +140,7 @@ var kinds = []kind{
 	{anyOf(blobcore.ErrUnsorted), Usage, ""},
 	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
 	{anyOf(openerr.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
+	{anyOf(openerr.ErrNoBucketDirectory), NotFound, ""},
 	{anyOf(openerr.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
 	{errs.Has[*auth.RootTokenError], Usage, "a --root-token-file with a long random token on each line; docs/operations/tokens.md says how to make one"},
 	{errs.Has[*auth.AuditLogError], Usage, "an --audit-log file that this user may write, in a directory that exists"},

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -47,6 +48,7 @@ func requireStop(t *testing.T, s server) {
 // importFromSource starts a second node. It mirrors topics from there, and restores two logs from that node's backup.
 func (r *recorder) importFromSource() {
 	source := recorder{t: r.t, logs: map[string]*compat.Log{}}
+	require.NoError(r.t, os.Mkdir("source", 0o750))
 	source.server = serveAt(r.t, host, compat.Data{Bucket: "file://" + here + "source", Stateless: true})
 	defer source.stop()
 	source.client = source.dial(r.t)

@@ -23,6 +23,7 @@ func TestRecordStateless(t *testing.T) {
 		t.Skip("only for testdata/record")
 	}
 	t.Chdir(t.TempDir())
+	require.NoError(t, os.Mkdir("bucket", 0o750))
 	data := compat.Data{Bucket: "file://" + here + "bucket", DataDir: here + "node", Stateless: true,
 		KeyStore: "file://" + here + "keys", MasterKey: here + "master.key"}
 	run(t, current(t), nil, "key", "generate", "master.key")

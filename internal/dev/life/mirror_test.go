@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -33,7 +34,11 @@ func (l *life) mirror(*topic) { l.must(l.mirrorMore(l.oneIn(2), l.oneIn(2))) }
 
 // mirrorMore appends to the source, and runs the mirror once. It may first trim what was copied, and give the copy an override.
 func (l *life) mirrorMore(trim, override bool) (err error) {
-	from, err := l.open(node.Config{Bucket: connect.FileURL(filepath.Join(l.dir, "source")), Stateless: true})
+	source := filepath.Join(l.dir, "source")
+	if err := os.MkdirAll(source, 0o750); err != nil {
+		return err
+	}
+	from, err := l.open(node.Config{Bucket: connect.FileURL(source), Stateless: true})
 	if err != nil {
 		return err
 	}

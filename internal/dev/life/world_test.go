@@ -71,6 +71,7 @@ func newLife(t *testing.T, base *clitest.World, seed uint64) *life {
 	}
 	l.features = drawFeatures(l.rnd)
 	l.bucket = filepath.Join(l.dir, "bucket")
+	l.must(os.Mkdir(l.bucket, 0o750))
 	l.config = node.Config{
 		Bucket: connect.FileURL(l.bucket), Stateless: l.oneIn(2), CloseTimeout: 10 * time.Second, MinFree: -1,
 		Log: wal.Config{CutFragments: pick(l, []uint64{3, 8, 4096}), ScrubInterval: 15 * time.Second, ScrubBytesPerSec: 1 << 30},

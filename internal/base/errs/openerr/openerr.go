@@ -14,6 +14,9 @@ var (
 	ErrBackupCopy = errors.New("the bucket is a backup copy: a node starts on it only after wpd cluster recover with a new data directory")
 	// ErrNoDeployment means that the bucket holds no deployment, and the node may not found one.
 	ErrNoDeployment = errors.New("the bucket holds no deployment, and require_existing forbids founding one")
+	// ErrNoBucketDirectory means that a stateless node's bucket is a directory that does not exist.
+	ErrNoBucketDirectory = errors.New("the bucket's directory does not exist, and a stateless node does not create it: " +
+		"check the path, and that its volume is mounted; for the first start of a new deployment, create the directory")
 )
 
 // BucketError means that the bucket does not answer, or refuses.
