@@ -36,7 +36,7 @@ func (n *Node) serveKafka() error {
 		Topics: n.router.Topics(), Logs: n.router, Index: n.router, Groups: n.groups, Transactions: n.txns, Auth: n.auth, Logger: c.Logger, Zone: c.Cluster.Zone,
 		Cursors: n.cursors, MoveLog: n.MoveLog, AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
 		Connections: n.plan.KafkaConnections, BufferBytes: n.plan.KafkaBytes, SessionBytes: n.plan.KafkaSessionBytes, Coders: coders,
-		Withdrawal: n.router.Withdrawal(),
+		Withdrawal: n.router.Withdrawal(), KeepAlive: n.router.KeepAlive,
 	})
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		n.closeKafka(ctx, s)

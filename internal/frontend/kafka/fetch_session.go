@@ -281,6 +281,9 @@ func (f *fetching) resolve(ctx context.Context) {
 		if was != nil && (t.err != nil || t.found.Partitions[0].Log != was.Partitions[0].Log) {
 			f.r.conn.fetches.unwatch()
 		}
+		if keepAlive := f.r.conn.server.cfg.KeepAlive; keepAlive != nil && t.err == nil {
+			keepAlive(t.found.Partitions[0].Log) // a consumer at the tail opens no read
+		}
 	}
 	if x.quiet {
 		return

@@ -23,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
@@ -54,6 +55,8 @@ type Config struct {
 	// MoveLog makes a node the writer of a log, both by name, as wpd cluster move does.
 	MoveLog func(ctx context.Context, log, node string) (from string, _ error)
 	Zone    string // of this node; empty: none
+	// KeepAlive renews the time to live of a log that is fetched, if it has one. It may be nil.
+	KeepAlive func(fragment.LogID)
 
 	Transactions *txncoordinator.Service
 	Cursors      api.Cursors

@@ -105,6 +105,15 @@ func (s *Router) TailAge(ctx context.Context, log fragment.LogID, level api.Leve
 
 // Read implements api.Service.
 func (s *Router) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	stream, err := s.openRead(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return s.keepingAlive(ctx, r.Log, stream), nil
+}
+
+// openRead is Read without the renewal of a time to live.
+func (s *Router) openRead(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.Stream, error) {
 		if r.From == api.FromLSN {
 			if err := s.checkPosition(ctx, r.Log, fragment.LSN(r.Value), r.Level.Incarnation); err != nil {

@@ -11,6 +11,10 @@ import (
 // ReadPrefix implements prefixread.Reader. Every node serves it itself.
 func (s *Router) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
 	return locally(ctx, s, func(l *wal.Service) (prefixread.Stream, error) {
-		return engine.Of(l).ReadPrefix(ctx, r, s.incarnation)
+		stream, err := engine.Of(l).ReadPrefix(ctx, r, s.incarnation)
+		if err != nil {
+			return nil, err
+		}
+		return renewingPrefixRead{Stream: stream, release: s.alive.HoldPrefix(ctx, r.Prefix)}, nil
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
+	"github.com/wpd-io/wpd/internal/service/streams/keepalive"
 	"github.com/wpd-io/wpd/internal/service/streams/sweep"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -72,6 +73,7 @@ type Router struct {
 	incarnation uint64 // the id of the current one
 
 	streams *Streams
+	alive   *keepalive.Keeper
 	topics  *Topics
 	remotes remotes
 	routes  routes
@@ -106,6 +108,7 @@ func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 func (s *Router) SetMeta(m Meta) {
 	s.meta = m
 	s.streams.sweep = sweep.Job(s.streams, m, s.cfg.Logger)
+	s.alive = keepalive.New(s.cfg.Draining, s.streams, m, s.cfg.Logger)
 }
 
 // Start lets calls through to the node's logs.

@@ -50,9 +50,9 @@ type Streams struct {
 	sweep  jobs.Job
 }
 
-// Read implements httpapi.Logs.
+// Read implements httpapi.Logs. The HTTP API renews a time to live itself, with Do.
 func (s *Streams) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-	return s.router.Read(ctx, r)
+	return s.router.openRead(ctx, r)
 }
 
 // Delete implements httpapi.Logs.
