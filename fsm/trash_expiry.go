@@ -5,8 +5,12 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// NewRestartTrashWindow makes the window begin at now for the items that the trash has. A recovery proposes it, so
-// that an old backup does not lose its trash in the first cycle.
+// levelRestartKeepsWindow is the feature level from which a restart of the window cannot undo a concurrent change
+// of its length.
+const levelRestartKeepsWindow uint64 = 9
+
+// NewRestartTrashWindow makes the window begin at now for the items that the trash has. It follows a recovery or a
+// gap in time, so that an old backup or a wrong clock does not cost the trash in the first cycle.
 func (s *State) NewRestartTrashWindow(now fragment.Micros) *fsmpb.Command {
 	c := NewSetTrashWindow(s.trashWindow)
 	c.GetSetTrashWindow().SinceMicros = int64(now)

@@ -117,9 +117,12 @@ func (s *State) setTrashWindow(c *fsmpb.SetTrashWindow) error {
 	if c.GetWindowMicros() < 0 {
 		return &InvalidError{Field: "trash window", Reason: "is negative"}
 	}
-	s.trashWindow = fragment.Micros(c.GetWindowMicros())
-	if since := c.GetSinceMicros(); since != 0 {
-		s.trashSince = fragment.Micros(since)
+	since := fragment.Micros(c.GetSinceMicros())
+	if since != 0 {
+		s.trashSince = since
+	}
+	if since == 0 || s.Require(levelRestartKeepsWindow) != nil {
+		s.trashWindow = fragment.Micros(c.GetWindowMicros())
 	}
 	return nil
 }

@@ -52,13 +52,14 @@ func (n *Node) openGC() error {
 		return errors.New("the compaction delay is negative")
 	}
 	watchGrowth := engine.Of(n.logs).WatchGrowth
-	n.retention = retention.New(n.member, n.logs, watchGrowth())
+	trash := engine.Of(n.logs).Trash
+	n.retention = retention.New(n.member, n.logs, trash, watchGrowth())
 	cleaner := keycompact.New(keycompact.Config{
 		Meta: n.member, Logs: n.logs, Grown: watchGrowth(), Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: engine.Of(n.logs).Topics.Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
-		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: engine.Of(n.logs).Trash, Unsaved: n.saver.Err,
+		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: trash, Gaps: trash.Gaps(), ClockSkew: n.member.ClockSkew, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{
 			Delay: c.CompactionDelay, StrictDelay: n.cfg.GC.CompactionDelay != 0,

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
 // ttlState is what a log's writer knows of its time to live, beyond what is stored. Guarded by log.mu.
@@ -52,7 +51,7 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	if !expired {
 		return at, nil
 	}
-	err = deleteLog(ctx, w.s, l.id, trashops.Options{Routine: true})
+	err = deleteLog(ctx, w.s, l.id, w.s.undo.ForExpiry(m))
 	changelog.Expired(ctx, w.s.cfg.Logger, infoOf(m), err)
 	switch {
 	case errs.Has[*api.HeldError](err):

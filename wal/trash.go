@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/trashops"
@@ -26,7 +27,9 @@ func newUndo(s *Service) *trashops.Service {
 		return state, err
 	}
 	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
-	return &trashops.Service{Meta: s.meta, Keys: s.keys, StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals()}
+	return &trashops.Service{
+		Meta: s.meta, Keys: s.keys, Gaps: timegap.NewWatch(), StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals(),
+	}
 }
 
 // recordRestored implements trashops.Service.Record. It gives the log up again, so that its first use places it.
@@ -70,4 +73,13 @@ func (t trashCalls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) 
 // DeleteLog implements logservice.Trash.
 func (t trashCalls) DeleteLog(ctx context.Context, r logservice.Delete) error {
 	return deleteLog(ctx, t.s, r.Log, trashops.Options{Owner: r.Owner})
+}
+
+// Gaps implements engine.Trash.
+func (t trashCalls) Gaps() *timegap.Watch { return t.s.undo.Gaps }
+
+// TrimExpired implements engine.Trash.
+func (t trashCalls) TrimExpired(ctx context.Context, x fsm.Expiry) error {
+	_, err := t.s.undo.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), trashops.Options{Expired: true})
+	return err
 }

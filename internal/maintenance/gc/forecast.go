@@ -33,7 +33,7 @@ func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fs
 		src.Skipped = []string{unplanned.Error()}
 	}
 	if purge != nil {
-		if err := forecastPurge(state, *purge); err != nil {
+		if err := s.forecastPurge(state, *purge); err != nil {
 			return survey.Source{}, err
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 )
 
 // A process may end before its first cycle, and so may all that follow it. So the time of the last collection, which the
@@ -20,8 +20,6 @@ const (
 	starvedIntervals = 3
 	// uncollectedChainsMax makes the first collection due in a bucket whose logs are all too young to date it.
 	uncollectedChainsMax = 64
-	// oldestLogs is up to which id the oldest log is looked for, because a wrong clock may have dated the first.
-	oldestLogs = 1024
 )
 
 // Overdue reports whether an Interval has passed without a collection. It makes no request.
@@ -36,23 +34,9 @@ func (s *Service) Overdue() bool {
 // sinceCollection returns the time since the last collection or, before the first, the age of the oldest log.
 // A collection that a wrong clock has dated in the future counts as equally old.
 func (s *Service) sinceCollection() time.Duration {
-	last := fragment.Micros(time.Now().UnixMicro())
-	s.cfg.Meta.View(func(m *fsm.State) {
-		if collected := m.Collection().Time; collected != 0 {
-			last = collected
-			return
-		}
-		logs, _, _ := fsm.ChangedLogs(m, fsm.Mark{}) // all of them, in the order of their creation
-		for _, l := range logs {
-			if last = min(last, l.Created); l.ID > oldestLogs {
-				break
-			}
-		}
-		for item := range m.Trash() {
-			last = min(last, item.Time)
-		}
-	})
-	return time.Since(time.UnixMicro(int64(last))).Abs()
+	var last time.Time
+	s.cfg.Meta.View(func(m *fsm.State) { last = timegap.LastCollection(m, time.Now()) })
+	return time.Since(last).Abs()
 }
 
 // CatchUp does a cycle and a cleaning now, for the only node of a cluster. The process may end at any moment, so the

@@ -37,6 +37,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -73,6 +74,10 @@ type Config struct {
 	Cleaner *keycompact.Cleaner
 	// Restores finishes interrupted restores before their items leave the trash; nil: none is finished.
 	Restores trash.Finisher
+	// Gaps is the node's watch for gaps in time; nil: the Service has its own.
+	Gaps *timegap.Watch
+	// ClockSkew is that of cluster.Member; nil: the clock agrees with the leader's.
+	ClockSkew func() (skew time.Duration, ok bool)
 	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
 	Unsaved func() error
 	// Compaction is passed on; its Store, Meta and Logger are filled in.
@@ -122,6 +127,8 @@ type Service struct {
 	recorded  checkpoint.ID     // and this: the last checkpoint written here
 	guarded   bool              // and this: the guard is in the bucket
 	purged    time.Time         // and this: see purgeDue
+	// misdated belongs to that cycle too. It has the items of the trash that are dated in the future, and when each was first seen.
+	misdated map[fragment.LogID]time.Time
 
 	// shortage is what the last attempt to make room has left, if space is short ever since; otherwise nil.
 	shortage atomic.Pointer[shortage]
@@ -135,6 +142,7 @@ type Service struct {
 // New returns a Service. The caller runs its [Service.Jobs].
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Gaps = cmp.Or(c.Gaps, timegap.NewWatch())
 	store := &countingStore{Store: reserve.FailFast(c.Store)}
 	c.Store = store
 	c.Meta = failFastMeta{c.Meta, c.Space}

@@ -30,15 +30,6 @@ func purgedBy(cycle logservice.Cycle, items []*fsm.TrashItem) []*fsm.TrashItem {
 	return slices.DeleteFunc(items, func(item *fsm.TrashItem) bool { return uint64(item.ID) > cycle.PurgeThrough })
 }
 
-// expireTrash removes the items that have outlived the window.
-func (s *Service) expireTrash(ctx context.Context, r *Report) error {
-	var expired []*fsm.TrashItem
-	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m, s.paused) })
-	n, err := s.purgeTrash(ctx, s.finishRestores(ctx, expired), "its window has passed")
-	r.PurgedItems += n
-	return err
-}
-
 // finishRestores finishes the interrupted restores of items, and returns the items that no restore needs any more.
 // The others stay for the next cycle. A full disk takes no restored log's state; see purgeForRoom.
 func (s *Service) finishRestores(ctx context.Context, items []*fsm.TrashItem) (unneeded []*fsm.TrashItem) {
@@ -59,26 +50,6 @@ func (s *Service) finishRestores(ctx context.Context, items []*fsm.TrashItem) (u
 }
 
 func beingRestored(item *fsm.TrashItem) bool { return item.Restored != 0 }
-
-// expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
-// free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
-func expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem) {
-	if m.Collection().Paused {
-		return nil
-	}
-	now := fragment.Micros(time.Now().UnixMicro())
-	for item := range m.Trash() {
-		if m.TrashWindow() == 0 || m.TrashExpiry(item) <= now {
-			expired = append(expired, item)
-		}
-	}
-	if slices.ContainsFunc(expired, m.TrashRecovered) {
-		for range paused.Logs(m) {
-			return slices.DeleteFunc(expired, m.TrashRecovered)
-		}
-	}
-	return expired
-}
 
 // purgeForRoom removes the oldest items that relieve a short disk, at most so many. It returns their number.
 // The items of unfinished restores go last. Those that lie only on chains whose garbage is kept would free nothing, and stay.
@@ -149,9 +120,10 @@ func (s *Service) Trash() (items uint64, window time.Duration) {
 }
 
 // forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
-func forecastPurge(private *fsm.State, cycle logservice.Cycle) error {
+func (s *Service) forecastPurge(private *fsm.State, cycle logservice.Cycle) error {
 	items := purgedBy(cycle, slices.Collect(private.Trash()))
-	items = append(items, expiredTrash(private, fsm.Select(retention.Paused))...)
+	expired, _ := s.expiredTrash(private, fsm.Select(retention.Paused))
+	items = append(items, expired...)
 	if len(items) == 0 {
 		return nil
 	}

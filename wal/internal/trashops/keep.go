@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -20,6 +21,19 @@ type Options struct {
 	Routine bool
 	// Owner is the token whose share of the trash the change takes, if the caller has no token.
 	Owner string
+	// Expired marks an expiry after a gap in time. It takes the share of timegap.Owner, whoever has caused it.
+	Expired bool
+}
+
+// ForExpiry returns the options for the deletion of a stream that has expired. The trash keeps it if it was created
+// before a recent gap in time, and there is room.
+func (s *Service) ForExpiry(l *fsm.Log) Options {
+	var keep bool
+	s.Meta.View(func(m *fsm.State) {
+		gap := s.Gaps.Look(m)
+		keep = gap.Recent && l.Created < gap.Time && timegap.Room(m) > 0
+	})
+	return Options{Routine: !keep, Expired: keep}
 }
 
 // Propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
@@ -58,7 +72,11 @@ func (s *Service) keep(ctx context.Context, c *fsmpb.Command, o Options) *fsmpb.
 	}
 	// The state machine decides whether the trash is on, because another node may just have turned it on.
 	tails := s.tails(ctx, staying)
-	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), o.Owner), Tails: tails}
+	owner := cmp.Or(auth.From(ctx).Creator(), o.Owner)
+	if o.Expired {
+		owner = timegap.Owner
+	}
+	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: owner, Tails: tails}
 }
 
 // tails returns nil if it cannot find them in time. The item then also keeps some entries from after the change.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -28,6 +29,7 @@ type Service struct {
 	Meta *metadata.Client
 	Keys *encryption.Keys
 	Node trash.Node // may be zero; set before the first call
+	Gaps *timegap.Watch
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
 	// Record attaches a log, which puts its state into the bucket. Errors: *api.ElsewhereError.

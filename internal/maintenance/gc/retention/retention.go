@@ -47,12 +47,13 @@ const logsAtOnce = 8
 type Service struct {
 	meta   Meta
 	logs   Logs
+	trash  Trash
 	agenda *agenda.Agenda[known]
 }
 
 // New returns a Service. It does nothing by itself.
-func New(meta Meta, logs Logs, grown agenda.Grown) *Service {
-	return &Service{meta: meta, logs: logs, agenda: agenda.New[known](agenda.Config{Meta: meta, Grown: grown, Match: limited})}
+func New(meta Meta, logs Logs, trash Trash, grown agenda.Grown) *Service {
+	return &Service{meta: meta, logs: logs, trash: trash, agenda: agenda.New[known](agenda.Config{Meta: meta, Grown: grown, Match: limited})}
 }
 
 // limited reports whether a log has a limit, and may have entries.
@@ -67,14 +68,16 @@ func limited(l *fsm.Log) bool {
 // up the others.
 func (s *Service) Run(ctx context.Context, all bool) ([]fsm.Expiry, error) {
 	now, expiries, err := s.pass(ctx, all, true)
-	done := 0
-	for some := range slices.Chunk(expiries, fsm.ExpiriesMax) {
+	final, undoable := s.splitAfterGap(now, expiries)
+	done, failed := s.trimThroughTrash(ctx, undoable)
+	err = errors.Join(err, failed)
+	for some := range slices.Chunk(final, fsm.ExpiriesMax) {
 		if _, failed := s.meta.Propose(ctx, fsm.NewExpire(now, some)); failed != nil {
-			return expiries[:done], errors.Join(err, fmt.Errorf("retention: trim logs: %w", failed))
+			return done, errors.Join(err, fmt.Errorf("retention: trim logs: %w", failed))
 		}
-		done += len(some)
+		done = append(done, some...)
 	}
-	return expiries, err
+	return done, err
 }
 
 // Plan returns the trims that Run would propose for all logs now, and changes nothing.

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -143,7 +144,7 @@ func (w *world) run(s *Service) (trimmed, loaded int) {
 }
 
 func (w *world) fullLook() []fsm.Expiry {
-	trims, err := New(w, w, func() ([]fragment.LogID, bool) { return nil, false }).Plan(w.Context())
+	trims, err := New(w, w, noTrash{}, func() ([]fragment.LogID, bool) { return nil, false }).Plan(w.Context())
 	require.NoError(w, err)
 	return trims
 }
@@ -188,7 +189,7 @@ func TestPassesEqualAFullLook(t *testing.T) {
 	for seed := range uint64(10) {
 		bubble.Test(t, func(t *testing.T) {
 			w, rnd := newWorld(t), rand.New(rand.NewPCG(seed, 0))
-			s := New(w, w, w.takeGrown)
+			s := New(w, w, noTrash{}, w.takeGrown)
 			trimmed := 0
 			for step := range 400 {
 				for range rnd.IntN(6) {
@@ -235,7 +236,7 @@ func TestIdleLogsAreNotExamined(t *testing.T) {
 			}
 			w.append(w.create(fsm.LogConfig{RetentionAge: 24 * hour, RetentionBytes: entryBytes}), me)
 		}
-		s := New(w, w, w.takeGrown)
+		s := New(w, w, noTrash{}, w.takeGrown)
 		requirePass := func(wantTrimmed, wantLoaded int) {
 			t.Helper()
 			trimmed, loaded := w.run(s)
@@ -264,3 +265,8 @@ func TestIdleLogsAreNotExamined(t *testing.T) {
 		requirePass(idle-active, idle)
 	})
 }
+
+// noTrash is for metadata whose trash is off.
+type noTrash struct{ Trash }
+
+func (noTrash) Gaps() *timegap.Watch { return timegap.NewWatch() }

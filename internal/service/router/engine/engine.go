@@ -6,11 +6,13 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -54,6 +56,10 @@ type Streams interface {
 type Trash interface {
 	logservice.Trash
 	trash.Finisher
+
+	// Gaps and TrimExpired are those of retention.Trash.
+	Gaps() *timegap.Watch
+	TrimExpired(ctx context.Context, x fsm.Expiry) error
 }
 
 // Handle is embedded in wal.Service under an unexported name, for the reason that logservice.Handle gives.
