@@ -23,7 +23,7 @@ func (s journalSite) url(name string) string { return connect.FileURL(filepath.J
 func (s journalSite) journals() string       { return s.url("a") + "," + s.url("b") }
 
 func (s journalSite) serve(w *clitest.World) *clitest.World {
-	require.NoError(w, os.MkdirAll(s.path("main"), 0o700))
+	require.NoError(w.T, os.MkdirAll(s.path("main"), 0o700))
 	c := node.Config{Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ",")}
 	c.Log.UploadInterval = 10 * time.Minute
 	return w.Serve(c)
