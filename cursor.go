@@ -24,6 +24,9 @@ import (
 //		Trimmed bool   // Next lies below the oldest retained LSN, so a reader gets a *TrimmedError
 //		// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
 //		Created bool
+//		// TombstonesFrom is set only in the answer to an open. The cursor's readers hold no value that a tombstone
+//		// below this LSN deletes.
+//		TombstonesFrom LSN
 //	}
 type Cursor = api.Cursor
 
@@ -64,7 +67,7 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err != nil {
 		return nil, l.client.explain(err)
 	}
-	r, err := l.Reader(ctx, From(c.Next), opts...)
+	r, err := l.Reader(ctx, Resume(c.Next, c.TombstonesFrom), opts...)
 	if err != nil {
 		return nil, fmt.Errorf("cursor %s: %w", name, err)
 	}

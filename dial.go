@@ -29,8 +29,8 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 }
 
 // WithLogger logs broken connections. At level debug it also logs every batch, with the request id
-// that the node's own log uses for it. It also gets the warnings of reads that have neither Strict
-// nor OnWarning. By default those go to slog.Default, and nothing else is logged.
+// that the node's own log uses for it. It also gets the warnings of reads that have
+// no OnWarning. By default those go to slog.Default, and nothing else is logged.
 func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
 
 // WithZone names the zone that the program runs in, as the zone setting does for a node. The client

@@ -345,6 +345,7 @@ func (l *Log) get(ctx context.Context, lsn LSN, given readopts.Options) (Entry, 
 	r, err := l.Reader(ctx, From(lsn), func(o *readopts.Options) {
 		*o = given
 		o.Request.To = min(lsn, math.MaxUint64-1) + 1
+		o.AllowIncomplete = true
 		o.OnWarning = &noteOpen
 	})
 	if err != nil {

@@ -16,6 +16,8 @@ const (
 type PrefixOptions struct {
 	From   string // PrefixEarliest, PrefixTail, or a position of an earlier read of the same prefix; empty: PrefixEarliest
 	Follow bool   // wait for new entries and new logs after the page that has CaughtUp
+	// AllowIncomplete goes on where a read would fail with a *MissedDeletionsError: see PrefixPage.MissedDeletions.
+	AllowIncomplete bool
 }
 
 // PrefixEntry is an entry and its log. A large value has no Data, as in a read with LargeValues: see Entry.LargeValue.
@@ -36,7 +38,7 @@ type PrefixPage struct {
 	// was opened, except for those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
-	// A table that was built from such a log may keep deleted keys, and must be built anew.
+	// A table that was built from such a log may keep deleted keys, and must be built anew. It needs AllowIncomplete.
 	MissedDeletions []string
 }
 
@@ -77,7 +79,7 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	stream, err := c.service.ReadPrefix(ctx, prefixread.Request{Prefix: prefix, From: o.From, Follow: o.Follow})
+	stream, err := c.service.ReadPrefix(ctx, prefixread.Request{Prefix: prefix, From: o.From, Follow: o.Follow, AllowIncomplete: o.AllowIncomplete})
 	if err != nil {
 		return nil, c.explain(err)
 	}
@@ -88,8 +90,8 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 // reader resumes at any other, as a Reader does.
 //
 // Errors: io.EOF after the page with CaughtUp, without Follow; *PrefixLossError, after which the next call continues
-// after the lost entries; ErrKey; ErrNotAllowed; ErrClosed; ErrUnavailable and ctx.Err(), after which the call may be
-// repeated.
+// after the lost entries; *MissedDeletionsError; ErrKey; ErrNotAllowed; ErrClosed; ErrUnavailable and ctx.Err(), after
+// which the call may be repeated.
 func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 	if r.closed {
 		return PrefixPage{}, ErrClosed

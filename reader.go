@@ -106,8 +106,8 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
-// may be repeated. With Strict, also *OpenTransactionError and *UnconfirmedTailError. With Strict or
-// Restore, also *MissedDeletionsError and *ReplacedValuesError.
+// may be repeated. Without AllowIncomplete, also *OpenTransactionError, *UnconfirmedTailError,
+// *MissedDeletionsError and *ReplacedValuesError.
 //
 // If ctx ends during a call, the error may match both ctx.Err() and ErrUnavailable. The error of a call
 // whose ctx had ended before does not match ErrUnavailable, so a loop that retries on ErrUnavailable
@@ -160,7 +160,7 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 }
 
 // Position returns the LSN of the next entry. Pass it to From to resume the read, or to IfTail. In
-// a compacted log, the entry at that LSN may have been removed.
+// a compacted log, the entry at that LSN may have been removed, and Resume takes the place of From.
 func (r *Reader) Position() LSN { return r.pos }
 
 // Tail returns the durable tail as of the service's last response, and an upper bound on how old
@@ -387,6 +387,8 @@ type Position struct {
 	from  api.From
 	value uint64
 	time  time.Time
+
+	tombstonesFrom LSN // see Resume
 }
 
 // The two ends of a log.
@@ -397,6 +399,13 @@ var (
 
 // From starts at an LSN. A read with From(0) fails with ErrInvalid.
 func From(lsn LSN) Position { return Position{from: api.FromLSN, value: uint64(lsn)} }
+
+// Resume is From for a table that is built from a compacted log in several reads. It takes Reader.Position and
+// Reader.TombstonesFrom of the read before. With From alone, the reader may hold any earlier value, so tombstones
+// that had expired before its first read end it with a *MissedDeletionsError. A cursor needs no Resume.
+func Resume(lsn, tombstonesFrom LSN) Position {
+	return Position{from: api.FromLSN, value: uint64(lsn), tombstonesFrom: tombstonesFrom}
+}
 
 // Last starts n entries before the durable tail, or at the oldest retained entry.
 func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
@@ -491,15 +500,17 @@ func (r *Reader) notifyCaughtUp() {
 
 // ReplacedValuesError says that To or Until has ended a read inside the part of a log that compaction by
 // key has cleaned, before or during the read. The read lacks the keys that have a newer value after its
-// end. It is a warning, unless the read has Strict or Restore.
-type ReplacedValuesError struct {
-	LSN       LSN // where the read has ended
-	CleanedTo LSN // the end of the cleaned part
-}
-
-func (e *ReplacedValuesError) Error() string {
-	return fmt.Sprintf("the read ends at LSN %d, in the cleaned part, so it may lack keys whose values were replaced later; read on to LSN %d or further", e.LSN, e.CleanedTo)
-}
+// end. With AllowIncomplete it is a warning, unless the read has Restore.
+//
+// Its definition:
+//
+//	type ReplacedValuesError struct {
+//		LSN       LSN // where the read has ended
+//		CleanedTo LSN // the end of the cleaned part
+//	}
+//
+//	func (e *ReplacedValuesError) Error() string
+type ReplacedValuesError = readopts.ReplacedValuesError
 
 // notePassed takes how many LSNs a response covers, and how many entries those have.
 func (w *warner) notePassed(lsns LSN, entries uint64, part api.CleanedPart) {

@@ -13,7 +13,7 @@ import (
 
 // OpenTransactionError says that a read has ended before the log's tail, because a transaction is
 // still open there. Later entries may be acknowledged already. A read with Linearizable or Follow
-// waits instead. It is a warning, unless the read is Strict.
+// waits instead. With AllowIncomplete it is a warning.
 type OpenTransactionError struct {
 	LSN LSN // where the read has ended
 }
@@ -24,7 +24,7 @@ func (e *OpenTransactionError) Error() string {
 
 // UnconfirmedTailError says that a read has ended at the last uploaded entry of a journal log, because the log's
 // writer did not answer. Later entries may be acknowledged already. A read with Linearizable or MaxLag
-// fails instead, and one with Follow waits. It is a warning, unless the read is Strict.
+// fails instead, and one with Follow waits. With AllowIncomplete it is a warning.
 type UnconfirmedTailError struct {
 	LSN LSN // where the read has ended
 }
@@ -35,27 +35,49 @@ func (e *UnconfirmedTailError) Error() string {
 
 // MissedDeletionsError says that compaction by key has removed tombstones before a reader got to
 // them. A table that was built from the earlier entries may keep deleted keys, and must be rebuilt
-// from Earliest. It is a warning, unless the read has Strict or Restore.
-type MissedDeletionsError struct {
-	LSN       LSN // the reader's position
-	Tombstone LSN // the last one that has expired
-}
-
-func (e *MissedDeletionsError) Error() string {
-	return fmt.Sprintf("the read may have missed deletions: it was at LSN %d, and tombstones up to LSN %d have expired; build the table anew from the earliest entry", e.LSN, e.Tombstone)
-}
+// from Earliest. With AllowIncomplete it is a warning, unless the read has Restore.
+//
+// Its definition:
+//
+//	type MissedDeletionsError struct {
+//		LSN       LSN    // the reader's position
+//		Tombstone LSN    // the last one that has expired
+//		Log       string // the log's name, in a read of a prefix
+//	}
+//
+//	func (e *MissedDeletionsError) Error() string
+type MissedDeletionsError = readopts.MissedDeletionsError
 
 // Strict ends a read with an *OpenTransactionError, an *UnconfirmedTailError, a *MissedDeletionsError or a
-// *ReplacedValuesError where it would otherwise only get a warning. The reader's position stays before the
-// entries that it lacks.
-func Strict() ReadOption { return func(o *readopts.Options) { o.Strict = true } }
+// *ReplacedValuesError if it lacks entries. The reader's position stays before those. It is the default.
+func Strict() ReadOption {
+	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = true, false }
+}
 
-// OnWarning makes Next and NextBatch call f with each warning of a read that is not Strict. Without
+// AllowIncomplete turns the errors of Strict into warnings. It is for a reader that builds no state from the log.
+func AllowIncomplete() ReadOption {
+	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = false, true }
+}
+
+// OnWarning makes Next and NextBatch call f with each warning: see AllowIncomplete. Without
 // it, warnings are in Reader.Warnings, and are logged: see WithLogger.
 func OnWarning(f func(error)) ReadOption { return func(o *readopts.Options) { o.OnWarning = &f } }
 
+// TombstonesFrom returns the second argument of Resume. It is 0, except in a read that began without earlier
+// entries and has not left the cleaned part of a log: that reader holds no value which a tombstone below this LSN deletes.
+func (r *Reader) TombstonesFrom() LSN {
+	x := r.restorer
+	switch {
+	case x == nil:
+		return r.warner.deletions.ToResume(r.pos)
+	case x.loaded:
+		return 0
+	}
+	return x.deletions.ToResume(r.pos)
+}
+
 // Warnings returns human-readable messages that say why the read may lack entries: an open transaction or an
-// unreachable writer has ended it, or compaction has removed them (see Strict). It also describes likely mistakes
+// unreachable writer has ended it, or compaction has removed them (see AllowIncomplete). It also describes likely mistakes
 // in the expression of Where: a field that no entry has had so far, or a number that is compared with a string.
 // Check it before a commit.
 func (r *Reader) Warnings() []string {
@@ -105,6 +127,9 @@ func newWarner(l *Log, p Position, o readopts.Options) warner {
 	if deletions == nil {
 		deletions = &readopts.Deletions{}
 	}
+	if p.tombstonesFrom != 0 {
+		deletions.NeededFrom = p.tombstonesFrom
+	}
 	deletions.Start(p.from)
 	return warner{log: l, options: o, deletions: deletions, callerChecksEnd: o.Deletions != nil}
 }
@@ -137,7 +162,7 @@ func (w *warner) end(at LSN, atTransaction, tailUnconfirmed bool) error {
 // warn passes a warning on, or returns it if the read is strict.
 func (w *warner) warn(kind warningKind, warning error) error {
 	wrongState := w.options.Restore != nil && kind == replacedValues
-	if w.options.Strict || wrongState {
+	if !w.options.AllowIncomplete || wrongState {
 		return warning
 	}
 	if f := w.options.OnWarning; f != nil && *f != nil {

@@ -28,8 +28,8 @@ import (
 //
 // load runs inside Log.Reader, Next or NextBatch, whose ctx bounds it. If load fails, that call returns the error,
 // and the state must not be used until a later load has succeeded. If entries are trimmed and no snapshot includes
-// them, the error is a *TrimmedError, even at Earliest. For tombstones it is a *MissedDeletionsError, even without
-// Strict. A damaged snapshot is an error too. With To, only snapshots up to that LSN count. Positions other than
+// them, the error is a *TrimmedError, even at Earliest. For tombstones it is a *MissedDeletionsError, even with
+// AllowIncomplete. A damaged snapshot is an error too. With To, only snapshots up to that LSN count. Positions other than
 // Earliest and From fail with ErrInvalid, and so do Until, Limit, filters and cursors.
 func Restore(load func(*Snapshot) error) ReadOption {
 	erased := func(s any) error { return load(s.(*Snapshot)) }
@@ -70,7 +70,7 @@ func openRestoring(ctx context.Context, l *Log, p Position, o readopts.Options) 
 	if p.from != api.FromLSN || o.Filters() || o.Request.Until != 0 || o.Request.Limit != 0 {
 		return nil, fmt.Errorf("%w: Restore needs a read of all entries: it starts at Earliest or From, and has no Until, Limit or filter", ErrInvalid)
 	}
-	x := &restorer{log: l, options: o}
+	x := &restorer{log: l, options: o, deletions: readopts.Deletions{NeededFrom: p.tombstonesFrom}}
 	r, err := x.open(ctx, LSN(p.value))
 	if err != nil {
 		x.pin.stop()

@@ -92,7 +92,7 @@ func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 
 // storedReader opens a reader that returns chunks too. It builds no table, so it needs no warnings.
 func (l *Log) storedReader(ctx context.Context, p Position, opts ...ReadOption) (*Reader, error) {
-	return l.Reader(ctx, p, append(opts, readopts.AsStored, OnWarning(func(error) {}))...)
+	return l.Reader(ctx, p, append(opts, readopts.AsStored, AllowIncomplete(), OnWarning(func(error) {}))...)
 }
 
 // Size returns the value's size in bytes.

@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -72,7 +73,7 @@ func TestPrefixReadWarnsOfMissedDeletions(t *testing.T) {
 	inCleaning(t, trashCycle, func(c *cleaning) {
 		t := c.T
 		missed := func(from string) (logs []string) {
-			r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: from})
+			r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: from, AllowIncomplete: true})
 			require.NoError(t, err)
 			defer r.Close()
 			for page := (wpd.PrefixPage{}); !page.CaughtUp; {
@@ -93,6 +94,13 @@ func TestPrefixReadWarnsOfMissedDeletions(t *testing.T) {
 		c.gc()
 		require.Equal(t, []string{"p/table"}, missed(position))
 		require.Empty(t, missed(""))
+
+		_, rebuilt := prefixLSNs(t, c.node.Client(), "")
+		for i := range 3 {
+			l.put("b", fmt.Sprint(i))
+			c.gc()
+			require.Empty(t, missed(rebuilt), "the tombstone had expired before this reader began")
+		}
 
 		l.padding = 100_000
 		l.fill(5)

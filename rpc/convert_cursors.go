@@ -10,7 +10,7 @@ import (
 func CursorTo(c api.Cursor) *logv1.Cursor {
 	return &logv1.Cursor{
 		Name: c.Name, NextLsn: uint64(c.Next), Epoch: c.Epoch, Hold: c.Hold, UpdatedMicros: microsTo(c.Updated), Lag: c.Lag, Trimmed: c.Trimmed,
-		Created: c.Created,
+		Created: c.Created, TombstonesFrom: uint64(c.TombstonesFrom),
 	}
 }
 
@@ -19,6 +19,7 @@ func CursorFrom(m *logv1.Cursor) api.Cursor {
 	return api.Cursor{
 		Name: m.GetName(), Next: fragment.LSN(m.GetNextLsn()), Epoch: m.GetEpoch(), Hold: m.GetHold(),
 		Updated: microsFrom(m.GetUpdatedMicros()), Lag: m.GetLag(), Trimmed: m.GetTrimmed(), Created: m.GetCreated(),
+		TombstonesFrom: fragment.LSN(m.GetTombstonesFrom()),
 	}
 }
 

@@ -70,7 +70,7 @@ func ReadBack(ctx context.Context, log *wpd.Log, name string, l *Ledger) (Conten
 	}
 	l.Tail(name, now, tail)
 	c := Contents{Log: name, First: info.First, Tail: tail}
-	for e, err := range log.Read(ctx, wpd.Earliest, wpd.To(max(tail, info.First))) {
+	for e, err := range log.Read(ctx, wpd.Earliest, wpd.To(max(tail, info.First)), wpd.AllowIncomplete()) {
 		if lost, ok := errors.AsType[*wpd.DataLossError](err); ok {
 			c.Lost = append(c.Lost, Range{lost.From, lost.To})
 			continue

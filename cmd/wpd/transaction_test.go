@@ -46,16 +46,16 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "a", Value: []byte("aborted")}).FirstErr()))
 	w.OK(multi("two")...)
 	files := t.TempDir()
-	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
+	for _, args := range [][]string{{"read", "a", "--strict=false"}, {"read", "a", "--cursor", "once", "--strict=false"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
 		require.Contains(t, w.Said(args...), "LSN 3, before an open transaction")
 	}
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"topic", "read", "a"}} {
-		code, _, said := w.Run(append(args, "--strict")...)
+		code, _, said := w.Run(args...)
 		require.Equal(t, exit.Conflict, code, said)
 	}
 	require.Regexp(t, `\nx +Ongoing .*\n$`, w.OK("transaction", "list", "--log", "a"))
 	require.Empty(t, w.OK("transaction", "list", "--log", "b"))
-	body, next := get("stream/a")
+	body, next := get("stream/a?strict=false")
 	require.Equal(t, "one", body)
 
 	follower := w.Go("read", "a", "--cursor", "c", "--follow")

@@ -25,6 +25,8 @@ type Store struct {
 	mu     sync.Mutex
 	values map[string]string
 	next   wpd.LSN // values has all entries before it
+	// tombstonesFrom lets a first pass go on after an error, although old tombstones have expired.
+	tombstonesFrom wpd.LSN
 }
 
 // Open opens the store in a log that was created with Config.
@@ -86,7 +88,7 @@ func (s *Store) read(ctx context.Context, key string) (string, wpd.LSN, error) {
 }
 
 func (s *Store) catchUp(ctx context.Context) error {
-	reader, err := s.log.Reader(ctx, wpd.From(s.next), wpd.Linearizable(), wpd.Strict())
+	reader, err := s.log.Reader(ctx, wpd.Resume(s.next, s.tombstonesFrom), wpd.Linearizable())
 	if err != nil {
 		return err
 	}
@@ -102,6 +104,7 @@ func (s *Store) catchUp(ctx context.Context) error {
 		}
 		s.apply(entry)
 		s.next = reader.Position()
+		s.tombstonesFrom = reader.TombstonesFrom()
 	}
 }
 

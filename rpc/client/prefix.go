@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -142,7 +143,7 @@ func (st *prefixStream) openAt(ctx context.Context, n *node) error {
 // begin sends the request, and returns the position at which the call starts.
 func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, string, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, prefixread.MetadataValueHeaders, "1")
-	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow}
+	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, Strict: new(!st.r.AllowIncomplete)}
 	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
 		return nil, "", err
@@ -196,6 +197,10 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.Page, erro
 	if m.GetPosition() == "" { // it would mean the earliest entries
 		st.Release()
 		return prefixread.Page{}, protocolErrorf("a page of a prefix has no position")
+	}
+	if missed := m.GetMissedDeletions(); len(missed) > 0 && !st.r.AllowIncomplete { // a node of 0.8.0 is never strict
+		st.Release()
+		return prefixread.Page{}, &readopts.MissedDeletionsError{Log: missed[0]}
 	}
 	page := prefixread.Page{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
 	for _, log := range m.GetLogs() {

@@ -33,10 +33,11 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	if m.GetLargeValues() {
 		open, convert = filter.OpenValues, valuesTo
 	}
-	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
+	check := newTableCheck(stream.Context(), r, m.Strict, m.GetTombstonesFrom())
+	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, check, func(p api.FilterPage) proto.Message {
 		return &logv1.ReadEntriesResponse{
 			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.Incarnation(),
-			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log),
+			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log), TombstonesFrom: check.tombstonesFrom(),
 		}
 	})
 }
@@ -53,7 +54,8 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 		return err
 	}
 	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
-	return x.s.scan(stream, filter.Open, request, func(p api.FilterPage) proto.Message {
+	check := newTableCheck(stream.Context(), r, m.Strict, m.GetTombstonesFrom())
+	return x.s.scan(stream, filter.Open, request, check, func(p api.FilterPage) proto.Message {
 		return &logv1.FilterEntriesResponse{
 			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
 			Counts: &logv1.FilterCounts{
@@ -61,6 +63,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
 			Warnings: p.Warnings, Incarnation: x.s.logs.Incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
+			TombstonesFrom: check.tombstonesFrom(),
 		}
 	})
 }
@@ -99,7 +102,7 @@ type openScan func(context.Context, filter.Logs, api.FilterRequest) (*filter.Sca
 // scan sends one response per page of a scan. The first page has only the position. A later page without matches is
 // sent too, because it moves the client's position past markers and aborted entries. Like a Read stream, scan sends
 // copies, and frees what it has fetched if the client stalls.
-func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, response func(api.FilterPage) proto.Message) error {
+func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, check *tableCheck, response func(api.FilterPage) proto.Message) error {
 	return s.serveRead(stream.Context(), func(ctx context.Context) error {
 		scan, err := open(ctx, s.logs, r)
 		if err != nil {
@@ -110,9 +113,15 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			scan.SetQuota(auth.From(ctx).ReadQuota())
 		}
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
-			err = s.sendPage(stream, response(page), scan.Release)
+			if err := s.sendPage(stream, response(page), scan.Release); err != nil {
+				return err
+			}
+			sent := page
+			page, err = scan.Next(ctx)
 			if err == nil {
-				page, err = scan.Next(ctx)
+				err = check.checkPage(sent.Next, page)
+			} else if err == io.EOF && !page.OpenTransaction { // no cleaning passes an open transaction
+				err = check.checkEnd(ctx, s.logs, r.ReadRequest, sent)
 			}
 			if page.OpenTransaction {
 				reportEarlyEnd(stream, rpc.MetadataOpenTransaction)

@@ -25,7 +25,8 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		convert = entriesTo
 	}
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
-		source, err := x.s.logs.ReadPrefix(ctx, prefixread.Request{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow()})
+		request := prefixread.Request{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
+		source, err := x.s.logs.ReadPrefix(ctx, request)
 		if err != nil {
 			return err
 		}

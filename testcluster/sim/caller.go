@@ -115,7 +115,7 @@ func (c *caller) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for e, err := range log.Read(ctx, wpd.Last(20)) {
+	for e, err := range log.Read(ctx, wpd.Last(20), wpd.AllowIncomplete()) {
 		if _, trimmed := errors.AsType[*wpd.TrimmedError](err); trimmed {
 			return nil
 		}

@@ -221,7 +221,7 @@ func (a *prefixAudit) auditLog(ctx context.Context, client *wpd.Client, id wpd.L
 	a.mu.Unlock()
 	kept := make(map[wpd.LSN]digest)
 	ignore := wpd.OnWarning(func(error) {}) // that tombstones have expired, which does not matter here
-	for e, err := range log.Read(ctx, wpd.From(max(lowest, before.First)), wpd.Linearizable(), wpd.LargeValues(), ignore) {
+	for e, err := range log.Read(ctx, wpd.From(max(lowest, before.First)), wpd.Linearizable(), wpd.LargeValues(), wpd.AllowIncomplete(), ignore) {
 		if err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func (w *world) readAll(ctx context.Context, rnd *rand.Rand, client *wpd.Client,
 		return err
 	}
 	var next wpd.LSN
-	for e, err := range log.Read(ctx, wpd.Earliest) {
+	for e, err := range log.Read(ctx, wpd.Earliest, wpd.AllowIncomplete()) {
 		if err != nil {
 			return fmt.Errorf("%w: %w", errMidway, err)
 		}

@@ -76,7 +76,7 @@ func (d *deployment) readOn(ctx context.Context, client *wpd.Client, next *wpd.L
 	if err != nil {
 		return err
 	}
-	for e, err := range log.Read(ctx, wpd.From(*next), how) {
+	for e, err := range log.Read(ctx, wpd.From(*next), how, wpd.AllowIncomplete()) {
 		if err != nil {
 			return err
 		}

@@ -53,4 +53,7 @@ type Cursor struct {
 	Trimmed bool   // Next lies below the oldest retained LSN, so a reader gets a *TrimmedError
 	// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
 	Created bool
+	// TombstonesFrom is set only in the answer to an open. The cursor's readers hold no value that a tombstone
+	// below this LSN deletes.
+	TombstonesFrom fragment.LSN
 }

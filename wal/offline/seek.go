@@ -12,7 +12,7 @@ import (
 
 // SeekTime returns an LSN from which to read the entries of a log that were appended at t or later. All entries before
 // that LSN are older than t, and some after it may be. It is between the log's First and Stable. SeekTime reads no
-// entries, and skips a cleaned part only as a whole. Errors: the store's.
+// entries. In a cleaned part, it skips only up to the last expired tombstone. Errors: the store's.
 func (b *Bucket) SeekTime(ctx context.Context, l *Log, t time.Time) (fragment.LSN, error) {
 	at := fragment.Micros(t.UnixMicro())
 	for _, p := range slices.Backward(l.allPlaces()) {
@@ -31,7 +31,19 @@ func (b *Bucket) SeekTime(ctx context.Context, l *Log, t time.Time) (fragment.LS
 		}
 		break
 	}
-	return l.First, nil
+	return b.seekCleaned(ctx, l, at)
+}
+
+// seekCleaned is SeekTime for a time that may lie in the cleaned part. A reader after the result needs no expired tombstone.
+func (b *Bucket) seekCleaned(ctx context.Context, l *Log, at fragment.Micros) (fragment.LSN, error) {
+	if l.Base == nil {
+		return l.First, nil
+	}
+	lsn, err := b.baseOf(l).PassDropped(ctx, at)
+	if checked.VerdictOf(err) == checked.Unanswered && !isStale(err) {
+		return 0, fmt.Errorf("find a time in log %s: %w", l.Ref(), err)
+	}
+	return max(lsn, l.First), nil // the read reports a base that is damaged or replaced
 }
 
 // allPlaces returns the places that a log shares as a fork, and then its own.

@@ -40,7 +40,7 @@ func findLastStored(ctx context.Context, log *wpd.Log, producer string, count ui
 			"stop the other writer, then run the command again")
 	}
 	r, err := log.Reader(ctx, wpd.From(info.LastLSN), wpd.To(info.LastLSN+1), wpd.AtLeast(info.LastLSN),
-		wpd.OnWarning(func(error) {})) // this read builds no table
+		wpd.AllowIncomplete(), wpd.OnWarning(func(error) {})) // this read builds no table
 	if err == nil {
 		s.entry, err = r.Next(ctx)
 		err = errors.Join(err, r.Close())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -17,6 +18,8 @@ type Place struct {
 	Kind api.From
 	N    uint64 // the LSN, or the number of entries
 	Time time.Time
+
+	TombstonesFrom wpd.LSN // see wpd.Resume
 }
 
 const (
@@ -29,11 +32,24 @@ const (
 
 // ParsePlace reads the value of --from.
 func ParsePlace(s string, now time.Time) (Place, error) {
-	start, err := syntax.ParseStart(s, now)
+	rest, tombstonesFrom := CutTombstonesFrom(s)
+	start, err := syntax.ParseStart(rest, now)
 	if err != nil {
 		return Place{}, fmt.Errorf("--from is %q; %w", s, err)
 	}
-	return Place{start.From, start.N, start.Time}, nil
+	return Place{start.From, start.N, start.Time, tombstonesFrom}, nil
+}
+
+// CutTombstonesFrom splits an LSN or offset such as 17t500, which an interrupted first read of a compacted log has printed.
+// It returns any other text unchanged.
+func CutTombstonesFrom(s string) (rest string, tombstonesFrom wpd.LSN) {
+	rest, ending, _ := strings.Cut(s, "t")
+	_, errRest := strconv.ParseUint(rest, 10, 64)
+	lsn, errEnding := strconv.ParseUint(ending, 10, 64)
+	if errRest != nil || errEnding != nil {
+		return s, 0
+	}
+	return rest, wpd.LSN(lsn)
 }
 
 // ParseLSNOrTime reads a flag that takes an LSN, written like any other number, or a time that has passed.
@@ -77,7 +93,7 @@ func (p Place) Position() wpd.Position {
 	case PlaceTail:
 		return wpd.Tail
 	case PlaceLSN:
-		return wpd.From(wpd.LSN(p.N))
+		return wpd.Resume(wpd.LSN(p.N), p.TombstonesFrom)
 	case PlaceLast:
 		return wpd.Last(p.N)
 	case PlaceTime:

@@ -127,7 +127,7 @@ func TestCommandsWithoutJournalWriter(t *testing.T) {
 		require.NoError(t, errorOf(w.Append(ctx, []byte("journaled"))))
 		require.NoError(t, w.Close())
 
-		commands := []string{"read a", "read a --count", "topic read a", "log list", "log list -o json", "log show a", "topic show a"}
+		commands := []string{"read a --strict=false", "read a --count --strict=false", "topic read a --strict=false", "log list", "log list -o json", "log show a", "topic show a"}
 		stderrOf := func(command string) string {
 			code, _, stderr := cli.Run(strings.Fields(command)...)
 			require.Zero(t, code, "%s: %s", command, stderr)
@@ -136,16 +136,16 @@ func TestCommandsWithoutJournalWriter(t *testing.T) {
 		for _, command := range commands {
 			require.NotContains(t, stderrOf(command), "warning", command)
 		}
-		require.Contains(t, cli.OK("topic", "read", "a", "--strict"), "journaled")
+		require.Contains(t, cli.OK("topic", "read", "a"), "journaled")
 
 		c.Kill(0, 2)
-		require.NotContains(t, cli.OK("read", "a"), "journaled")
+		require.NotContains(t, cli.OK("read", "a", "--strict=false"), "journaled")
 		for _, command := range commands {
 			require.Regexp(t, "warning: .* acknowledged", stderrOf(command), command)
 		}
 		require.Contains(t, cli.OK("log", "list", "-o", "json"), `"tail_unconfirmed":true`)
-		cli.Fails(exit.Conflict, "read", "a", "--strict")
-		cli.Fails(exit.Conflict, "topic", "read", "a", "--strict")
+		cli.Fails(exit.Conflict, "read", "a")
+		cli.Fails(exit.Conflict, "topic", "read", "a")
 	})
 }
 

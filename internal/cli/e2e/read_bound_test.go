@@ -115,9 +115,9 @@ func TestCleaningOvertakesReads(t *testing.T) {
 		require.EqualValues(t, keys+2, exporter.Report().Tail)
 
 		const warning = "ends in the cleaned part"
-		require.Contains(t, w.Said(clitest.TopicReadArgs("--from 62 --to 64")...), warning)
+		require.Contains(t, w.Said(clitest.TopicReadArgs("--from 62 --to 64 --strict=false")...), warning)
 		for _, from := range []*clitest.World{w, w.Offline()} {
-			require.Contains(t, from.Said("read", "t", "--from", "63", "--to", "65"), warning)
+			require.Contains(t, from.Said("read", "t", "--from", "63", "--to", "65", "--strict=false"), warning)
 			require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "64"))
 			require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "66"))
 		}

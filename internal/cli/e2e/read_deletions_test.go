@@ -24,19 +24,19 @@ func TestExpiredTombstonesAreReported(t *testing.T) {
 		for range 2 {
 			w.OK("gc", "run", "--wait")
 		}
-		require.Contains(t, w.Fails(exit.Conflict, "read", "p", "--cursor", "late", "--strict"), "wpd cursor set p late earliest")
-		require.Contains(t, w.Fails(exit.Conflict, "topic", "tail", "p", "--from", "1", "--strict"), "may have missed deletions")
-		require.Contains(t, w.Said("topic", "read", "p", "--from", "1"), "may have missed deletions")
-		require.Empty(t, w.Said("topic", "read", "p", "--strict"))
-		require.Contains(t, w.Said("read", "p", "--cursor", "late"), "may have missed deletions")
+		for range 2 { // the cursor stays
+			require.Contains(t, w.Fails(exit.Conflict, "read", "p", "--cursor", "late"), "wpd cursor set p late earliest")
+		}
+		require.Contains(t, w.Fails(exit.Conflict, "topic", "tail", "p", "--from", "1"), "may have missed deletions")
+		require.Contains(t, w.Said("topic", "read", "p", "--from", "1", "--strict=false"), "may have missed deletions")
+		require.Empty(t, w.Said("topic", "read", "p"))
+		require.Contains(t, w.Said("read", "p", "--cursor", "late", "--strict=false"), "may have missed deletions")
 		require.Empty(t, w.Said("read", "p", "--cursor", "new"))
 		bucket := w.Offline()
 		for _, from := range []*clitest.World{w, bucket} {
-			require.Contains(t, from.Said("read", "p", "--from", "2"), "may have missed deletions")
+			require.Contains(t, from.Said("read", "p", "--from", "2", "--strict=false"), "may have missed deletions")
 			require.Empty(t, from.Said("read", "p"))
-			from.OK("read", "p", "--strict")
-			code, _, _ := from.Run("read", "p", "--from", "2", "--strict")
-			require.Equal(t, exit.Conflict, code)
+			require.Contains(t, from.Fails(exit.Conflict, "read", "p", "--from", "2"), "strict=false")
 		}
 		require.Contains(t, w.Said("export", "p", "--to", lake), "may have missed deletions")
 		require.NotContains(t, w.Said("export", "p", "--to", t.TempDir()), "missed")
@@ -70,7 +70,7 @@ func TestTombstoneExpiresDuringABucketRead(t *testing.T) {
 				resume := make(chan struct{})
 				reads := make(map[string]*stalledRead)
 				for _, source := range []string{"read t~0", "topic read t", "topic read t -p 0"} {
-					for _, flags := range []string{" --strict", " --strict --limit 65"} {
+					for _, flags := range []string{"", " --limit 65"} {
 						reads[source+flags] = startStalled(w.Offline(), strings.Fields(source+flags), resume)
 					}
 				}
@@ -81,7 +81,7 @@ func TestTombstoneExpiresDuringABucketRead(t *testing.T) {
 				for command, r := range reads {
 					assert.Equal(t, want, <-r.code, "%s: %s", command, &r.stderr)
 				}
-				require.Contains(t, w.Said("read", "t~0", "--from", "2", "--count"), "may have missed deletions", "the tombstone has expired")
+				require.Contains(t, w.Said("read", "t~0", "--from", "2", "--count", "--strict=false"), "may have missed deletions", "the tombstone has expired")
 			})
 		})
 	}

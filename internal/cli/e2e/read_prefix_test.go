@@ -180,7 +180,12 @@ func TestReadPrefixWarnsOfMissedDeletions(t *testing.T) {
 		time.Sleep(time.Minute)
 		put("b=3\n")
 
-		code, stdout, stderr := readPrefix(w, "--from", saidPosition(t, stderr), "-o", "json")
+		position := saidPosition(t, stderr)
+		code, _, stderr := readPrefix(w, "--from", position)
+		require.Equal(t, exit.Conflict, code, stderr)
+		require.Contains(t, stderr, "strict=false")
+
+		code, stdout, stderr := readPrefix(w, "--from", position, "-o", "json", "--strict=false")
 		require.Zero(t, code, stderr)
 		require.Contains(t, stderr, "may have missed deletions in log account/1")
 		require.Contains(t, stdout, `"missed_deletions":["account/1"]`)

@@ -26,10 +26,10 @@ func TestStrictReadsOfTheCleanedPart(t *testing.T) {
 			w.OK("gc", "run", "--wait")
 		}
 		want := func(code int, from *clitest.World, command string) {
-			got, _, said := from.Run(strings.Fields(command + " --strict")...)
+			got, _, said := from.Run(strings.Fields(command)...)
 			require.Equal(t, code, got, "%s %v: %s", command, from.Flags, said)
 		}
-		for since, code := range map[string]int{after[0]: exit.Conflict, after[1]: exit.Conflict, after[3]: exit.Done, "2001-01-01T00:00Z": exit.Done} {
+		for since, code := range map[string]int{after[0]: exit.Conflict, after[1]: exit.Conflict, after[2]: exit.Done, after[3]: exit.Done, "2001-01-01T00:00Z": exit.Done} {
 			want(code, w, "read t --from "+since)
 			want(code, bucket, "read t --from "+since)
 			want(code, w, "topic read t --from "+since)
@@ -53,7 +53,7 @@ func TestOvertakenBucketReadWithoutTombstones(t *testing.T) {
 			w.OK("append", "t", "--key", fmt.Sprint(key), value)
 		}
 		resume := make(chan struct{})
-		r := startStalled(w.Offline(), []string{"read", "t", "--strict"}, resume)
+		r := startStalled(w.Offline(), []string{"read", "t"}, resume)
 		w.OK("append", "t", "--key", "63", clitest.InputFile(t, "moved\n"))
 		w.OK("gc", "run", "--wait")
 		close(resume)
@@ -74,9 +74,9 @@ func TestBucketAndNodeAgreeOnExpiredTombstones(t *testing.T) {
 		for range 2 {
 			w.OK("gc", "run", "--wait")
 		}
-		w.Fails(exit.Conflict, "read", "t", "--from", "2", "--limit", "1", "--strict")
+		w.Fails(exit.Conflict, "read", "t", "--from", "2", "--limit", "1")
 		for _, from := range starts {
-			for _, flags := range []string{"--strict", "--strict --limit 1", "--strict --to 7", "--strict --count", "--limit 1"} {
+			for _, flags := range []string{"", "--limit 1", "--to 7", "--count", "--strict=false --limit 1"} {
 				args := strings.Fields("read t --from " + from + " " + flags)
 				wantCode, want, wantSaid := w.Run(args...)
 				code, got, said := bucket.Run(args...)

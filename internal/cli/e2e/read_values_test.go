@@ -78,6 +78,5 @@ func TestLargeValues(t *testing.T) {
 		require.Equal(t, "last\n", stdout)
 		require.Contains(t, stderr, "the large value at LSN 6 is left out")
 		require.Contains(t, w.Fails(exit.NotFound, "read", "a", "--from", "3"), "--from 7 goes on after the value")
-		w.Fails(exit.NotFound, "read", "a", "--strict")
 	})
 }

@@ -182,7 +182,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
 	{errs.Has[*wpd.OpenTransactionError], Conflict, "--linearizable waits for the transaction; wpd transaction list --open shows it"},
 	{errs.Has[*wpd.UnconfirmedTailError], Conflict, "wpd status says why; --follow waits for the entries"},
-	{errs.Has[*wpd.MissedDeletionsError], Conflict, "--from earliest reads the whole table; a read without --strict goes on"},
+	{errs.Has[*wpd.MissedDeletionsError], Conflict, "--from earliest reads the whole table; --strict=false goes on"},
 	{errs.Has[*wpd.StaleError], Conflict, "try again"},
 	{heldByCursors, Conflict, "cursors keep this hold: wpd cursor list LOG shows them, and wpd cursor set LOG NAME --hold=false ends one"},
 	{errs.Has[*wpd.HeldError], Conflict, "wpd log show lists the holds of a log"},

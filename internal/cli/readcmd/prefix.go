@@ -36,7 +36,6 @@ var notWithPrefix = []struct{ flag, why string }{
 	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
 	{"linearizable", "a read of a prefix always catches up with what was acknowledged when it began"},
 	{"max-lag", "a read of a prefix catches up with what was acknowledged when it began, at any node"},
-	{"strict", "a read of a prefix only warns of expired tombstones, and does not report open transactions"},
 	{"cursor", ownPosition},
 	{"exec", ownPosition},
 	{"batch", ownPosition},

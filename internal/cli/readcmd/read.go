@@ -146,7 +146,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.DurationVar(&c.maxLag, "max-lag", 0, "refuse to read from a node that may lack entries acknowledged longer ago than this; with --follow, warn and wait (0: no limit)")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the entry's key and this text; \t is a tab`)
-	f.BoolVar(&c.strict, "strict", false, strictUsage)
+	f.BoolVar(&c.strict, "strict", true, strictUsage)
 	c.filter.add(cmd)
 	c.cursor.add(cmd)
 	connect.AddFlags(cmd)
@@ -267,4 +267,4 @@ func readBucket(cmd *cobra.Command, url string, s *readrun.Options) error {
 	})
 }
 
-const strictUsage = "fail with exit code 4, instead of warning, if an open transaction or an unreachable writer ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part; a direct read from the bucket only warns of entries that may be in journals"
+const strictUsage = "fail with exit code 4 if an open transaction or an unreachable writer ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part; --strict=false only warns"

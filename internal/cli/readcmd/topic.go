@@ -130,7 +130,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.linearizable, "linearizable", false, "include every record acknowledged to any client before the read started, and wait for open transactions")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the record's key and this text; \t is a tab`)
-	f.BoolVar(&c.strict, "strict", false, strictUsage)
+	f.BoolVar(&c.strict, "strict", true, strictUsage)
 	c.filter.add(cmd)
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", entryformat.ForRead...)
@@ -138,7 +138,8 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 
 // query makes sense of the flags. Offsets are its own matter, and it leaves the rest to wpd read.
 func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Options, q topicio.Query, err error) {
-	offset, notOffset := strconv.ParseUint(c.from, 10, 63)
+	from, tombstonesFrom := cmdline.CutTombstonesFrom(c.from)
+	offset, notOffset := strconv.ParseUint(from, 10, 63)
 	if cmd.Flags().Changed("to") {
 		if notOffset == nil && c.to < offset {
 			return s, q, fmt.Errorf("--to %d lies before --from %d", c.to, offset)
@@ -153,8 +154,8 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 			return s, q, err
 		}
 		q.FromEach = make(map[int]wpd.Position)
-		for p, offset := range offsets {
-			q.FromEach[p] = wpd.From(wpd.LSN(offset + 1))
+		for p, place := range offsets {
+			q.FromEach[p] = place.Position()
 		}
 		c.from = "earliest"
 	}
@@ -166,6 +167,7 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 	if err != nil {
 		return s, q, err
 	}
+	s.From.TombstonesFrom = tombstonesFrom
 	q.From = s.From.Position()
 	q.Since = s.From.Time
 	q.To = s.To
@@ -190,16 +192,17 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 	return s, q, nil
 }
 
-func parsePartitionOffsets(list string) (map[int]uint64, error) {
-	starts := make(map[int]uint64)
+func parsePartitionOffsets(list string) (map[int]cmdline.Place, error) {
+	starts := make(map[int]cmdline.Place)
 	for item := range strings.SplitSeq(list, ",") {
 		left, right, _ := strings.Cut(strings.TrimSpace(item), "=")
 		p, errPartition := strconv.ParseUint(left, 10, 31)
+		right, tombstonesFrom := cmdline.CutTombstonesFrom(right)
 		offset, errOffset := strconv.ParseUint(right, 10, 63)
 		if _, twice := starts[int(p)]; twice || errPartition != nil || errOffset != nil {
 			return nil, fmt.Errorf("--from has %q; want PARTITION=OFFSET, at most once for each partition", item)
 		}
-		starts[int(p)] = offset
+		starts[int(p)] = cmdline.Place{Kind: cmdline.PlaceLSN, N: offset + 1, TombstonesFrom: tombstonesFrom}
 	}
 	return starts, nil
 }

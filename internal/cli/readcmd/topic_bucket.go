@@ -28,7 +28,7 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun
 			return exit.UsageError(cmd, err)
 		}
 	}
-	var offsets map[int]uint64
+	var offsets map[int]cmdline.Place
 	if q.FromEach != nil {
 		if offsets, err = parsePartitionOffsets(c.from); err != nil {
 			return exit.UsageError(cmd, err)
@@ -45,8 +45,8 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun
 		var partitions []readrun.BucketPartition
 		for number, log := range logs {
 			p := readrun.BucketPartition{Number: number, Log: log, From: s.From}
-			if offset, given := offsets[number]; given {
-				p.From = cmdline.Place{Kind: cmdline.PlaceLSN, N: offset + 1}
+			if place, given := offsets[number]; given {
+				p.From = place
 			}
 			if q.Partitions == nil || slices.Contains(q.Partitions, number) {
 				partitions = append(partitions, p)

@@ -3,14 +3,13 @@ package readrun
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // A read that --to or --until ends inside the cleaned part of a log lacks the keys that have a newer
-// value after that end. That is an error if the cleaning came during the read or with --strict, and else a warning.
+// value after that end. That is an error if the cleaning came during the read. Otherwise --strict=false accepts it.
 
 // bounded reports whether --to or --until may have ended the read. A read that has reached its --limit
 // is not taken for a whole table.
@@ -54,8 +53,6 @@ func (o *readOutput) endedInCleanedPart(overtaken bool) error {
 	if err := o.w.Flush(); err != nil {
 		return err
 	}
-	o.failIfStrict(errReplacedValues)
-	o.progress.Clear()
-	_, err := fmt.Fprintln(o.streams.Err, "warning: this read ends in the cleaned part, so it lacks the values that later ones have replaced;", advice)
-	return err
+	o.reportIncomplete(errors.New("this read ends in the cleaned part, so it lacks the values that later ones have replaced; " + advice))
+	return nil
 }

@@ -157,7 +157,10 @@ func (b bucketLog) checkEnd(context.Context) error {
 	return nil
 }
 
-func (b bucketLog) stopped(err error) error { return b.out.stoppedInLog(b.next(), err) }
+func (b bucketLog) stopped(err error) error {
+	b.out.tracked = b.partitions[0].deletions.tracked
+	return b.out.stoppedInLog(b.next(), err)
+}
 
 // bucketTopic is the source of a topic in a bucket.
 type bucketTopic struct{ *bucketSource }
@@ -195,10 +198,10 @@ func (b bucketTopic) checkEnd(context.Context) error {
 
 func (b bucketTopic) stopped(err error) error {
 	said := b.out.done()
-	if b.out.count > 0 { // so the start of every partition is known
+	if b.out.count > 0 && !errors.Is(err, errMissedDeletions) { // with a record, the start of every partition is known
 		var all []topicio.Progress
 		for _, p := range b.partitions {
-			all = append(all, topicio.Progress{Partition: p.Number, Next: cmp.Or(p.passed, p.start)})
+			all = append(all, topicio.Progress{Partition: p.Number, Next: cmp.Or(p.passed, p.start), Deletions: p.deletions.tracked})
 		}
 		said += "; to go on: " + resumeOffsets(all)
 	}

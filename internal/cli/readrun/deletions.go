@@ -66,6 +66,7 @@ func newBucketDeletions(info wpd.LogInfo, from cmdline.Place) bucketDeletions {
 	d := bucketDeletions{info: info}
 	switch from.Kind {
 	case cmdline.PlaceLSN:
+		d.tracked.NeededFrom = from.TombstonesFrom
 	case cmdline.PlaceTime:
 		d.since = from.Time
 		d.byTime = true

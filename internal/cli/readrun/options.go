@@ -51,8 +51,8 @@ func (s *Options) readerOptions(out *readOutput) []wpd.ReadOption {
 	if out.values.copy != nil {
 		opts = append(opts, wpd.LargeValues())
 	}
-	if s.Strict {
-		opts = append(opts, wpd.Strict())
+	if !s.Strict {
+		opts = append(opts, wpd.AllowIncomplete())
 	}
 	if s.CountOnly {
 		opts = append(opts, wpd.CountOnly())

@@ -36,7 +36,7 @@ type readOutput struct {
 	deletions  deletionCheck
 	tracked    readopts.Deletions // by the reader
 	held       bool               // the reader has ended at an open transaction
-	incomplete error              // why a read with --strict fails at its end
+	incomplete error              // why a strict read fails at its end
 	lastNote   func()             // says what comes after the summary; may be nil
 
 	values   largeValues
@@ -200,8 +200,9 @@ func (o *readOutput) done() string {
 
 // resume says how to read on at an LSN.
 func (o *readOutput) resume(at wpd.LSN) string {
+	from := fmt.Sprintf("--from %d%s", at, o.tracked.Ending(at))
 	if o.options.IsTail {
-		command := fmt.Sprintf("wpd read %s --follow --from %d", o.options.Name, at)
+		command := fmt.Sprintf("wpd read %s --follow %s", o.options.Name, from)
 		if o.options.Where != "" {
 			command += " " + output.ShellWords("--where", o.options.Where)
 		}
@@ -210,7 +211,7 @@ func (o *readOutput) resume(at wpd.LSN) string {
 		}
 		return command
 	}
-	return fmt.Sprintf("--from %d", at)
+	return from
 }
 
 // partly keeps an error from saying that nothing was done after entries were printed: a

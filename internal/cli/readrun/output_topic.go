@@ -83,11 +83,11 @@ func (o *readOutput) noteHeld(held []string) {
 	}
 }
 
-// resumeOffsets says how to read on in each partition. Only Partition and Next of each element count.
+// resumeOffsets says how to read on in each partition. Only Partition, Next and Deletions of each element count.
 func resumeOffsets(partitions []topicio.Progress) string {
 	var offsets []string
 	for _, p := range partitions {
-		offsets = append(offsets, fmt.Sprintf("%d=%d", p.Partition, p.Next-1))
+		offsets = append(offsets, fmt.Sprintf("%d=%d%s", p.Partition, p.Next-1, p.Deletions.Ending(p.Next)))
 	}
 	return "--from " + strings.Join(offsets, ",")
 }

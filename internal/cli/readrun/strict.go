@@ -14,17 +14,31 @@ import (
 )
 
 var (
-	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
-	errUnconfirmedTail = exit.WithCode(exit.Conflict, errors.New("this read may lack acknowledged records"))
-	errReplacedValues  = exit.WithCode(exit.Conflict, errors.New("this read may lack keys"))
-	errMissedDeletions = exit.WithCode(exit.Conflict, errors.New("this read may have missed deletions"))
+	errCutShort        = errors.New("an open transaction has ended the read early")
+	errUnconfirmedTail = errors.New("this read may lack acknowledged records")
+	errMissedDeletions = errors.New("this read may have missed deletions")
 )
+
+// refuseIncomplete returns the error of a strict read that lacks entries.
+func refuseIncomplete(why error) error {
+	return exit.Advise(exit.WithCode(exit.Conflict, why), "--strict=false accepts an incomplete read")
+}
 
 // failIfStrict is for what the command finds out by itself. A strict wpd.Reader fails at once.
 func (o *readOutput) failIfStrict(err error) {
 	if o.options.Strict {
-		o.incomplete = err
+		o.incomplete = refuseIncomplete(err)
 	}
+}
+
+// reportIncomplete makes a strict read fail at its end, and warns in any other.
+func (o *readOutput) reportIncomplete(why error) {
+	if o.options.Strict {
+		o.incomplete = refuseIncomplete(why)
+		return
+	}
+	o.progress.Clear()
+	fmt.Fprintln(o.streams.Err, "warning:", why)
 }
 
 // readerWarns is for wpd.OnWarning.
@@ -55,10 +69,8 @@ func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd
 }
 
 func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
-	o.progress.Clear()
-	fmt.Fprintf(o.streams.Err, "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
-		errMissedDeletions, tombstone)
-	o.failIfStrict(errMissedDeletions)
+	o.reportIncomplete(fmt.Errorf("%w: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age",
+		errMissedDeletions, tombstone))
 }
 
 // warnOfUnconfirmedTails warns if the read has ended at the last uploaded record of a partition.
@@ -77,17 +89,18 @@ func (t *nodeTopic) warnOfUnconfirmedTails() {
 		which += fmt.Sprintf(" and %d more", len(partitions)-1)
 	}
 	fmt.Fprintf(t.out.streams.Err, "warning: %v that are only in journals: no writer answers for %s; wpd status says why\n", errUnconfirmedTail, which)
-	t.out.failIfStrict(errUnconfirmedTail)
+	if !t.out.options.Follow { // a follower gets them later
+		t.out.failIfStrict(errUnconfirmedTail)
+	}
 }
 
 // missedInPartition reports expired tombstones in a topic. An error ends the read.
 func (o *readOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
 	err := fmt.Errorf("%w: %v", errMissedDeletions, topicio.InPartition(partition, expiredInPartition(tombstone)))
 	if o.options.Strict {
-		return err
+		return refuseIncomplete(err)
 	}
-	o.progress.Clear()
-	fmt.Fprintln(o.streams.Err, "warning:", err)
+	o.reportIncomplete(err)
 	return nil
 }
 

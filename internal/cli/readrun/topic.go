@@ -132,8 +132,7 @@ func (t *nodeTopic) noteDeletions(ctx context.Context) {
 		return topicio.InPartition(p.Partition, err)
 	})
 	if err != nil {
-		fmt.Fprintf(t.out.streams.Err, "warning: this read may have missed deletions: %v\n", err)
-		t.out.failIfStrict(errMissedDeletions)
+		t.out.reportIncomplete(fmt.Errorf("%w: %v", errMissedDeletions, err))
 	}
 }
 
@@ -154,7 +153,8 @@ func (t *nodeTopic) checkEnd(context.Context) error {
 func (t *nodeTopic) stopped(err error) error {
 	said := t.out.done()
 	// Offsets can't replace a start that has not come yet, and stand for other records after a restore.
-	if !errors.Is(err, wpd.ErrNotFound) && !t.out.options.From.Time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err) {
+	offsetsHold := !errors.Is(err, wpd.ErrNotFound) && !t.out.options.From.Time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err)
+	if offsetsHold && !errors.Is(err, errMissedDeletions) {
 		said += "; to go on: " + resumeOffsets(t.reader.Progress())
 	}
 	fmt.Fprintln(t.out.streams.Err, said)

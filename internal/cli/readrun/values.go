@@ -39,7 +39,7 @@ func (v *largeValues) describe(lsn wpd.LSN) string {
 // startsAtWhatIsLeft reports whether the user has asked for no entry that is trimmed. Retention
 // cuts through values as a matter of course, and that must not fail each such read.
 func (s *Options) startsAtWhatIsLeft() bool {
-	return !s.Strict && s.From.Kind != cmdline.PlaceLSN && s.From.Kind != cmdline.PlaceTail
+	return s.From.Kind != cmdline.PlaceLSN && s.From.Kind != cmdline.PlaceTail
 }
 
 // takeValuesFrom makes the read stream large values through a node.

@@ -72,16 +72,16 @@ func wantWarning(t *testing.T, c *kafkatest.Cluster, want error, from wpd.Positi
 					return r.Warnings(), err
 				}
 				var told error
-				_, err := read(wpd.OnWarning(func(err error) { told = err }))
+				_, err := read(wpd.AllowIncomplete(), wpd.OnWarning(func(err error) { told = err }))
 				require.Equal(t, io.EOF, err)
 				require.Equal(t, want, told)
 				if want == nil {
 					continue
 				}
-				warnings, err := read()
+				warnings, err := read(wpd.AllowIncomplete())
 				require.Equal(t, io.EOF, err)
 				require.Equal(t, []string{want.Error()}, warnings)
-				_, err = read(wpd.Strict())
+				_, err = read()
 				require.Equal(t, want, err)
 			}
 		}
@@ -128,7 +128,7 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 		for _, from := range []wpd.Position{wpd.Earliest, wpd.From(1), wpd.From(4), wpd.Last(2)} {
 			wantWarning(t, c, nil, from)
 		}
-		cursor, err := log.CursorReader(t.Context(), "c", wpd.From(3), wpd.Strict(), wpd.Where("true"))
+		cursor, err := log.CursorReader(t.Context(), "c", wpd.From(3), wpd.Where("true"))
 		require.NoError(t, err)
 		defer cursor.Close()
 		require.Equal(t, missed, readToEnd(t, cursor.Reader))
@@ -158,7 +158,7 @@ func TestWarningOfMissedDeletionsAtTheTrimPoint(t *testing.T) {
 			dialled, err := c.Dial("reader", i).Log(t.Context(), "t")
 			require.NoError(t, err)
 			for name, want := range map[string]error{"old": missed, c.Node(i).Name: io.EOF} {
-				cursor, err := dialled.CursorReader(t.Context(), name, wpd.Earliest, wpd.Strict())
+				cursor, err := dialled.CursorReader(t.Context(), name, wpd.Earliest)
 				require.NoError(t, err)
 				require.Equal(t, want, readToEnd(t, cursor.Reader), name)
 				require.NoError(t, cursor.Close())
@@ -179,7 +179,7 @@ func TestWarningOfMissedDeletionsSinceATime(t *testing.T) {
 		expireTombstones(t, c.Client(), log, 3)
 		wantWarning(t, c, &wpd.MissedDeletionsError{LSN: 2, Tombstone: 3}, after[0])
 		wantWarning(t, c, &wpd.MissedDeletionsError{LSN: 3, Tombstone: 3}, after[1])
-		for _, from := range []wpd.Position{after[3], after[4], wpd.At(time.Unix(1, 0))} {
+		for _, from := range []wpd.Position{after[2], after[3], after[4], wpd.At(time.Unix(1, 0))} {
 			wantWarning(t, c, nil, from)
 		}
 	})
@@ -216,7 +216,7 @@ func TestWarningOfOvertakenReader(t *testing.T) {
 		log, err := n.Client().Create(ctx, "t", wpd.LogConfig{Compaction: forgetful})
 		require.NoError(t, err)
 		begin := func() *wpd.Reader {
-			r, err := log.Reader(ctx, wpd.Earliest)
+			r, err := log.Reader(ctx, wpd.Earliest, wpd.AllowIncomplete())
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, r.Close()) })
 			_, err = r.Next(ctx)
@@ -234,7 +234,7 @@ func TestWarningOfOvertakenReader(t *testing.T) {
 		require.Equal(t, io.EOF, readToEnd(t, lacksA))
 		require.Empty(t, lacksA.Warnings())
 
-		bounded, err := log.CursorReader(ctx, "c", wpd.Earliest, wpd.To(7), wpd.Strict())
+		bounded, err := log.CursorReader(ctx, "c", wpd.Earliest, wpd.To(7))
 		require.NoError(t, err)
 		defer bounded.Close()
 		put(t, log, "b", "f=1")

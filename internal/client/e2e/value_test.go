@@ -167,7 +167,7 @@ func TestReadersOfLargeValues(t *testing.T) {
 			}
 		}
 		var warning error
-		require.Empty(t, l.seen(wpd.Last(1), wpd.OnWarning(func(err error) { warning = err })))
+		require.Empty(t, l.seen(wpd.Last(1), wpd.AllowIncomplete(), wpd.OnWarning(func(err error) { warning = err })))
 		require.ErrorContains(t, warning, "fewer entries than Last asked for")
 
 		require.Equal(t, "800", l.seen(wpd.Earliest, wpd.LargeValues(), wpd.Where(`size > 300 && headers["name"] == "outer"`)))

@@ -1,11 +1,15 @@
 package readopts
 
 import (
+	"fmt"
 	"math"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+// HoldsNothing is the NeededFrom of a reader that has no entry yet.
+const HoldsNothing fragment.LSN = math.MaxUint64
 
 // Deletions follows one read of a log, and notices tombstones that expire before it gets to them.
 // The zero value is for a reader that resumes, and so may hold any earlier value.
@@ -24,8 +28,26 @@ type Deletions struct {
 // Start takes the kind of position at which the read starts.
 func (d *Deletions) Start(from api.From) {
 	if from == api.FromEarliest || from == api.FromLast {
-		d.NeededFrom = math.MaxUint64
+		d.NeededFrom = HoldsNothing
 	}
+}
+
+// ToResume returns the NeededFrom for a read that resumes at an LSN, or 0 if the LSN says enough.
+func (d *Deletions) ToResume(at fragment.LSN) fragment.LSN {
+	if d.NeededFrom <= at || at <= 1 {
+		return 0
+	}
+	return d.NeededFrom
+}
+
+// Ending returns ToResume as the ending of an LSN or offset in a text, such as t500. It is empty for a reader
+// without entries, which can repeat its start.
+func (d *Deletions) Ending(at fragment.LSN) string {
+	needed := d.ToResume(at)
+	if needed == 0 || needed == HoldsNothing {
+		return ""
+	}
+	return fmt.Sprintf("t%d", needed)
 }
 
 // Observe takes the origin of the entries from an LSN on, and reports whether Missed has risen.

@@ -17,12 +17,14 @@ type MissedDeletionsError struct {
 }
 
 func (e *MissedDeletionsError) Error() string {
-	where := ""
+	text := "the read may have missed deletions"
 	if e.Log != "" {
-		where = " in log " + e.Log
+		text += " in log " + e.Log
 	}
-	return fmt.Sprintf("the read may have missed deletions%s: it was at LSN %d, and tombstones up to LSN %d have expired; "+
-		"build the table anew from the earliest entry, %s", where, e.LSN, e.Tombstone, acceptLess)
+	if e.Tombstone != 0 { // a node of 0.8.0 names only the log of a prefix
+		text += fmt.Sprintf(": it was at LSN %d, and tombstones up to LSN %d have expired", e.LSN, e.Tombstone)
+	}
+	return text + "; build the table anew from the earliest entry, " + acceptLess
 }
 
 // ReplacedValuesError says that a read has ended inside the cleaned part of a log, after a removed entry.

@@ -13,8 +13,10 @@ type Options struct {
 	Where     string
 	CountOnly bool
 	SkipLost  bool
-	Strict    bool
 	OnWarning *func(error) // a pointer keeps the options comparable
+
+	// At most one of these is set. A read with neither is strict too.
+	Strict, AllowIncomplete bool
 
 	OnCaughtUp *func(fragment.LSN)
 	Restore    *func(snapshot any) error // takes a *wpd.Snapshot

@@ -62,6 +62,7 @@ func union(all []fsm.Range) fsm.Ranges {
 type baseAttributes struct {
 	Lost    [][2]fragment.LSN `json:"lost,omitempty"`
 	Earlier *earlierBase      `json:"earlier,omitempty"`
+	Ends    []baseEnd         `json:"ends,omitempty"` // of the bases before Earlier, oldest first
 }
 
 // BaseAttributes returns the attributes of a base that lacks lost entries in some ranges; "" if there are none.

@@ -135,6 +135,7 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 			return &api.BusyError{What: "the console has too many large requests in progress", RetryAfter: time.Second}
 		}
 		defer close(received)
+		defer allowIncomplete(m)
 		return readBody(w, r, bodyBytesMax, func(body []byte) error { return protojson.Unmarshal(body, m) })
 	}
 	if methods[method] == streaming {
@@ -153,6 +154,16 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 		return
 	}
 	writeJSON(w, http.StatusOK, body)
+}
+
+// allowIncomplete keeps a request for entries from being strict. The console shows any range of a log, and builds no table.
+func allowIncomplete(m proto.Message) {
+	switch m := m.(type) {
+	case *logv1.ReadEntriesRequest:
+		m.Strict = new(false)
+	case *logv1.FilterEntriesRequest:
+		m.Strict = new(false)
+	}
 }
 
 // serveStream answers with a line of JSON for each response, {} as a heartbeat, and a last line

@@ -124,7 +124,7 @@ func TestIfMatchAfterMarkersAndValues(t *testing.T) {
 		for _, outcome := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
 			require.NoError(t, producer.BeginTransaction())
 			require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "a"}).FirstErr())
-			a.want(412, "POST", "stream/a", "x", "If-Match", a.header(nextOffset, 200, "GET", path, ""))
+			a.want(412, "POST", "stream/a", "x", "If-Match", a.header(nextOffset, 200, "GET", path+"?strict=false", ""))
 			require.NoError(t, producer.EndTransaction(t.Context(), outcome))
 			for open := true; open && t.Context().Err() == nil; {
 				_, h := a.want(200, "HEAD", "stream/a", "")

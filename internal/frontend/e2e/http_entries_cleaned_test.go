@@ -37,7 +37,7 @@ func TestCompactedLog(t *testing.T) {
 
 	a.want(200, "POST", "entries/t", numbered(10, 12))
 	for query, want := range map[string]string{
-		"": "2 5 7 9 10 11 12", "from=3&to=5": "", "to=7": "2 5", "from=-2": "11 12", "from=-5": "7 9 10 11 12", "from=-6&limit=1": "5",
+		"": "2 5 7 9 10 11 12", "from=3&to=5&strict=false": "", "to=7&strict=false": "2 5", "from=-2": "11 12", "from=-5": "7 9 10 11 12", "from=-6&limit=1": "5",
 		"follow&limit=2": "2 5", "where=lsn>2&limit=2": "5 7", "from=tail&limit=1": "",
 	} {
 		text, _ := a.want(200, "GET", "entries/t?"+query, "")

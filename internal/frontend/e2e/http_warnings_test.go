@@ -36,26 +36,26 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	a.want(200, "POST", "entries/t", `{"key":"c","data":3}`+"\n"+`{"key":"a","tombstone":true}`+"\n"+`{"key":"d","data":4}`)
 	a.clean(1)
 	a.clean(1)
-	_, h = a.want(200, "GET", "entries/t?limit=1&strict", "")
+	_, h = a.want(200, "GET", "entries/t?limit=1", "")
 	secondPage := h.Get("Stream-Next-Offset")
 	for _, path := range []string{"entries/t?from=", "stream/t?offset="} {
-		_, h := a.want(200, "GET", path+late, "")
+		_, h := a.want(200, "GET", path+late+"&strict=false", "")
 		require.Equal(t, "4", h.Get("Log-Missed-Deletions"))
-		a.says(410, "GET", path+late+"&strict", "", "missed deletions")
-		a.want(200, "GET", path+secondPage+"&strict", "")
+		a.says(410, "GET", path+late, "", "strict=false")
+		a.want(200, "GET", path+secondPage, "")
 	}
-	require.Contains(t, a.firstControl("stream/t?offset="+late), `"missedDeletions":4`)
+	require.Contains(t, a.firstControl("stream/t?strict=false&offset="+late), `"missedDeletions":4`)
 	require.NotContains(t, a.firstControl("stream/t?offset=-1"), "missedDeletions")
 
 	a.want(200, "POST", "entries/t", `{"key":"b","tombstone":true}`+"\n"+`{"key":"e","data":5}`)
 	a.clean(1)
 	a.clean(1)
-	a.want(410, "GET", "entries/t?strict&from="+secondPage, "")
+	a.want(410, "GET", "entries/t?from="+secondPage, "")
 
 	require.NoError(t, log.Trim(t.Context(), 3))
 	for path, earliest := range map[string]string{"entries/t?from=": "earliest", "stream/t?offset=": "-1"} {
-		a.says(410, "GET", path+late+"&strict", "", "missed deletions")
-		a.want(200, "GET", path+earliest+"&strict", "")
+		a.says(410, "GET", path+late, "", "missed deletions")
+		a.want(200, "GET", path+earliest, "")
 	}
 }
 
@@ -68,12 +68,12 @@ func TestStrictReadsOfTheCleanedPart(t *testing.T) {
 	since := time.Now().UTC().Format(time.RFC3339Nano)
 	a.want(200, "POST", "entries/t", `{"key":"a","tombstone":true}`+"\n"+`{"key":"c","data":3}`)
 	a.clean(1)
-	a.says(409, "GET", "entries/t?strict&to=2", "", "in the cleaned part")
-	for _, query := range []string{"to=2", "strict&to=5", "strict&from=2&to=3", "strict&limit=1"} {
+	a.says(409, "GET", "entries/t?to=2", "", "in the cleaned part")
+	for _, query := range []string{"strict=false&to=2", "to=5", "from=2&to=3", "limit=1"} {
 		a.want(200, "GET", "entries/t?"+query, "")
 	}
 	a.clean(1)
-	a.want(410, "GET", "entries/t?strict&from="+since, "")
+	a.want(410, "GET", "entries/t?from="+since, "")
 }
 
 func TestWarningAfterTheHeaders(t *testing.T) {
@@ -81,7 +81,7 @@ func TestWarningAfterTheHeaders(t *testing.T) {
 	l.a.want(200, "POST", "entries/a", `{"data":"`+strings.Repeat("x", 300<<10)+`"}`)
 	l.a.want(200, "POST", "entries/a", numbered(2, 3))
 	do := l.serve(t, 64<<20)
-	for query, status := range map[string]string{"": "409", "follow": "409", "strict": "410"} {
+	for query, status := range map[string]string{"strict=false": "409", "strict=false&follow": "409", "": "410", "strict": "410"} {
 		_, text, err := do("GET", query, "")
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 		require.Contains(t, text[len(text)-100:], `"status":`+status+`,"next_lsn":2}`)
@@ -91,22 +91,24 @@ func TestWarningAfterTheHeaders(t *testing.T) {
 func TestWarningOfOpenTransaction(t *testing.T) {
 	a := newLinesAPI(t, node.Config{Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
 	a.want(200, "POST", "entries/a", numbered(1, 2))
-	a.want(200, "GET", "entries/a?strict", "")
+	a.want(200, "GET", "entries/a", "")
 	producer, err := kgo.NewClient(kgo.SeedBrokers(a.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour))
 	require.NoError(t, err)
 	defer producer.Close()
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "a"}).FirstErr())
-	for path, want := range map[string]string{"entries/a": "3", "stream/a": "3", "entries/a?limit=3": "3", "entries/a?limit=2": "", "entries/a?to=3": ""} {
+	for path, want := range map[string]string{
+		"entries/a?strict=false": "3", "stream/a?strict=false": "3", "entries/a?limit=3&strict=false": "3", "entries/a?limit=2": "", "entries/a?to=3": "",
+	} {
 		_, h := a.want(200, "GET", path, "")
 		require.Equal(t, want, h.Get("Log-Open-Transaction"), path)
 	}
 	_, h := a.want(200, "HEAD", "stream/a", "")
 	require.Equal(t, "3", h.Get("Log-Open-Transaction"))
 	require.Contains(t, a.firstControl("stream/a?offset=-1"), `"openTransaction":3`)
-	a.want(409, "GET", "stream/a?strict", "")
-	a.want(409, "GET", "entries/a?strict&from=3", "")
-	body, err := io.ReadAll(a.open(200, "GET", "entries/a?strict", "").Body)
+	a.want(409, "GET", "stream/a", "")
+	a.want(409, "GET", "entries/a?from=3", "")
+	body, err := io.ReadAll(a.open(200, "GET", "entries/a", "").Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	require.Contains(t, string(body), `"status":409,"next_lsn":3`)
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -63,7 +62,8 @@ func (e *entriesRead) checkDeletions(at fragment.LSN, part api.CleanedPart) erro
 		return err
 	}
 	if missed := e.warner.deletions.Missed; missed != 0 && !warned && e.headersSent {
-		return conflict("%v, or read on without them", &wpd.MissedDeletionsError{LSN: at, Tombstone: missed})
+		return conflict("the read may have missed deletions: tombstones up to LSN %d have expired during it; "+
+			"build the table anew from the earliest entry, or read on from LSN %d without them", missed, at)
 	}
 	return nil
 }

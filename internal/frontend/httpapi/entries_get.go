@@ -80,7 +80,7 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 	if q.follow, err = parseSwitch(query, "follow"); err != nil {
 		return q, err
 	}
-	if q.warner.strict, err = parseSwitch(query, "strict"); err != nil {
+	if q.warner.strict, err = parseStrict(query); err != nil {
 		return q, err
 	}
 	if q.largeValues, err = parseSwitch(query, "large_values"); err != nil {
@@ -424,11 +424,16 @@ func (e *entriesRead) fail(r *http.Request, out *linesWriter, err error) {
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 		next = trimmed.First
 	}
+	var offset string // only where an LSN does not say enough
+	if e.warner.deletions.Ending(next) != "" {
+		offset = e.warner.offset(e.st, next)
+	}
 	_ = jsonlines.NewEncoder(&e.lines).Encode(struct { // strings and numbers always encode
 		Error  string       `json:"error"`
 		Status int          `json:"status"`
 		Next   fragment.LSN `json:"next_lsn"`
-	}{text, code, next})
+		Offset string       `json:"next_offset,omitempty"`
+	}{text, code, next, offset})
 	_ = out.write(e.lines.Bytes(), false) // fails only if the client has left
 	pacerOf(r.Context()).breakOff()
 }

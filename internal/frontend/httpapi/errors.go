@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -50,7 +51,7 @@ func StatusOf(err error) int {
 	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return http.StatusServiceUnavailable
-	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err):
+	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err), errs.Has[*readopts.MissedDeletionsError](err):
 		return http.StatusGone
 	case errors.Is(err, api.ErrNotFound):
 		return http.StatusNotFound

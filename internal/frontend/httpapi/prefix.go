@@ -35,13 +35,18 @@ type prefixRequest struct {
 }
 
 func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, err error) {
-	query, err := parseParameters(rawQuery, "prefix", "from", "follow", "live")
+	query, err := parseParameters(rawQuery, "prefix", "from", "follow", "live", "strict")
 	if err != nil {
 		return q, err
 	}
 	if q.Follow, err = parseSwitch(query, "follow"); err != nil {
 		return q, err
 	}
+	strict, err := parseStrict(query)
+	if err != nil {
+		return q, err
+	}
+	q.AllowIncomplete = !strict
 	q.Prefix = query.Get("prefix")
 	q.events = query.Has("live")
 	switch {

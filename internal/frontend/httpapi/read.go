@@ -41,7 +41,7 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 		return q, err
 	}
 	q.warner = &warner{}
-	if q.warner.strict, err = parseSwitch(query, "strict"); err != nil {
+	if q.warner.strict, err = parseStrict(query); err != nil {
 		return q, err
 	}
 	q.live = query.Get("live")

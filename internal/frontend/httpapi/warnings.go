@@ -3,19 +3,17 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"net/http"
 	"net/url"
 	"strconv"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// warner tells a client that its read lacks entries: in headers or, if it is strict, with an error.
+// warner tells a client that its read lacks entries: with an error or, with strict=false, in headers.
 type warner struct {
 	strict    bool
 	deletions readopts.Deletions
@@ -30,13 +28,21 @@ func parseSwitch(query url.Values, name string) (bool, error) {
 	return on, nil
 }
 
+// parseStrict reads the parameter strict, which is true unless a client turns it off.
+func parseStrict(query url.Values) (bool, error) {
+	if !query.Has("strict") {
+		return true, nil
+	}
+	return parseSwitch(query, "strict")
+}
+
 // checkDeletions is called before a response takes the entries from an LSN on.
 func (w *warner) checkDeletions(at fragment.LSN, part api.CleanedPart) error {
 	w.deletions.Observe(at, part)
 	if !w.strict || w.deletions.Missed == 0 {
 		return nil
 	}
-	return Errorf(http.StatusGone, "%v", &wpd.MissedDeletionsError{LSN: at, Tombstone: w.deletions.Missed})
+	return &readopts.MissedDeletionsError{LSN: at, Tombstone: w.deletions.Missed}
 }
 
 // heldAt reports whether an open transaction holds back a reader that has got to an LSN.
@@ -45,7 +51,7 @@ func heldAt(next fragment.LSN, state streams.Result) bool {
 }
 
 func errOpenTransaction(state streams.Result) error {
-	return conflict("an open transaction holds back the entries from LSN %d on: try again when it has ended, or follow the log", state.Tail)
+	return conflict("an open transaction holds back the entries from LSN %d on: try again when it has ended, follow the log, or accept that with strict=false", state.Tail)
 }
 
 // setHeaders warns the client of a response.
@@ -72,9 +78,8 @@ func (w *warner) controlFields(held bool, state streams.Result) (fields string) 
 // offset is stream.offset for this read. While a read from the start is in the cleaned part, its
 // offsets say which tombstones it needs. Otherwise each further page would look like a late reader.
 func (w *warner) offset(st stream, next fragment.LSN) string {
-	needed := w.deletions.NeededFrom
-	if st.Level < streams.LevelTombstones || needed <= next || needed == math.MaxUint64 {
+	if st.Level < streams.LevelTombstones {
 		return st.offset(next)
 	}
-	return fmt.Sprintf("%st%d", st.offset(next), needed)
+	return st.offset(next) + w.deletions.Ending(next)
 }

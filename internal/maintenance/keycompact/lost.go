@@ -42,6 +42,9 @@ func (v *visit) baseAttributes() string {
 		if m.Require(fsm.LevelAcceptedLoss) == nil {
 			attributes = lost.WithEarlierBase(attributes, v.log.Base)
 		}
+		if earlier, ok := m.Log(v.log.Base.ID()); ok {
+			attributes = lost.WithEarlierEnds(attributes, earlier.Config.Attributes)
+		}
 	})
 	return attributes
 }

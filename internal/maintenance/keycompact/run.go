@@ -118,12 +118,13 @@ func (v *visit) encode(ctx context.Context, id fragment.LogID, end fragment.LSN,
 	t := &tombstones{expired: v.expired, dropped: v.base().Dropped}
 	if old := v.log.Base; old != nil {
 		t.old = append(v.old.Marks, base.Mark{To: old.To, Time: old.Time})
+		t.droppedBy = v.old.DroppedBy(old)
 	}
 	w := base.NewWriter(id, v.log.Start(), store)
 	passed := len(v.losses.passed)
 	var last fragment.LSN
 	err := v.scan(ctx, end, replaced, func(e *entry) error {
-		if e.Tombstone() && !t.keep(e.lsn, e.lsn == end-1) {
+		if e.Tombstone() && !t.keep(e.lsn, e.time, e.lsn == end-1) {
 			return nil
 		}
 		last = e.lsn
@@ -136,7 +137,7 @@ func (v *visit) encode(ctx context.Context, id fragment.LogID, end fragment.LSN,
 	if err != nil {
 		return fragment.Base{}, nil, err
 	}
-	b, err := w.Finish(t.marks)
+	b, err := w.Finish(t.allMarks())
 	return b, t, err
 }
 
@@ -180,15 +181,26 @@ type tombstones struct {
 	expired func(fragment.Micros) bool
 	old     []base.Mark // they cover the old base
 
-	marks   []base.Mark
-	any     bool // a tombstone stays that a later run may drop
-	oldest  fragment.Micros
-	dropped fragment.LSN
+	marks  []base.Mark
+	any    bool // a tombstone stays that a later run may drop
+	oldest fragment.Micros
+
+	dropped   fragment.LSN
+	droppedBy fragment.Micros // that tombstone was not appended later
+}
+
+// allMarks returns the marks of the new base. The first tells the time of the last dropped tombstone.
+func (t *tombstones) allMarks() []base.Mark {
+	first := base.Mark{To: t.dropped + 1, Time: t.droppedBy}
+	if t.dropped == 0 || len(t.marks) > 0 && t.marks[0].To <= first.To {
+		return t.marks
+	}
+	return append([]base.Mark{first}, t.marks...)
 }
 
 // keep reports whether a tombstone stays. The base's last entry always does, so that every reader
 // gets an entry at the end of a log.
-func (t *tombstones) keep(lsn fragment.LSN, last bool) bool {
+func (t *tombstones) keep(lsn fragment.LSN, appended fragment.Micros, last bool) bool {
 	for len(t.old) > 0 && t.old[0].To <= lsn {
 		t.old = t.old[1:]
 	}
@@ -196,6 +208,9 @@ func (t *tombstones) keep(lsn fragment.LSN, last bool) bool {
 		m := t.old[0]
 		if t.expired(m.Time) && !last {
 			t.dropped = max(t.dropped, lsn)
+			if t.dropped == lsn {
+				t.droppedBy = appended
+			}
 			return false
 		}
 		if n := len(t.marks); n == 0 || t.marks[n-1] != m {

@@ -213,7 +213,7 @@ func TestMergedMarksNeverMakeTombstonesOlder(t *testing.T) {
 		x.old = append(x.old, base.Mark{To: fragment.LSN(i + 1), Time: fragment.Micros(i)})
 	}
 	for lsn := fragment.LSN(1); lsn <= n; lsn++ {
-		require.True(t, x.keep(lsn, false))
+		require.True(t, x.keep(lsn, 0, false))
 	}
 	require.Len(t, x.marks, marksMax)
 	for lsn := fragment.LSN(1); lsn <= n; lsn++ {

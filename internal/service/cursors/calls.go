@@ -108,42 +108,44 @@ func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name strin
 		return api.Cursor{}, err
 	}
 	if !rpc.Forwarded(ctx) { // start may be trimmed, which must not matter to a cursor that exists
-		c, err := s.open(ctx, key{log, name}, 0)
+		c, err := s.open(ctx, key{log, name}, place{})
 		if !errors.Is(err, api.ErrNotFound) || start == api.CursorStays {
 			auditReader(ctx, c)
 			return c, err
 		}
 	}
-	lsn, err := s.resolve(ctx, log, start)
+	p, err := s.locate(ctx, log, start)
 	if err != nil {
 		return api.Cursor{}, err
 	}
-	c, err := s.open(ctx, key{log, name}, lsn)
+	c, err := s.open(ctx, key{log, name}, p)
 	auditReader(ctx, c)
 	return c, err
 }
 
-func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Cursor, error) {
+func (s *Service) open(ctx context.Context, k key, start place) (api.Cursor, error) {
 	return onCursor(ctx, s, k.name, operation[api.Cursor]{
-		log: k.log, creates: start != 0, repeatable: true,
+		log: k.log, creates: start.next != 0, repeatable: true,
 		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
-			return at.OpenCursor(ctx, k.log, k.name, atLSN(start))
+			return at.OpenCursor(ctx, k.log, k.name, start.start())
 		},
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
 			return shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
-				r, err := s.find(t, k, start != 0)
+				r, err := s.find(t, k, start.next != 0)
 				if err != nil {
 					return api.Cursor{}, err
 				}
 				created := r.next == 0
 				if created {
-					r.next, r.updated = start, now()
+					s.put(&r, start)
 				}
+				tombstonesFrom := s.beginRead(&r)
 				t.epoch++
 				r.epoch = t.epoch
 				t.change(r)
 				c := r.public()
 				c.Created = created
+				c.TombstonesFrom = tombstonesFrom
 				return c, nil
 			})
 		},
@@ -181,7 +183,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 				case r.epoch != epoch:
 					return api.Cursor{}, &api.FencedError{What: "cursor epoch", Have: epoch, Want: r.epoch}
 				case next > r.next:
-					r.next, r.updated = next, now()
+					r.advance(next)
 					t.change(r)
 				}
 				return r.public(), nil
@@ -195,21 +197,23 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 	if err := s.shards.Writable(); err != nil {
 		return api.Cursor{}, err
 	}
-	next, err := s.resolve(ctx, log, to)
+	p, err := s.locate(ctx, log, to)
 	if err != nil {
 		return api.Cursor{}, err
 	}
+	next := p.next
 	return change{key{log, name}, next, hold}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
 		return onCursor(ctx, s, name, operation[api.Cursor]{
 			log: log, creates: next != 0,
 			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
-				return at.SetCursor(ctx, log, name, atLSN(next), hold)
+				return at.SetCursor(ctx, log, name, p.start(), hold)
 			},
 			local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
 				return s.replace(ctx, sh, key{log, name}, next != 0, unlessHolding, func(t *table, r *record) {
 					if next != 0 {
 						t.epoch++
-						r.next, r.epoch, r.updated = next, t.epoch, now()
+						r.epoch = t.epoch
+						s.put(r, p)
 					}
 					if hold != nil {
 						r.hold = *hold

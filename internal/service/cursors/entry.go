@@ -10,7 +10,12 @@ import (
 
 const (
 	entryVersion = 1
-	flagHold     = 1
+
+	flagHold = 1
+	// These two need levelFirstPass.
+	flagUnread     = 2
+	flagNeededFrom = 4 // the number follows the name
+	flagsKnown     = flagHold | flagUnread | flagNeededFrom
 )
 
 // entry is one entry of a shard's log.
@@ -32,6 +37,7 @@ type record struct {
 	epoch   uint64
 	updated fragment.Micros
 	hold    bool
+	pass    firstPass
 }
 
 func (e entry) encode() []byte {
@@ -39,10 +45,19 @@ func (e entry) encode() []byte {
 	for _, r := range e.records {
 		var flags uint64
 		if r.hold {
-			flags = flagHold
+			flags |= flagHold
+		}
+		if r.pass.unread {
+			flags |= flagUnread
+		}
+		if r.pass.neededFrom != 0 {
+			flags |= flagNeededFrom
 		}
 		b = appendUvarints(b, uint64(r.log), uint64(r.next), r.epoch, uint64(r.updated), flags, uint64(len(r.name)))
 		b = append(b, r.name...)
+		if r.pass.neededFrom != 0 {
+			b = appendUvarints(b, uint64(r.pass.neededFrom))
+		}
 	}
 	return b
 }
@@ -73,10 +88,15 @@ func decodeEntry(b []byte) (e entry, err error) {
 		r := record{key: key{log: fragment.LogID(number())}}
 		r.next, r.epoch, r.updated = fragment.LSN(number()), number(), fragment.Micros(number())
 		flags, length := number(), number()
-		if flags&^flagHold != 0 || length > uint64(len(b)) {
+		if flags&^flagsKnown != 0 || length > uint64(len(b)) {
 			return e, fmt.Errorf("record %d has the flags %#x and a name of %d bytes", len(e.records)+1, flags, length)
 		}
-		r.hold, r.name, b = flags == flagHold, string(b[:length]), b[length:]
+		r.name, b = string(b[:length]), b[length:]
+		r.hold = flags&flagHold != 0
+		r.pass.unread = flags&flagUnread != 0
+		if flags&flagNeededFrom != 0 {
+			r.pass.neededFrom = fragment.LSN(number())
+		}
 		e.records = append(e.records, r)
 	}
 	return e, err

@@ -54,7 +54,7 @@ func (s *logSource) Bounds(ctx context.Context) (Range, error) {
 
 func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
 	// Only the exporter knows which values its files hold: see checkingDeletions.
-	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.OnWarning(func(error) {}), readopts.AsStored)
+	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}), readopts.AsStored)
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {

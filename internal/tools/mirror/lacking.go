@@ -28,7 +28,7 @@ func (s *search) scanBoth(ctx context.Context, from, until int64, f func(r recor
 		if err != nil {
 			return err
 		}
-		reader, err := log.Reader(ctx, wpd.From(batches.LSN(from)), wpd.Linearizable(), readopts.AsStored, wpd.OnWarning(func(error) {}))
+		reader, err := log.Reader(ctx, wpd.From(batches.LSN(from)), wpd.Linearizable(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err
 		}

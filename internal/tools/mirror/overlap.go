@@ -99,7 +99,7 @@ func (p *partition) readCopy(ctx context.Context, from wpd.Position, f func(r re
 		if err != nil {
 			return err
 		}
-		r, err := log.Reader(ctx, from, wpd.Linearizable(), readopts.AsStored, wpd.OnWarning(func(error) {}))
+		r, err := log.Reader(ctx, from, wpd.Linearizable(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err
 		}

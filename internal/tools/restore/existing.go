@@ -161,7 +161,7 @@ func (r *restore) count(ctx context.Context, p int, from, to fragment.LSN) (n ui
 		return 0, nil
 	}
 	err := retries.Import.Call(ctx, func() error {
-		reader, err := r.targets[p].Reader(ctx, wpd.From(from), wpd.To(to), wpd.AtLeast(to-1), wpd.CountOnly(), wpd.OnWarning(func(error) {}))
+		reader, err := r.targets[p].Reader(ctx, wpd.From(from), wpd.To(to), wpd.AtLeast(to-1), wpd.CountOnly(), wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err
 		}

@@ -72,7 +72,7 @@ var errTooManyKeys = errors.New("too many of its keys belong to other partitions
 
 func (x *KeyIndex) read(ctx context.Context, partition int) error {
 	p := &x.partitions[partition]
-	r, err := p.log.Reader(ctx, p.from, wpd.Linearizable())
+	r, err := p.log.Reader(ctx, p.from, wpd.Linearizable(), wpd.AllowIncomplete()) // a key too many does no harm
 	if err != nil {
 		return err
 	}

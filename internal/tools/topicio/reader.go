@@ -105,7 +105,7 @@ func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.R
 	opts = append(opts, readopts.WithDeletions(&p.fetchedDeletions), readopts.WithIncarnation(&p.incarnation))
 	// Keep the client from logging its warnings. The caller learns the same from Progress: of an open
 	// transaction, of missed deletions, and of a cleaning that has overtaken the read.
-	opts = append(opts, wpd.OnWarning(func(error) {}))
+	opts = append(opts, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 	return p.log.Reader(ctx, from, opts...)
 }
 
@@ -169,6 +169,7 @@ func (r *Reader) locate(ctx context.Context, p *partition) error {
 	}
 	defer resolver.Close() //nolint:errcheck // it only frees
 	p.Start, p.Next = resolver.Position(), resolver.Position()
+	p.Deletions = p.fetchedDeletions
 	return r.findEnd(ctx, p)
 }
 

@@ -45,6 +45,7 @@ type prefixStream struct {
 	s      *Service
 	scope  prefixread.Scope
 	follow bool
+	strict bool
 
 	mu     sync.Mutex // against idle
 	idle   *time.Timer
@@ -93,7 +94,7 @@ func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnat
 		return nil, err
 	}
 	st := &prefixStream{
-		s: s, follow: r.Follow, scope: prefixread.Scope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
+		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: prefixread.Scope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
 		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]struct{}), catchingUp: firstRound, loader: newLoader(s),
 	}
 	var err error

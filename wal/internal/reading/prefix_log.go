@@ -192,6 +192,8 @@ func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, 
 	}
 	if isNew := !seen && p.m.ID > st.at.From.Log; isNew {
 		st.deletions.Start(api.FromEarliest)
+	} else if !seen {
+		st.deletions.NeededFrom = st.s.cleanedBefore(p.m.ID, st.at.From)
 	}
 	if !seen {
 		if next, err = st.startOf(ctx, r); err != nil || next == 0 {
@@ -244,12 +246,19 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 		trimmed, isTrimmed := errors.AsType[*api.TrimmedError](err)
 		switch {
 		case err == nil:
+			deletions := st.deletions // they change only if the reader gets the entries
+			// A stream that reads a base again is at LSN 1, although its reader has earlier values.
+			missed := deletions.Observe(max(st.next[id], 2), found.Cleaned)
+			if missed && st.strict {
+				r.closeEntries()
+				return false, &readopts.MissedDeletionsError{LSN: st.next[id], Tombstone: deletions.Missed, Log: r.m.Name}
+			}
 			if !page.add(r.m, found.Matches) {
 				r.entries.Rewind(0)
 				return false, nil
 			}
-			// A stream that reads a base again is at LSN 1, although its reader has earlier values.
-			if st.deletions.Observe(max(st.next[id], 2), found.Cleaned) {
+			st.deletions = deletions
+			if missed {
 				page.MissedDeletions = append(page.MissedDeletions, r.m.Name)
 				page.bytes += itemBytes + len(r.m.Name)
 			}

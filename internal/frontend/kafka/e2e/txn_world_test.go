@@ -66,7 +66,7 @@ func (w *world) read(l *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) stri
 	ctx, cancel := context.WithTimeout(w.Context(), 2*time.Minute)
 	defer cancel()
 	var all []string
-	for e, err := range l.Read(ctx, from, opts...) {
+	for e, err := range l.Read(ctx, from, append(opts, wpd.AllowIncomplete())...) {
 		if errs.Has[*wpd.DataLossError](err) {
 			e.Data, err = []byte("lost"), nil
 		}

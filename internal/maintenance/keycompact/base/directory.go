@@ -38,7 +38,8 @@ type Block struct {
 }
 
 // Mark says when the tombstones from the mark before it up to To first entered a base.
-// Those after the last mark did with this base.
+// Those after the last mark did with this base. A first mark that ends just after Base.Dropped has no
+// tombstones left, and may have the earlier time at which that one was appended.
 type Mark struct {
 	To   fragment.LSN
 	Time fragment.Micros
@@ -66,6 +67,16 @@ func (b Block) Row() fragment.Row {
 // From returns the blocks from the one that covers lsn on.
 func (d *Directory) From(lsn fragment.LSN) []Block {
 	return d.Blocks[sort.Search(len(d.Blocks), func(i int) bool { return d.Blocks[i].To > lsn }):]
+}
+
+// DroppedBy returns a time after which no tombstone was appended that the base has dropped.
+func (d *Directory) DroppedBy(b *fragment.Base) fragment.Micros {
+	for _, m := range d.Marks {
+		if m.To > b.Dropped {
+			return m.Time
+		}
+	}
+	return b.Time
 }
 
 func (d *Directory) encode() (out []byte) {

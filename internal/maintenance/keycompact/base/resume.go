@@ -17,6 +17,10 @@ func (b *Base) ResumeAt(ctx context.Context, t fragment.Micros) (fragment.LSN, e
 	if err != nil || b.Dropped < lowest || t > b.Time {
 		return lsn, err
 	}
+	passed, err := b.PassDropped(ctx, t)
+	if err != nil || passed != 0 {
+		return max(lsn, passed), err
+	}
 	lsn = max(lsn, b.Start)
 	warned := min(max(lsn, lowest), b.Dropped)
 	empty, err := b.isGap(ctx, min(lsn, warned), max(lsn, warned))
@@ -24,6 +28,18 @@ func (b *Base) ResumeAt(ctx context.Context, t fragment.Micros) (fragment.LSN, e
 		return lsn, err
 	}
 	return warned, nil
+}
+
+// PassDropped returns the LSN after the last dropped tombstone if that was appended before t, and else 0.
+func (b *Base) PassDropped(ctx context.Context, t fragment.Micros) (fragment.LSN, error) {
+	if b.Dropped < b.Start {
+		return 0, nil
+	}
+	d, err := b.ReadDirectory(ctx)
+	if err != nil || t <= d.DroppedBy(&b.Base) {
+		return 0, err
+	}
+	return b.Dropped + 1, nil
 }
 
 // isGap reports whether all LSNs of [from, to) are known to be removed.

@@ -364,7 +364,7 @@ func (c *copyReader) peek(ctx context.Context) (*records.Record, error) {
 func (c *copyReader) read(ctx context.Context) (wpd.Entry, error) {
 	if c.reader == nil {
 		// A Kafka consumer gets a large value as its chunks and its final entry.
-		reader, err := c.log.Reader(ctx, wpd.From(wpd.LSN(c.next+1)), wpd.To(wpd.LSN(c.end+1)), readopts.AsStored)
+		reader, err := c.log.Reader(ctx, wpd.From(wpd.LSN(c.next+1)), wpd.To(wpd.LSN(c.end+1)), readopts.AsStored, wpd.AllowIncomplete())
 		if err != nil {
 			return wpd.Entry{}, err
 		}
