@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"syscall"
 
@@ -23,7 +24,7 @@ func (t *trial) follow(log object) object {
 func readRanges(t *trial) {
 	data := numbered("entry", 300, 1000)
 	stored, log := t.begin(data...)
-	r := t.readAll(log, fields{"from": "earliest", "linearizable": true})
+	r := t.readAll(log, fields{"from": "earliest"})
 	t.wantRead(r, data...)
 	require.Equal(t, position{LogID: stored.ID(), NextLSN: 301}, t.positionOf(r))
 
@@ -43,13 +44,46 @@ func readRanges(t *trial) {
 	r = t.readAll(log, fields{"from": "tail"})
 	t.wantRead(r)
 	t.store(stored, "new")
-	t.wantRead(t.readAll(log, fields{"position": r.Position, "linearizable": true}), "new")
+	t.wantRead(t.readAll(log, fields{"position": r.Position}), "new")
+}
+
+func readOwnAppends(t *trial) {
+	stored, log := t.begin()
+	writer := t.open(log, "writer", nil)
+	for _, data := range numbered("entry", 5, 0) {
+		follower := t.open(log, "read", fields{"from": "tail", "follow": true})
+		ofPrefix := t.open(t.clients[0], "readPrefix", fields{"prefix": stored.Name(), "from": "tail", "follow": true})
+		lsn := t.append(writer, data)[0].LSN
+		t.wantRead(t.readAll(log, fields{"from": decimal(lsn)}), data)
+		for _, reader := range []object{follower, ofPrefix} {
+			t.wantRead(t.next(reader, 1), data)
+			t.call(reader, "close", nil)
+		}
+	}
+}
+
+func readCompactedLog(t *trial) {
+	t.useOwnCluster(1)
+	stored, err := t.cluster.Client.Create(t.ctx, "prices", wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true}})
+	require.NoError(t, err)
+	log := t.openLog(t.connect(nil), stored)
+	t.allStored(t.try(t.open(log, "writer", nil), "append", fields{"entries": []fields{
+		{"key": []byte("apple"), "data": []byte("3")},
+		{"key": []byte("pear"), "data": []byte("4")},
+		{"key": []byte("apple"), "data": []byte("5")},
+	}}))
+	output, err := exec.CommandContext(t.ctx, t.suite.binary, "gc", "run", "--wait", "--addr", t.cluster.Addrs()).CombinedOutput()
+	require.NoError(t, err, "%s", output)
+
+	t.wantRead(t.readAll(log, nil), "4", "5")
+	t.wantRefusal(t.readAll(log, fields{"to": "3"}).Error, "REPLACED_VALUES")
+	t.wantRead(t.readAll(log, fields{"to": "3", "strict": false}), "4")
 }
 
 func readThroughCuts(t *trial) {
 	data := numbered("entry", 2000, 1000)
 	stored, log := t.begin(data...)
-	t.cutAfter(500<<10, func() { t.wantRead(t.readAll(log, fields{"from": "earliest", "linearizable": true}), data...) })
+	t.cutAfter(500<<10, func() { t.wantRead(t.readAll(log, fields{"from": "earliest"}), data...) })
 	t.cutAfter(500<<10, func() { t.wantRead(t.readAll(log, fields{"from": "2", "to": "1501", "follow": true}), data[1:1500]...) })
 
 	// A follower from the tail must resume where that was, not at the new tail.
@@ -137,7 +171,7 @@ func readLargeValues(t *trial) {
 	log := t.openLog(t.connect(nil), stored)
 
 	var r reply
-	t.cutAfter(int64(len(bigEntry))+1<<20, func() { r = t.readAll(log, fields{"from": "earliest", "linearizable": true}) })
+	t.cutAfter(int64(len(bigEntry))+1<<20, func() { r = t.readAll(log, fields{"from": "earliest"}) })
 	t.wantRead(r, "before", string(value), bigEntry)
 	require.Equal(t, lsn, r.Entries[1].LSN)
 	require.Contains(t, r.Entries[1].Headers, header("type", "video"))
@@ -193,7 +227,6 @@ func (t *trial) damageObjects(data []byte) (damaged int) {
 
 func readWithCursor(t *trial) {
 	stored, log := t.begin("a", "b", "c", "d")
-	t.call(log, "tail", nil) // the library's node then knows the entries
 	billing := fields{"name": "billing"}
 	reader := t.open(log, "read", fields{"cursor": "billing"})
 	t.wantRead(t.next(reader, 2), "a", "b")
@@ -222,6 +255,20 @@ func readWithCursor(t *trial) {
 	_, err = stored.Cursor(t.ctx, "billing")
 	require.ErrorIs(t, err, wpd.ErrNotFound)
 	t.wantError(t.try(log, "getCursor", billing).Error, "NotFoundError")
+}
+
+func commitAsFencedReader(t *trial) {
+	stored, log := t.begin("a", "b")
+	fenced := t.open(log, "read", fields{"cursor": "billing"})
+	t.next(fenced, 2)
+	successor := t.open(log, "read", fields{"cursor": "billing"})
+	t.next(successor, 1)
+
+	for _, handle := range []object{log, t.openLog(t.connect(nil), stored)} {
+		t.wantError(t.try(handle, "commitCursor", fields{"name": "billing", "reader": fenced}).Error, "FencedError")
+	}
+	t.call(log, "commitCursor", fields{"name": "billing", "reader": successor})
+	t.wantCursor(stored, 2)
 }
 
 func (t *trial) wantCursor(log *wpd.Log, next wpd.LSN) {

@@ -37,7 +37,7 @@ func saveAndRestore(t *trial) {
 	chunks := [][]byte{[]byte("head"), {}, randomBytes(2<<20 + 1), []byte("tail")}
 	t.call(log, "saveSnapshot", fields{"chunks": [][]byte{}, "nextLsn": "2"})
 	require.EqualValues(t, 1, t.info(stored).First, "the first LSN without a trim")
-	t.call(log, "saveSnapshot", fields{"chunks": chunks, "nextLsn": "3", "keep": 2, "trim": true})
+	t.call(log, "saveSnapshot", fields{"chunks": chunks, "nextLsn": "3", "trim": true})
 	t.await("the trim", func() bool { return t.info(stored).First == 2 })
 	require.Len(t, t.info(stored).Snapshots, 2)
 	t.wantSnapshot(stored, 3, slices.Concat(chunks...))

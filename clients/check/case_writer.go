@@ -134,6 +134,28 @@ func stopAtRefusedEntry(t *trial) {
 	require.EqualValues(t, refusedIndex+1, t.tail(stored))
 }
 
+func resumeAfterRefusedEntry(t *trial) {
+	stored, err := t.cluster.Client.Create(t.ctx, t.prefix+"log", wpd.LogConfig{EntryBytesMax: 1 << 10})
+	require.NoError(t, err)
+	log := t.openLog(t.connect(nil), stored)
+	oversized := padded("B", 2<<10)
+	importRows := func(options fields, rows ...string) []result {
+		writer, opened := t.tryOpen(log, "writer", options)
+		defer t.abandon(writer)
+		rest := rows[t.succeeded(opened).Stored:]
+		return t.call(writer, "append", fields{"entries": entriesOf(rest...)}).Results
+	}
+
+	results := importRows(fields{"producer": "import"}, "a", oversized, "c", "d")
+	t.wantRefusal(results[1].Error, "LIMIT")
+	t.wantRefusal(results[2].Error, "STOPPED")
+	importRows(fields{"producer": "import"}, "a", "b", "c", "d")
+	t.wantStored(stored, "a", "b", "c", "d")
+
+	importRows(fields{"producer": "other", "stopOnError": false}, oversized, "e")
+	t.wantStored(stored, "a", "b", "c", "d", "e")
+}
+
 func appendRefusedEntry(t *trial) {
 	stored, writer, later := t.appendAroundRefusal(nil)
 	t.allStored(reply{Results: later})

@@ -23,6 +23,7 @@ var cases = []testCase{
 	{name: "writer: lost answers", run: appendWithLostAnswers},
 	{name: "writer: a refused entry in a pipeline", run: appendRefusedEntry},
 	{name: "writer: stop at a refused entry", run: stopAtRefusedEntry},
+	{name: "writer: a named one stops at a refused entry", run: resumeAfterRefusedEntry},
 	{name: "writer: named producers", run: appendAsProducer},
 	{name: "writer: terms", run: appendWithTerms},
 	{name: "writer: fenced after lost answers", run: fenceAfterLostAnswers},
@@ -36,12 +37,15 @@ var cases = []testCase{
 	{name: "atomic: a lost answer", run: appendAtomicallyWithLostAnswer},
 
 	{name: "reader: ranges and positions", run: readRanges},
+	{name: "reader: an append just before or after the call", run: readOwnAppends},
+	{name: "reader: a compacted log", run: readCompactedLog},
 	{name: "reader: broken connections", run: readThroughCuts},
 	{name: "reader: overtaken by a trim", run: readTrimmedLog},
 	{name: "reader: the log is deleted and created again", run: readReplacedLog},
 	{name: "reader: large values", run: readLargeValues},
 	{name: "reader: lost data", run: readDamagedLog},
 	{name: "reader: cursors", run: readWithCursor},
+	{name: "reader: a fenced one commits", run: commitAsFencedReader},
 	{name: "reader: memory of a slow one", run: readSlowly, alone: true},
 
 	{name: "prefix: from the start, the tail and a position", run: readPrefixInSteps},

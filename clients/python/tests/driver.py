@@ -161,7 +161,7 @@ async def open_object(on, request):
             )
             return await value(on.writer(**settings))
         case "read":
-            settings = options(request, cursor="cursor", end=("to", int), follow="follow", linearizable="linearizable")
+            settings = options(request, cursor="cursor", end=("to", int), follow="follow", linearizable="linearizable", strict="strict")
             return on.read(start_of(request), **settings, **options(request, max_value_bytes="maxValueBytes"))
     raise NotImplementedError(request["op"])
 

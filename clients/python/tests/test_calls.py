@@ -109,8 +109,9 @@ with wpd.connect({self.node.address!r}) as client:
 
     def test_stop_on_error_stops_at_an_entry_that_is_not_sent(self):
         log = self.open_log()
-        for method, bad in ("submit", bytes(2 << 20)), ("append", "text"), ("submit_batch", []):
-            with self.subTest(method), log.writer(stop_on_error=True) as writer:
+        failures = ("submit", bytes(2 << 20)), ("append", "text"), ("submit_batch", [])
+        for (method, bad), options in itertools.product(failures, [{"stop_on_error": True}, {"producer": "import"}]):
+            with self.subTest(method, **options), log.writer(**options) as writer:
                 self.assertRaises((TypeError, ValueError), getattr(writer, method), bad)
                 self.assertRaisesRegex(wpd.RefusedError, "has stopped", writer.submit, b"later")
                 self.assertRaisesRegex(wpd.RefusedError, "has stopped", writer.wait_closed)
@@ -119,17 +120,6 @@ with wpd.connect({self.node.address!r}) as client:
         text = "not authenticated: this port requires TLS, but the client connected without it"
         self.node.handlers[calls.HELLO] = lambda requests, context: context.abort(grpc.StatusCode.UNAUTHENTICATED, text)
         self.assertRaisesRegex(wpd.UnavailableError, "requires TLS.*pass tls=", wpd.connect, self.node.address)
-
-    def test_a_read_waits_for_an_open_transaction(self):
-        def read(requests, context):
-            request = next(requests)
-            if request.level.linearizable:
-                return [page(request.value + 1, next_lsn=9)]
-            context.set_trailing_metadata([("wpd-open-transaction", "1")])
-            return [page(1, next_lsn=3)]
-
-        self.node.handlers[calls.READ_ENTRIES] = read
-        self.assertEqual([entry.lsn for entry in self.open_log().read()], [1, 4])
 
     def test_a_loss_that_overtakes_responses_hides_no_entry(self):
         def read(requests, context):
@@ -145,16 +135,6 @@ with wpd.connect({self.node.address!r}) as client:
         with self.assertRaises(wpd.DataLossError) as caught:
             next(reader)
         self.assertEqual((caught.exception.from_lsn, caught.exception.to_lsn), (3, 5))
-
-    def test_a_prefix_read_warns_of_missed_deletions(self):
-        def read(requests, context):
-            yield pb.ReadPrefixResponse(position="p0", missed_deletions=["table"])
-
-        self.node.handlers[calls.READ_PREFIX] = read
-        self.open_log()
-        with self.assertLogs("wpd", "WARNING") as logged:
-            self.assertEqual(list(self.client.read_prefix("t")), [])
-        self.assertIn("tombstones of log 'table'", logged.output[0])
 
     def test_a_prefix_read_skips_what_comes_again(self):
         def response(position, *lsns):

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+import unittest.mock
 
 from support import SOURCE, FakeNode, calls, pb
 
@@ -73,6 +74,14 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
         node.handlers[calls.HELLO] = hello
         wpd.connect(node.address, token=" secret\n").close()
         self.assertEqual(sent, ["Bearer secret"])
+
+    def test_a_token_without_tls_goes_only_to_the_loopback(self):
+        with unittest.mock.patch("grpc.insecure_channel", side_effect=InterruptedError) as dial:  # so nothing is ever dialled
+            for remote in "node.invalid:1", "192.0.2.1:1", "[2001:db8::1]:1", "127.0.0.1.invalid:1", "127.0.0.1:1,node.invalid:1":
+                self.assertRaisesRegex(ValueError, "needs tls", wpd.connect, remote, token="secret")
+            dial.assert_not_called()
+            for local in "localhost:1", "127.0.0.2:1", "[::1]:1":
+                self.assertRaises(InterruptedError, wpd.connect, local, token="secret")
 
     def test_a_wrong_argument_sends_nothing(self):
         node = FakeNode(self)

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 import unittest
 
 import grpc
@@ -42,6 +43,25 @@ with wpd.connect(address) as client:
     print(os.wait()[1], receipt.result(), writer.append(b"x"))
 """
 
+CHILD = """
+import multiprocessing, threading
+
+def submit():
+    wpd.connect(address, timeout=timeout).open_log("log").writer().submit_batch([b"x"] * 3)
+
+def submit_late():
+    writer = wpd.connect(address).open_log("log").writer()
+    threading.Thread(target=lambda: (threading.main_thread().join(), writer.submit_batch([b"x"] * 3))).start()
+
+def exit_code(method, target):
+    child = multiprocessing.get_context(method).Process(target=target)
+    child.start()
+    child.join()
+    return child.exitcode
+
+if __name__ == "__main__":
+"""
+
 
 class ProcessTest(unittest.TestCase):
     def setUp(self):
@@ -61,10 +81,18 @@ class ProcessTest(unittest.TestCase):
         yield OPENED
         ending_of(context).wait(PATIENCE)
 
+    def fence(self, requests, context):
+        next(requests)
+        yield OPENED
+        next(requests)
+        abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
+
     def run_program(self, body, timeout=PATIENCE):
         program = f"import asyncio, os, signal, sys, wpd\naddress = {self.node.address!r}\ntimeout = {timeout}\n{body}"
         environment = os.environ | {"PYTHONPATH": str(SOURCE)}
-        return subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=PATIENCE / 2)
+        with tempfile.NamedTemporaryFile("w", suffix=".py") as file:  # a spawned child imports it
+            print(program, file=file, flush=True)
+            return subprocess.run([sys.executable, file.name], env=environment, capture_output=True, text=True, timeout=PATIENCE / 2)
 
     def test_the_exit_flushes_through_a_broken_stream(self):
         def break_once(requests, context):
@@ -93,15 +121,26 @@ class ProcessTest(unittest.TestCase):
                 self.assertEqual(stderr.count("1000 of its entries were not confirmed"), 1, stderr)
 
     def test_the_exit_reports_a_refusal(self):
-        def fence(requests, context):
-            next(requests)
-            yield OPENED
-            next(requests)
-            abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
-
-        self.node.handlers[calls.APPEND_STREAM] = fence
+        self.node.handlers[calls.APPEND_STREAM] = self.fence
         result = self.run_program('wpd.connect(address).open_log("log").writer().submit_batch([b"x"] * 3)')
         self.assertRegex(result.stderr, "3 of its entries were not confirmed.*FENCED")
+
+    def test_a_child_of_multiprocessing_fails_with_a_refused_entry(self):
+        self.node.handlers[calls.APPEND_STREAM] = self.fence
+        for method in "fork", "forkserver", "spawn":
+            with self.subTest(method):
+                result = self.run_program(CHILD + f"    print(exit_code({method!r}, submit))")
+                self.assertEqual(result.stdout, "1\n", result.stderr)
+                self.assertEqual(result.stderr.count("3 of its entries were not confirmed"), 1, result.stderr)
+
+    def test_a_child_of_multiprocessing_stores_the_entries_of_its_last_thread(self):
+        result = self.run_program(CHILD + "    print(exit_code('fork', submit_late))")
+        self.assertEqual((result.stdout, self.stored), ("0\n", 3), result.stderr)
+
+    def test_a_terminated_worker_of_a_pool_reports_its_entries(self):
+        self.node.handlers[calls.APPEND_STREAM] = self.never_answer
+        result = self.run_program(CHILD + "    with multiprocessing.get_context('fork').Pool(1) as pool: pool.apply(submit)")
+        self.assertIn("3 of its entries were not confirmed", result.stderr)
 
     def test_a_fork_fails_at_once_and_spares_its_parent(self):
         def follow(requests, context):

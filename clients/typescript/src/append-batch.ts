@@ -17,6 +17,8 @@ const headroom = new Uint8Array(17);
 
 /** Takes the verdict of one append. */
 export interface Append {
+  /** The program waits for the verdict, or has got it. */
+  readonly observed: boolean;
   resolve(lsn: bigint): void;
   reject(error: Error): void;
 }
@@ -37,6 +39,10 @@ export class BatchBuilder {
 
   get empty(): boolean {
     return this.#appends.length === 0;
+  }
+
+  get appends(): readonly Append[] {
+    return this.#appends;
   }
 
   fits(size: number): boolean {

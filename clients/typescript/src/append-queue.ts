@@ -46,6 +46,10 @@ export class AppendQueue {
     return this.bytes === 0;
   }
 
+  get appends(): Append[] {
+    return [...this.#sent, ...this.#unsent, this.#builder].flatMap((batch) => batch.appends);
+  }
+
   /** `size` is the entry's sizeOf. */
   add(entry: wire.Entry, size: number, append: Append): void {
     if (!this.#builder.fits(size)) this.#finishBatch();
@@ -189,7 +193,7 @@ export class AppendQueue {
   }
 }
 
-/** Returns the error for the appends that follow a refused one, if the writer has stopOnError. */
+/** Returns the error for the appends that follow a refused one, if the writer stops at it. */
 export function stopped(what: string, cause: Error): RefusedError {
   return new RefusedError(`${what}: the writer has stopped after an earlier append failed: ${cause.message}`, "STOPPED", { cause });
 }

@@ -2,7 +2,7 @@ import { Deferred, onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
 import type { AppendQueue } from "./append-queue.js";
 import { Attempts } from "./attempts.js";
-import { pieceBytes } from "./entries.js";
+import { type LogRef, pieceBytes } from "./entries.js";
 import { UnavailableError } from "./errors.js";
 import { Failure } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
@@ -17,7 +17,7 @@ const finalRefusals = ["FENCED", "DELETED", "UNKNOWN_PRODUCER"];
 
 export interface SessionOptions {
   what: string;
-  logId: bigint;
+  log: LogRef;
   /** Undefined for a writer without a name. */
   producer: string | undefined;
   term: bigint;
@@ -91,7 +91,7 @@ export class AppendSession {
 
   /** Frees the name of a writer that has none of its own. The session must have ended. */
   async cleanUp(): Promise<void> {
-    if (this.#options.producer === undefined) await deleteTemporary(this.#nodes, this.#options.logId, this.#producer);
+    if (this.#options.producer === undefined) await deleteTemporary(this.#nodes, this.#options.log.id, this.#producer);
   }
 
   async #run(): Promise<never> {
@@ -107,12 +107,12 @@ export class AppendSession {
 
   /** Runs one stream, and throws why it has ended. */
   async #stream(): Promise<never> {
-    const { what, logId, term } = this.#options;
+    const { what, log, term } = this.#options;
     this.#queue.rewind();
     const node = await this.#attempts.node();
     const receive = ({ opened, appended }: wire.AppendStreamResponse) => {
       try {
-        if (opened) this.#onOpened(opened, stream.send);
+        if (opened) this.#onOpened(opened, this.#nodes.tailStarts.before(log.name, stream.send));
         if (appended) this.#onAppended(appended);
         this.#sendBatches();
       } catch (thrown) {
@@ -120,7 +120,7 @@ export class AppendSession {
       }
     };
     const stream = node.duplex(entryService.appendStream, receive, this.#attempts.signal);
-    const open = { log: "", logId, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume };
+    const open = { log: "", logId: log.id, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume };
     stream.send(entryService.appendStream.encode({ open }));
     const end = await stream.ended;
     this.#send = undefined;
@@ -167,7 +167,7 @@ export class AppendSession {
   /** Takes note of what a failure says, and reports whether the next stream can begin at once. */
   async #mend(failure: Failure): Promise<boolean> {
     const { resume, lastSequence, conflict: logClosed } = failure.details;
-    const { logId, producer, term } = this.#options;
+    const { log, producer, term } = this.#options;
     if (resume !== "") this.#resume = resume;
     if (lastSequence !== undefined) this.#queue.noteStored(lastSequence);
 
@@ -180,7 +180,7 @@ export class AppendSession {
     this.#streamRefused = lastSequence !== undefined && (batchRefused || finalRefusals.includes(failure.reason));
 
     const noRoomForName = failure.reason === "LIMIT" && this.#resume === "";
-    if (noRoomForName) return deleteAbandoned(this.#nodes, logId, this.#attempts.signal);
+    if (noRoomForName) return deleteAbandoned(this.#nodes, log.id, this.#attempts.signal);
 
     // A made-up name can expire or count as abandoned while its writer is idle. To open with a term again would fence.
     const nameLost = failure.reason === "UNKNOWN_PRODUCER" && producer === undefined && term === 0n;

@@ -41,14 +41,23 @@ export function checkInteger(name: string, value: unknown, min: number, max = Nu
   return value;
 }
 
-/** Checks a flag, which is false if absent. */
-export function checkFlag(name: string, value: unknown): boolean {
-  if (value !== undefined && typeof value !== "boolean") throw wrongType(name, "true or false", value);
-  return value ?? false;
+/** The option of the calls that return all that was acknowledged before them, or fail. */
+export interface FreshOptions extends CallOptions {
+  /** `false` accepts what the node knows, which may be older. */
+  linearizable?: boolean | undefined;
 }
 
+export function checkFlag(name: string, value: unknown, ifAbsent = false): boolean {
+  if (value !== undefined && typeof value !== "boolean") throw wrongType(name, "true or false", value);
+  return value ?? ifAbsent;
+}
+
+/** Refuses a lone surrogate too, because its UTF-8 would be that of U+FFFD. */
 export function checkString(name: string, value: unknown): string {
   if (typeof value !== "string") throw wrongType(name, "a string", value);
+  if (!value.isWellFormed()) {
+    throw new TypeError(`${name} has half of a surrogate pair, which UTF-8 cannot encode; split text between characters, or split its bytes`);
+  }
   return value;
 }
 
@@ -81,6 +90,6 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 /** Returns bytes without copying them, or a string as UTF-8. */
 export function checkBytes(name: string, value: unknown): Buffer {
   if (value instanceof Uint8Array) return asBuffer(value);
-  if (typeof value === "string") return Buffer.from(value);
+  if (typeof value === "string") return Buffer.from(checkString(name, value));
   throw wrongType(name, "a string or a Uint8Array", value);
 }

@@ -39,7 +39,8 @@ export class AtomicAppender {
 
     const { id, sequence } = this.#idle.pop() ?? { id: `wpd-atomic-${randomUUID()}`, sequence: 1n };
     const request = { id, sequence, parts: messages };
-    const policy = { what: "append atomically", signal, conclusive: ["TAIL"] };
+    const after = this.#nodes.tailStarts.of(...parts.map(({ log }) => log.name));
+    const policy = { what: "append atomically", signal, after, conclusive: ["TAIL"] };
     try {
       const response = await repeat(this.#nodes, policy, async (node, attempts) => {
         if (size <= unaryBytesMax) return node.unary(transactionService.appendAtomic, request, attempts.signal);

@@ -1,7 +1,7 @@
 // The one place that decides whether a call is repeated, when, and at which node.
 import { setTimeout as sleep } from "node:timers/promises";
 import { debuglog } from "node:util";
-import { ignore, onAbort } from "./abort.js";
+import { abortable, ignore, onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { UnavailableError, UnknownOutcomeError } from "./errors.js";
 import { Failure, messageOf } from "./failure.js";
@@ -130,6 +130,8 @@ export interface Policy {
   what: string;
   signal: AbortSignal | undefined;
   timeoutMs?: number;
+  /** What the first attempt must wait for. */
+  after?: Promise<unknown> | undefined;
   /**
    * Present if the call changes something. It lists the reasons of refusals that also speak for earlier attempts.
    * After an attempt that may have taken effect, any other end is an UnknownOutcomeError.
@@ -142,6 +144,10 @@ export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Co
   const attempts = new Attempts(nodes, policy.what, policy.signal, policy.timeoutMs);
   let inDoubt = false as boolean;
   try {
+    if (policy.after) {
+      attempts.startTimer();
+      await abortable(policy.after, attempts.signal);
+    }
     while (true) {
       attempts.startTimer();
       try {

@@ -1,4 +1,4 @@
-import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkString } from "./arguments.js";
+import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkString, type FreshOptions } from "./arguments.js";
 import { AtomicAppender, type AtomicPart } from "./atomic.js";
 import { call } from "./attempts.js";
 import type { AppendResult } from "./entries.js";
@@ -22,7 +22,7 @@ export interface CreateLogOptions extends CallOptions {
   retentionBytes?: number | undefined;
 }
 
-export interface ListLogsOptions extends CallOptions {
+export interface ListLogsOptions extends FreshOptions {
   prefix?: string | undefined;
 }
 
@@ -80,14 +80,16 @@ export class Client {
 
   /** Iterates over the logs whose names begin with the prefix, in the order of their names. */
   async *listLogs(options: ListLogsOptions = {}): AsyncGenerator<LogInfo, void> {
-    checkOptions(options, "prefix");
+    checkOptions(options, "prefix", "linearizable");
+    const allowStale = !checkFlag("linearizable", options.linearizable, true);
     const prefix = checkString("prefix", options.prefix ?? "");
     let after = "";
     while (true) {
-      const { logs } = await call(this.#nodes, logService.listLogs, { prefix, after }, { what: "list logs", signal: options.signal });
+      const request = { prefix, after, allowStale };
+      const { logs } = await call(this.#nodes, logService.listLogs, request, { what: "list logs", signal: options.signal });
       const last = logs.at(-1);
       if (!last) return;
-      yield* logs.map(infoOf);
+      yield* logs.map((log) => infoOf(log, allowStale));
       after = last.name;
     }
   }

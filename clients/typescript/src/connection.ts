@@ -78,14 +78,14 @@ export class Connection {
   }
 
   /**
-   * Yields the responses, and returns the trailers. It receives at most 16 of them ahead of the caller.
+   * Yields the responses. It receives at most 16 of them ahead of the caller.
    * An error overtakes those that wait in the connection behind them.
    */
   async *download<Request, Response>(
     method: Method<Request, Response>,
     request: Fields<Request>,
     signal: AbortSignal,
-  ): AsyncGenerator<Response, grpc.Metadata> {
+  ): AsyncGenerator<Response, void> {
     const { path, encode, decode } = method;
     const call = this.#client.makeServerStreamRequest(path, encode, decode, method.create(request), this.#credentials.metadata);
     const ended = this.#watch(call, signal);
@@ -104,7 +104,6 @@ export class Connection {
     }
     const end = await ended;
     if (end instanceof Failure) throw end;
-    return end;
   }
 
   /** Sends the requests as fast as the node takes them. If their source throws, it cancels the call. */
@@ -160,13 +159,13 @@ export class Connection {
     };
   }
 
-  /** Returns a stream's trailers, or its failure. */
-  #watch(call: grpc.ClientReadableStream<unknown>, signal: AbortSignal): Promise<grpc.Metadata | Failure> {
+  /** Returns a stream's failure, if it ends with one. */
+  #watch(call: grpc.ClientReadableStream<unknown>, signal: AbortSignal): Promise<Failure | undefined> {
     cancelOnAbort(call, signal);
     call.on("error", ignore); // the status has the same facts
     return new Promise((resolve) => {
       call.once("status", (end: grpc.StatusObject) => {
-        resolve(end.code === grpc.status.OK ? end.metadata : new Failure(this.address, end));
+        resolve(end.code === grpc.status.OK ? undefined : new Failure(this.address, end));
       });
     });
   }

@@ -1,5 +1,5 @@
 // Entries and positions as users see them, and their conversion from and to messages.
-import { checkBytes, checkFields, checkList, checkUint64, wrongType } from "./arguments.js";
+import { checkBytes, checkFields, checkList, checkString, checkUint64, wrongType } from "./arguments.js";
 import * as wire from "./generated/wpd/log/v1/entry.js";
 
 /** A string stands for its UTF-8. */
@@ -36,6 +36,8 @@ export interface Position {
   logId: bigint;
   nextLsn: bigint;
   incarnation: bigint;
+  /** Is present only during a first pass over a compacted log. Without it, a read that resumes such a pass may be refused. */
+  tombstonesFrom?: bigint;
 }
 
 /** The appended entries have the LSNs [fromLsn, toLsn). */
@@ -78,7 +80,7 @@ function encodeHeader(header: unknown): wire.Header {
   if (!Array.isArray(header) || header.length !== 2) throw wrongType("a header", "[name, value]", header);
   const name: unknown = header[0];
   const value = checkBytes("a header's value", header[1]);
-  if (typeof name === "string") return { key: name, value, binaryKey: empty };
+  if (typeof name === "string") return { key: checkString("a header's name", name), value, binaryKey: empty };
   return { key: "", value, binaryKey: checkBytes("a header's name", name) };
 }
 
@@ -114,11 +116,12 @@ export function decodeEntry(message: wire.Entry): Entry {
 /** Checks a position. An LSN alone stands for a position in the given log, whose incarnation is not checked. */
 export function toPosition(name: string, value: bigint | Position, logId: bigint): Position {
   if (typeof value !== "object") return { logId, nextLsn: checkUint64(name, value), incarnation: 0n };
-  checkFields(name, value, ["logId", "nextLsn", "incarnation"]);
+  checkFields(name, value, ["logId", "nextLsn", "incarnation", "tombstonesFrom"]);
   return {
     logId: checkUint64(`${name}.logId`, value.logId),
     nextLsn: checkUint64(`${name}.nextLsn`, value.nextLsn),
     incarnation: checkUint64(`${name}.incarnation`, value.incarnation, 0n),
+    tombstonesFrom: checkUint64(`${name}.tombstonesFrom`, value.tombstonesFrom ?? 0n, 0n),
   };
 }
 

@@ -87,6 +87,13 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is errors
   return error instanceof errors.RefusedError && reasons.includes(error.reason);
 }
 
+/** Returns the error that a node of 0.8.0 leaves to its clients. */
+export function missedDeletions(what: string, where: string): errors.RefusedError {
+  const problem = `compaction has removed tombstones ${where}, so the read may miss deletions`;
+  const advice = "build the table anew from the earliest entry, or accept that with strict: false";
+  return new errors.RefusedError(`${what}: ${problem}; ${advice}`, "MISSED_DELETIONS");
+}
+
 /** Returns the message of anything that can be thrown. */
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);

@@ -1,6 +1,6 @@
 export { connect } from "./client.js";
 export type { Client, CreateLogOptions, ListLogsOptions } from "./client.js";
-export type { CallOptions } from "./arguments.js";
+export type { CallOptions, FreshOptions } from "./arguments.js";
 export type { AtomicPart } from "./atomic.js";
 export type { Cursor } from "./cursors.js";
 export type { AppendResult, Bytes, Entry, Header, NewEntry, Position } from "./entries.js";

@@ -1,8 +1,9 @@
 import { randomUUID } from "node:crypto";
-import { type CallOptions, checkCursorName, checkOptions, checkUint64 } from "./arguments.js";
+import { type CallOptions, checkCursorName, checkFlag, checkOptions, checkUint64, type FreshOptions } from "./arguments.js";
 import { call } from "./attempts.js";
-import { type Cursor, Cursors } from "./cursors.js";
+import { type Cursor, Cursors, openingOf } from "./cursors.js";
 import { type AppendResult, encodeEntries, type NewEntry, type Position, toOwnPosition, toPosition, totalSize } from "./entries.js";
+import { UnavailableError } from "./errors.js";
 import type * as wire from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { Reader, type ReadOptions } from "./reader.js";
@@ -39,18 +40,20 @@ export class Log {
     this.#cursors = new Cursors(nodes, this);
   }
 
-  async info(options: CallOptions = {}): Promise<LogInfo> {
-    checkOptions(options);
+  async info(options: FreshOptions = {}): Promise<LogInfo> {
+    checkOptions(options, "linearizable");
+    const allowStale = !checkFlag("linearizable", options.linearizable, true);
     const policy = { what: `describe log ${this.name}`, signal: options.signal };
-    const { log } = await call(this.#nodes, logService.getLog, { id: this.id }, policy);
-    return infoOf(required(log, "the log"));
+    const { log } = await call(this.#nodes, logService.getLog, { id: this.id, allowStale }, policy);
+    return infoOf(required(log, "the log"), allowStale);
   }
 
   /** Returns the LSN after all entries that were acknowledged before the call. */
-  async tail(options: CallOptions = {}): Promise<bigint> {
-    checkOptions(options);
+  async tail(options: FreshOptions = {}): Promise<bigint> {
+    checkOptions(options, "linearizable");
+    const linearizable = checkFlag("linearizable", options.linearizable, true);
     const policy = { what: `get the tail of log ${this.name}`, signal: options.signal };
-    const { tailLsn } = await call(this.#nodes, logService.getTail, { logId: this.id, level: { linearizable: true } }, policy);
+    const { tailLsn } = await call(this.#nodes, logService.getTail, { logId: this.id, level: { linearizable, allowStale: !linearizable } }, policy);
     return tailLsn;
   }
 
@@ -73,7 +76,8 @@ export class Log {
     if (size > conditionalBytesMax) throw new RangeError(`a conditional append may have ${conditionalBytesMax} bytes, but has ${size}`);
 
     const request = { log: this.name, ifLogId: logId, ifTail: nextLsn, incarnation, entries: messages, id: randomUUID() };
-    const policy = { what: `append to log ${this.name}`, signal: options.signal, conclusive: ["TAIL"] };
+    const after = this.#nodes.tailStarts.of(this.name);
+    const policy = { what: `append to log ${this.name}`, signal: options.signal, after, conclusive: ["TAIL"] };
     const { fromLsn, toLsn } = await call(this.#nodes, entryService.appendIf, request, policy);
     return { fromLsn, toLsn };
   }
@@ -94,12 +98,13 @@ export class Log {
   }
 
   /**
-   * Moves a cursor forward, and creates it if necessary. It rejects with a FencedError if another Log object,
-   * in any process, has opened the cursor since this one did.
+   * Moves a cursor forward to its reader's position. It rejects with a FencedError if the cursor has got a newer reader.
+   * Any other position or LSN counts as that of this Log's last reader of the cursor. If the Log has had none, the commit
+   * fences no reader, and creates the cursor if necessary.
    */
   async commitCursor(name: string, position: bigint | Position, options: CallOptions = {}): Promise<void> {
     checkOptions(options);
-    await this.#cursors.commit(checkCursorName(name), toOwnPosition("position", position, this), options.signal);
+    await this.#cursors.commit(checkCursorName(name), toOwnPosition("position", position, this), openingOf(position), options.signal);
   }
 
   async deleteCursor(name: string, options: CallOptions = {}): Promise<void> {
@@ -123,6 +128,10 @@ export class Log {
 }
 
 /** @internal */
-export function infoOf({ name, id, firstLsn, tailLsn }: wire.Log): LogInfo {
+export function infoOf({ name, id, firstLsn, tailLsn, tailUnconfirmed }: wire.Log, allowStale: boolean): LogInfo {
+  // A node of 0.8.0 does not fail the call.
+  if (tailUnconfirmed && !allowStale) {
+    throw new UnavailableError(`the writer node of log ${name} has not confirmed its tail; linearizable: false accepts an older one`);
+  }
   return { name, id, firstLsn, tailLsn };
 }

@@ -4,6 +4,7 @@ import { type CallOptions, checkBytes, checkFields, checkInteger, checkOptions, 
 import { Connection, type Credentials } from "./connection.js";
 import type { Bytes } from "./entries.js";
 import { RefusedError } from "./errors.js";
+import { TailStarts } from "./tail-starts.js";
 
 export interface ConnectOptions extends CallOptions {
   /** A token's secret. Without TLS, it is sent only to the loopback. */
@@ -21,6 +22,7 @@ const warningIntervalMs = 60_000;
 /** The nodes of a client. All calls go to one of them until it fails. */
 export class Nodes {
   readonly timeoutMs: number;
+  readonly tailStarts = new TailStarts();
   readonly #credentials: Credentials;
   /** For each node, its first connection and those that further streams have needed. */
   readonly #connections: Connection[][];

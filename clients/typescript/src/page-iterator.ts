@@ -11,6 +11,8 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   #page: Item[] = [];
   #index = 0;
   #fetching: Promise<void> | undefined;
+  /** What has ended the read, until a call has thrown it. */
+  #failure: { error: unknown } | undefined;
   #withdraw = ignore;
   #closed = false;
 
@@ -19,11 +21,31 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
     this.#signal = signal;
   }
 
-  /** @internal Yields pages, which may be empty. It is asked for the next one only when all items were taken. */
+  /**
+   * @internal Yields pages, and is asked for the next one only when all items were taken.
+   * The page with which the position becomes known must be empty.
+   */
   protected abstract pages(signal: AbortSignal): AsyncGenerator<Item[], void>;
 
   /** @internal Is called just before the program gets an item. */
   protected abstract onItem(item: Item, lastOfPage: boolean): void;
+
+  /** @internal Whether the position is known. */
+  protected abstract get placed(): boolean;
+
+  /** Waits until the position is known. A read from the tail then gets all that any client appends afterwards. */
+  async ready(): Promise<void> {
+    await this.place();
+    this.#throwFailure();
+  }
+
+  /** @internal Is like ready, but leaves a failure to the next call. */
+  protected async place(): Promise<void> {
+    while (!this.#closed && !this.placed) {
+      this.#fetching ??= this.#fetch();
+      await this.#fetching;
+    }
+  }
 
   async next(): Promise<IteratorResult<Item, undefined>> {
     while (!this.#closed) {
@@ -39,6 +61,7 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
       this.#fetching ??= this.#fetch();
       await this.#fetching;
     }
+    this.#throwFailure();
     return { done: true, value: undefined };
   }
 
@@ -64,6 +87,12 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
     return this.close();
   }
 
+  #throwFailure(): void {
+    const failure = this.#failure;
+    this.#failure = undefined;
+    if (failure) throw failure.error;
+  }
+
   async #fetch(): Promise<void> {
     if (!this.#pages) {
       this.#withdraw = onAbort(this.#signal, (reason) => this.#controller.abort(reason));
@@ -76,8 +105,8 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
       if (result.done) await this.close();
     } catch (error) {
       if (this.#closed) return; // close has caused it
+      this.#failure = { error };
       await this.close();
-      throw error;
     } finally {
       this.#fetching = undefined;
     }

@@ -1,7 +1,7 @@
 import { type CallOptions, checkFlag, checkOptions, checkString } from "./arguments.js";
 import { Attempts } from "./attempts.js";
 import { decodeEntry, type Entry } from "./entries.js";
-import { isRefusal } from "./failure.js";
+import { isRefusal, missedDeletions } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { ReadPrefixResponse } from "./generated/wpd/log/v1/prefix.js";
 import type { Nodes } from "./nodes.js";
@@ -14,6 +14,10 @@ export interface ReadPrefixOptions extends CallOptions {
   from?: string | undefined;
   /** Waits for new entries and new logs. */
   follow?: boolean | undefined;
+  /** `false` ends the read before open transactions, instead of waiting for them. */
+  linearizable?: boolean | undefined;
+  /** `false` accepts that compaction by key has removed deletions which the reader needs. */
+  strict?: boolean | undefined;
   /** The size of the largest value that is read into memory. The default is 64 MiB. */
   maxValueBytes?: number | undefined;
 }
@@ -31,16 +35,14 @@ interface Item {
   entry: wire.Entry;
 }
 
-function warnOfMissedDeletions(log: string): void {
-  const problem = `compaction has removed tombstones of log ${log}, so the read of a prefix may miss deletions`;
-  process.emitWarning(`${problem}; build that log's table anew from the earliest entry`, { code: "WPD_MISSED_DELETIONS" });
-}
-
 /** Iterates once over the entries of many logs. Each log's entries come in order, and none comes twice. */
 export class PrefixReader extends PageIterator<PrefixEntry> {
   readonly #nodes: Nodes;
   readonly #prefix: string;
+  readonly #what: string;
   readonly #follow: boolean;
+  readonly #allowStale: boolean;
+  readonly #strict: boolean;
   readonly #maxValueBytes: number;
   /** The last LSN that was passed on, by log id. A resumed call may repeat entries. */
   readonly #lastLsns = new Map<bigint, bigint>();
@@ -50,18 +52,31 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
 
   /** @internal */
   constructor(nodes: Nodes, prefix: string, options: ReadPrefixOptions) {
-    checkOptions(options, "from", "follow", "maxValueBytes");
+    checkOptions(options, "from", "follow", "linearizable", "strict", "maxValueBytes");
     super(options.signal);
     this.#nodes = nodes;
     this.#prefix = checkString("prefix", prefix);
+    this.#what = `read the prefix "${prefix}"`;
     this.#position = checkString("from", options.from ?? "earliest");
     this.#follow = checkFlag("follow", options.follow);
+    this.#allowStale = !checkFlag("linearizable", options.linearizable, true);
+    this.#strict = checkFlag("strict", options.strict, true);
     this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);
+    if (options.from === "tail") nodes.tailStarts.add((log) => log.startsWith(prefix), this.place());
   }
 
-  /** Where a later reader can go on. That reader misses no entry, but may get some of this one's again. */
+  /**
+   * Where a later reader can go on. That reader misses no entry, but may get some of this one's again.
+   * It throws while a start at the tail is not known yet.
+   */
   get position(): string {
+    if (!this.placed) throw new TypeError(`${this.#what}: the position is not known yet; await the reader's ready()`);
     return this.#position;
+  }
+
+  /** @internal */
+  protected override get placed(): boolean {
+    return this.#position !== "tail";
   }
 
   /** @internal */
@@ -71,17 +86,18 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
 
   /** @internal */
   protected override async *pages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
-    const attempts = new Attempts(this.#nodes, `read the prefix "${this.#prefix}"`, signal);
+    const attempts = new Attempts(this.#nodes, this.#what, signal);
     try {
       while (true) {
         let responses = 0;
         try {
           const node = await attempts.node();
-          const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow };
+          const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow, allowStale: this.#allowStale, strict: this.#strict };
           for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
             responses++;
+            const [missedIn] = response.missedDeletions;
+            if (this.#strict && missedIn !== undefined) throw missedDeletions(this.#what, `of log ${missedIn}`);
             const items = this.#newItems(response);
-            for (const log of response.missedDeletions) warnOfMissedDeletions(log);
             attempts.answered();
             if (responses > 1 || items.length > 0) attempts.progressed();
             yield* this.#pagesOf(items, response.position, attempts.signal);
@@ -105,6 +121,7 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
       yield part.map(({ log, logId, entry }) => Object.assign(decodeEntry(entry), { log, logId }));
     }
     this.#position = end;
+    if (items.length === 0) yield [];
   }
 
   #newItems(response: ReadPrefixResponse): Item[] {

@@ -1,12 +1,10 @@
-import type { Metadata } from "@grpc/grpc-js";
 import { type CallOptions, checkCursorName, checkFlag, checkOptions, checkUint64, wrongType } from "./arguments.js";
 import { Attempts } from "./attempts.js";
-import type { Cursors } from "./cursors.js";
+import { type Cursors, type Opening, openingKey } from "./cursors.js";
 import { decodeEntry, type Entry, type LogRef, type Position, targetOf, toPosition } from "./entries.js";
-import { UnavailableError } from "./errors.js";
-import { Failure } from "./failure.js";
+import { Failure, missedDeletions } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
-import { ReadFrom } from "./generated/wpd/log/v1/log.js";
+import { type Level, ReadFrom } from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
 import { type DeepPartial, entryService } from "./rpc.js";
@@ -19,18 +17,26 @@ export interface ReadOptions extends CallOptions {
   to?: bigint | undefined;
   /** Waits at the tail for new entries. */
   follow?: boolean | undefined;
-  /** Includes all that was acknowledged before the read began. Otherwise the node may be a moment behind. */
+  /**
+   * By default, the read has all that was acknowledged before it began, or it fails. `false` accepts what the node knows,
+   * up to the first open transaction. `true` waits for open transactions without a limit, also before it follows.
+   */
   linearizable?: boolean | undefined;
+  /** `false` accepts that compaction by key has removed deletions or values which the reader needs. */
+  strict?: boolean | undefined;
   /** Starts at this cursor, which is created if necessary. That fences the cursor's earlier readers. */
   cursor?: string | undefined;
   /** The size of the largest value that is read into memory. The default is 64 MiB. */
   maxValueBytes?: number | undefined;
 }
 
-/** A read that ends with one of these trailers has ended before the tail. */
-const earlyEnds = ["wpd-open-transaction", "wpd-tail-unconfirmed"];
+/** The tombstonesFrom of a reader that has no entry yet. */
+const holdsNothing = 2n ** 64n - 1n;
 
-/** Iterates once over a log's entries, and resumes by itself after a failure. The read begins with the first `next`. */
+/**
+ * Iterates once over a log's entries, and resumes by itself after a failure. A read from the tail begins at once, and
+ * any other with the first `next`.
+ */
 export class Reader extends PageIterator<Entry> {
   readonly #nodes: Nodes;
   readonly #log: LogRef;
@@ -39,22 +45,20 @@ export class Reader extends PageIterator<Entry> {
   readonly #cursor: string | undefined;
   readonly #start: ReadFrom;
   readonly #maxValueBytes: number;
+  readonly #strict: boolean;
   #follow: boolean;
-  #linearizable: boolean;
+  #linearizable: boolean | undefined;
+  #opening: Opening | undefined;
   #toLsn: bigint;
   #position: Position | undefined;
   /** Where the reader is after the last entry of the page. That can lie past a gap. */
   #pageEnd = 0n;
   /** A failure that may have overtaken entries. It is thrown once those are read. */
   #deferred: Failure | undefined;
-  /** The last expired tombstone that cannot matter to this reader, or that it has warned of. */
-  #knownTombstone = 0n;
-  /** The reader began at the log's first entry, and has got none yet. */
-  #atBeginning = false;
 
   /** @internal */
   constructor(nodes: Nodes, log: LogRef, cursors: Cursors, options: ReadOptions) {
-    checkOptions(options, "from", "to", "follow", "linearizable", "cursor", "maxValueBytes");
+    checkOptions(options, "from", "to", "follow", "linearizable", "strict", "cursor", "maxValueBytes");
     super(options.signal);
     this.#nodes = nodes;
     this.#log = log;
@@ -63,11 +67,13 @@ export class Reader extends PageIterator<Entry> {
     this.#cursor = options.cursor === undefined ? undefined : checkCursorName(options.cursor);
     this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);
     this.#follow = checkFlag("follow", options.follow);
-    this.#linearizable = checkFlag("linearizable", options.linearizable);
+    this.#linearizable = options.linearizable === undefined ? undefined : checkFlag("linearizable", options.linearizable);
+    this.#strict = checkFlag("strict", options.strict, true);
     this.#toLsn = options.to === undefined ? 0n : checkUint64("to", options.to);
 
     const { from = "earliest" } = options;
     this.#start = from === "tail" ? ReadFrom.READ_FROM_TAIL : ReadFrom.READ_FROM_EARLIEST;
+    if (from === "tail") nodes.tailStarts.add((name) => name === log.name, this.place());
     if (from === "earliest" || from === "tail") return;
     if (typeof from === "string") throw wrongType("from", `"earliest", "tail", a bigint or a position`, from);
     this.#position = toPosition("from", from, log.id);
@@ -77,8 +83,15 @@ export class Reader extends PageIterator<Entry> {
 
   /** Where to read on after the last entry that the iterator has returned. It throws while the start is not known yet. */
   get position(): Position {
-    if (!this.#position) throw new TypeError(`${this.#what}: the position is not known before the node has answered the first next()`);
-    return { ...this.#position };
+    if (!this.placed) throw new TypeError(`${this.#what}: the position is not known yet; await the reader's ready()`);
+    const { tombstonesFrom = 0n, ...position } = this.#position as Position;
+    const inFirstPass = position.nextLsn < tombstonesFrom && tombstonesFrom < holdsNothing;
+    return { ...position, ...(inFirstPass && { tombstonesFrom }), ...(this.#opening && { [openingKey]: this.#opening }) };
+  }
+
+  /** @internal */
+  protected override get placed(): boolean {
+    return this.#cursor === undefined ? this.#position !== undefined : this.#opening !== undefined;
   }
 
   /** @internal */
@@ -88,14 +101,21 @@ export class Reader extends PageIterator<Entry> {
 
   /** @internal */
   protected override async *pages(signal: AbortSignal): AsyncGenerator<Entry[], void> {
-    if (this.#cursor !== undefined) this.#position = await this.#cursors.open(this.#cursor, this.#position ?? this.#start, signal);
+    if (this.#cursor !== undefined) {
+      const { opening, position } = await this.#cursors.open(this.#cursor, this.#position ?? this.#start, signal);
+      this.#opening = opening;
+      this.#position = position;
+      yield [];
+    }
     const attempts = new Attempts(this.#nodes, this.#what, signal);
     try {
-      while (!this.#reachedEnd) {
+      while (!this.#pastEnd) {
         try {
-          const trailers = yield* this.#attempt(attempts);
-          if (!this.#retryAfterEarlyEnd(trailers)) break;
+          yield* this.#attempt(attempts);
+          break;
         } catch (thrown) {
+          const endsAtDeferredLoss = this.#deferred && thrown instanceof Failure && thrown.reason === "REPLACED_VALUES";
+          if (endsAtDeferredLoss) break;
           if (!this.#follow) attempts.startTimer();
           if (!this.#defer(thrown)) await attempts.retry(thrown);
         }
@@ -106,38 +126,43 @@ export class Reader extends PageIterator<Entry> {
     }
   }
 
-  get #reachedEnd(): boolean {
-    return this.#toLsn !== 0n && this.#position !== undefined && this.#position.nextLsn >= this.#toLsn;
+  /** At the end itself the node is still asked, because it may refuse a read that ends there. */
+  get #pastEnd(): boolean {
+    return this.#toLsn !== 0n && this.#position !== undefined && this.#position.nextLsn > this.#toLsn;
   }
 
-  async *#attempt(attempts: Attempts): AsyncGenerator<Entry[], Metadata> {
+  async *#attempt(attempts: Attempts): AsyncGenerator<Entry[], void> {
     const node = await attempts.node();
-    const responses = node.download(entryService.readEntries, this.#request(), attempts.signal);
-    while (true) {
-      const { done, value } = await responses.next();
-      if (done) return value;
+    for await (const response of node.download(entryService.readEntries, this.#request(), attempts.signal)) {
       attempts.answered();
-      const moved = value.nextLsn > (this.#position?.nextLsn ?? 0n);
+      const moved = response.nextLsn > (this.#position?.nextLsn ?? 0n);
       if (moved) attempts.progressed();
-      yield* this.#pagesOf(value, attempts.signal);
+      yield* this.#pagesOf(response, attempts.signal);
     }
   }
 
   #request(): DeepPartial<wire.ReadEntriesRequest> {
     const position = this.#position;
-    const level = { linearizable: this.#linearizable, incarnation: position?.incarnation ?? 0n };
-    const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true };
+    const level = { ...this.#freshness(), incarnation: position?.incarnation ?? 0n };
+    const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true, strict: this.#strict };
     if (!position) return { ...request, logId: this.#log.id, from: this.#start };
-    return { ...request, ...targetOf(this.#log, position), from: ReadFrom.READ_FROM_LSN, value: position.nextLsn };
+    const { nextLsn, tombstonesFrom } = position;
+    return { ...request, ...targetOf(this.#log, position), from: ReadFrom.READ_FROM_LSN, value: nextLsn, tombstonesFrom };
+  }
+
+  #freshness(): Partial<Level> {
+    const linearizable = this.#linearizable;
+    if (linearizable !== undefined) return { linearizable, allowStale: !linearizable };
+    return this.#follow ? {} : { linearizable: true, byDefault: true }; // a follower gets all entries anyway
   }
 
   async *#pagesOf(response: wire.ReadEntriesResponse, signal: AbortSignal): AsyncGenerator<Entry[], void> {
     const { entries, nextLsn, incarnation } = response;
     const logId = this.#log.id;
-    if (!this.#position) this.#atBeginning = this.#start === ReadFrom.READ_FROM_EARLIEST;
-    this.#position ??= { logId, nextLsn, incarnation };
-    this.#position.incarnation = incarnation;
-    this.#warnOfMissedDeletions(response, this.#position.nextLsn);
+    const { placed } = this;
+    const tombstonesFrom = response.tombstonesFrom ?? this.#checkTombstones(response);
+    this.#position = { logId: this.#position?.logId ?? logId, nextLsn: this.#position?.nextLsn ?? nextLsn, incarnation, tombstonesFrom };
+    if (!placed) yield [];
 
     for (const part of splitAtValues(entries, (entry) => entry.valueBytes > 0n)) {
       const last = part.at(-1) as wire.Entry;
@@ -149,15 +174,6 @@ export class Reader extends PageIterator<Entry> {
       yield part.map(decodeEntry);
     }
     this.#position.nextLsn = nextLsn;
-  }
-
-  /** Makes a read that ended before the tail go on as a linearizable one, which waits for what held it back. */
-  #retryAfterEarlyEnd(trailers: Metadata): boolean {
-    const trailer = earlyEnds.find((name) => trailers.get(name).length > 0);
-    if (trailer === undefined || this.#reachedEnd) return false;
-    if (this.#linearizable) throw new UnavailableError(`${this.#what}: the node has ended the read before the tail (${trailer})`);
-    this.#linearizable = true;
-    return true;
   }
 
   /** grpc-js drops unread responses when an error arrives. If those are still wanted, it prepares a read of them. */
@@ -176,14 +192,14 @@ export class Reader extends PageIterator<Entry> {
     return true;
   }
 
-  #warnOfMissedDeletions({ cleaned, entries }: wire.ReadEntriesResponse, fromLsn: bigint): void {
-    const dropped = cleaned?.droppedTombstoneLsn ?? 0n;
-    // A read from the beginning has seen no value that an already expired tombstone would have deleted.
-    if (this.#atBeginning || fromLsn === 1n) this.#knownTombstone = dropped;
-    if (entries.length > 0) this.#atBeginning = false;
-    if (dropped <= this.#knownTombstone || dropped < fromLsn) return;
-    this.#knownTombstone = dropped;
-    const problem = `compaction has removed tombstones up to LSN ${dropped}, so the read may miss deletions`;
-    process.emitWarning(`${this.#what}: ${problem}; build your table anew from the earliest entry`, { code: "WPD_MISSED_DELETIONS" });
+  /** Makes the check that a node of 0.8.0 lacks, and returns the response's tombstonesFrom. */
+  #checkTombstones({ cleaned, nextLsn }: wire.ReadEntriesResponse): bigint {
+    const position = this.#position;
+    if (!position) return this.#start === ReadFrom.READ_FROM_EARLIEST ? holdsNothing : 0n;
+    const needed = position.nextLsn === 1n ? holdsNothing : (position.tombstonesFrom ?? 0n);
+    if (nextLsn <= position.nextLsn) return needed; // it only tells the start
+    const { droppedTombstoneLsn: dropped = 0n, toLsn = 0n } = cleaned ?? {};
+    if (this.#strict && dropped >= position.nextLsn && dropped >= needed) throw missedDeletions(this.#what, `up to LSN ${dropped}`);
+    return toLsn < needed ? toLsn : needed;
   }
 }

@@ -1,12 +1,28 @@
 import { ignore, onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
+import type { AppendQueue } from "./append-queue.js";
 
 /** The failures that nothing has told the program of. A failed writer no longer keeps it running, so it may just end. */
 const unreported = new Set<Failures>();
+/** The queues of the open writers. Those keep the program running, but not after process.exit. */
+const queues = new Set<AppendQueue>();
 
-process.on("exit", () => {
+export function reportAtExit(queue: AppendQueue, ended: Promise<unknown>): void {
+  queues.add(queue);
+  void ended.then(() => queues.delete(queue));
+}
+
+process.on("exit", (code) => {
+  function report(message: string): void {
+    console.error(message);
+    if (code === 0) process.exitCode = 1;
+  }
+  for (const queue of queues) {
+    const dropped = queue.appends.filter((append) => !append.observed).length;
+    if (dropped > 0) report(`wpd: the program has ended before ${dropped} of a writer's appends were confirmed; await close before process.exit`);
+  }
   for (const { first, unobserved } of unreported) {
-    console.error(`wpd: ${unobserved} of a writer's appends failed, and no await, flush or close reported it. The first error: ${String(first)}`);
+    report(`wpd: ${unobserved} of a writer's appends failed, and no await, flush or close reported it. The first error: ${String(first)}`);
   }
 });
 
@@ -59,6 +75,10 @@ export class Receipt extends Promise<bigint> implements Append {
     this.resolve = resolveThis;
     this.#reject = rejectThis;
     this.#owner = owner;
+  }
+
+  get observed(): boolean {
+    return this.#observed;
   }
 
   // `await`, `catch` and Promise.all call this too.

@@ -17,7 +17,7 @@ export interface SaveSnapshotOptions extends CallOptions {
   writer?: Writer | undefined;
   /** Trims the log up to the oldest snapshot that it keeps. */
   trim?: boolean | undefined;
-  /** How many snapshots the log keeps, from 1 to 8. The default is 1. */
+  /** How many snapshots the log keeps, from 1 to 8. The default is 1, or 2 with `trim`. */
   keep?: number | undefined;
 }
 
@@ -33,7 +33,8 @@ const consumed = new WeakSet<object>();
 
 export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSource, at: Position, options: SaveSnapshotOptions): Promise<void> {
   const head = headOf(log, at, options);
-  const chunks = typeof source === "string" || source instanceof Uint8Array ? [Buffer.from(source)] : source;
+  const whole = typeof source === "string" || source instanceof Uint8Array;
+  const chunks = whole ? [Buffer.from(checkBytes("the snapshot", source))] : source;
   if (!isIterable(chunks)) throw wrongType("the snapshot", "a string, a Uint8Array, or an iterable of those", chunks);
   checkUnread(chunks);
   const what = `save a snapshot of log ${log.name}`;
@@ -85,12 +86,13 @@ function headOf(log: LogRef, at: Position, options: SaveSnapshotOptions): WriteR
     if (!(writer instanceof Writer)) throw wrongType("writer", "a Writer", writer);
     if (writer.log.id !== log.id || writer.generation === 0n) throw new TypeError(`writer must be one of log ${log.name}, with a term`);
   }
+  const trim = checkFlag("trim", options.trim);
   return {
     ...at,
     ...targetOf(log, at),
     generation: writer?.generation,
-    trim: checkFlag("trim", options.trim),
-    keep: checkInteger("keep", options.keep ?? 1, 1, 8),
+    trim,
+    keep: checkInteger("keep", options.keep ?? (trim ? 2 : 1), 1, 8),
   };
 }
 

@@ -7,7 +7,7 @@ import { unknownOutcome } from "./attempts.js";
 import { encodeEntry, type LogRef, messageBytesMax, type NewEntry, sizeOf } from "./entries.js";
 import { RefusedError } from "./errors.js";
 import type { Nodes } from "./nodes.js";
-import { Failures, Receipt } from "./receipt.js";
+import { Failures, Receipt, reportAtExit } from "./receipt.js";
 
 /** The signal covers only the opening. */
 export interface WriterOptions extends CallOptions {
@@ -15,7 +15,7 @@ export interface WriterOptions extends CallOptions {
   producer?: string | undefined;
   /** Makes this the log's only writer. The log refuses a term that is lower than one it has seen. */
   term?: bigint | undefined;
-  /** Stores no entry after one that has failed. */
+  /** Stores no entry after one that has failed. That is the default with `producer`, so that its count has no gap. */
   stopOnError?: boolean | undefined;
   /** The memory for entries that are not durable yet. The default is 64 MiB. */
   maxBufferBytes?: number | undefined;
@@ -64,12 +64,13 @@ export class Writer {
     this.log = log;
     this.#what = what;
     this.#open = open;
-    this.#stopOnError = checkFlag("stopOnError", options.stopOnError);
+    this.#stopOnError = checkFlag("stopOnError", options.stopOnError, producer !== undefined);
     this.#maxBufferBytes = checkInteger("maxBufferBytes", options.maxBufferBytes ?? 64 << 20, 1);
     this.#closed = new RefusedError(`${what}: the writer is closed`, "CLOSED");
     this.#queue = new AppendQueue(what, this.#stopOnError);
     const onSettled = (end?: Error) => this.#onSettled(end);
-    this.#session = new AppendSession(nodes, { what, logId: log.id, producer, term, queue: this.#queue, onSettled });
+    this.#session = new AppendSession(nodes, { what, log, producer, term, queue: this.#queue, onSettled });
+    reportAtExit(this.#queue, this.#session.ended);
   }
 
   /** How many entries the named producer had stored when this writer was opened. */

@@ -16,7 +16,7 @@ function newQueue(stopOnError = false) {
     for (const data of all) {
       const entry = encodeEntry(data);
       const resolve = (lsn: bigint) => verdicts.push(`${data} ${lsn}`);
-      queue.add(entry, sizeOf(entry), { resolve, reject: (error) => verdicts.push(`${data} ${error.name}`) });
+      queue.add(entry, sizeOf(entry), { observed: true, resolve, reject: (error) => verdicts.push(`${data} ${error.name}`) });
     }
   };
   /** Returns the batches that can be sent, as "SEQUENCE:DATA,DATA". */

@@ -62,7 +62,7 @@ test("wrong arguments are named", async (t) => {
   await assert.rejects(connect("127.0.0.1:1", { tls: { ca: "certs/ca.crt" } }), /tls.ca must be PEM text/);
   await assert.rejects(client.createLog("a", { existsOk: true } as never), /unknown field "existsOk"/);
   await assert.rejects(log.trim(5 as never), /beforeLsn must be a bigint/);
-  await assert.rejects(log.tail(AbortSignal.abort() as never), /options must be an object with the fields signal/);
+  await assert.rejects(log.tail(AbortSignal.abort() as never), /options must be an object with the fields linearizable, signal/);
   await assert.rejects(log.appendIf(1n, [{ order: 1 } as never]), /unknown field "order"/);
   await assert.rejects(log.appendIf(1n, "abc" as never), /entries must be an array/);
   await assert.rejects(log.saveSnapshot("state", undefined as never), /position must be a bigint/);
@@ -71,6 +71,35 @@ test("wrong arguments are named", async (t) => {
   await assert.rejects(client.appendAtomic([{ log, entries: ["a"], expectedTail: foreign }]), /expectedTail is of log 8/);
   assert.throws(() => log.read({ from: 5n, to: 4n }), /must not be below from/);
   assert.throws(() => log.read({ from: "latest" as never }), /from must be "earliest"/);
+});
+
+test("half of a surrogate pair is refused", async (t) => {
+  const { client, log } = await startFake(t, {});
+  const refusal = { name: "TypeError", message: /half of a surrogate pair/ };
+  assert.equal(encodeEntry("😀").data.toString(), "😀");
+  for (const half of "😀".split("")) {
+    for (const entry of [half, { data: half }, { data: "", key: half }, { data: "", headers: { [half]: "" } }, { data: "", headers: { h: half } }]) {
+      await assert.rejects(log.appendIf(1n, [entry]), refusal);
+    }
+    await assert.rejects(log.saveSnapshot(half, 1n), refusal);
+    await assert.rejects(log.writer({ producer: half }), refusal);
+    assert.throws(() => client.readPrefix(half), refusal);
+  }
+});
+
+test("an unconfirmed tail is an error by default", async (t) => {
+  const row = { name: "orders", id: 7n, tailLsn: 3n, tailUnconfirmed: true };
+  const allowedStale: boolean[] = [];
+  function answer({ request }: grpc.ServerUnaryCall<{ allowStale: boolean }, unknown>, done: grpc.sendUnaryData<unknown>) {
+    allowedStale.push(request.allowStale);
+    done(null, { log: row, logs: [row] });
+  }
+  const { client, log } = await startFake(t, { getLog: answer, listLogs: answer });
+  const refusal = { name: "UnavailableError", message: /linearizable: false/ };
+  await assert.rejects(log.info(), refusal);
+  await assert.rejects(client.listLogs().next(), refusal);
+  assert.deepEqual((await client.listLogs({ linearizable: false }).next()).value, await log.info({ linearizable: false }));
+  assert.deepEqual(allowedStale.slice(1), [false, false, true, true]);
 });
 
 test("a program exits although a node never finishes the TLS handshake", { timeout: 120_000 }, async (t) => {

@@ -38,6 +38,7 @@ interface Request {
   cursor?: string;
   to?: string;
   linearizable?: boolean;
+  strict?: boolean;
   maxValueBytes?: number;
   reader: string;
   chunks: string[];
@@ -156,8 +157,8 @@ const operations: Record<string, (request: Request) => unknown> = {
     return { stored: String(writer.storedAtOpen) };
   },
   read(request) {
-    const { cursor, to, follow, linearizable, maxValueBytes } = request;
-    keep(request, logOf(request).read({ from: startOf(request), to: optionalBigint(to), cursor, follow, linearizable, maxValueBytes }));
+    const { cursor, to, follow, linearizable, strict, maxValueBytes } = request;
+    keep(request, logOf(request).read({ from: startOf(request), to: optionalBigint(to), cursor, follow, linearizable, strict, maxValueBytes }));
   },
   getCursor: async (request) => ({ nextLsn: (await logOf(request).getCursor(request.name)).nextLsn }),
   commitCursor: (request) => logOf(request).commitCursor(request.name, (objects.get(request.reader) as wpd.Reader).position),

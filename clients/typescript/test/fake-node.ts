@@ -2,6 +2,7 @@
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
+import { CursorServiceDefinition } from "../src/generated/wpd/log/v1/cursor.js";
 import { EntryServiceDefinition } from "../src/generated/wpd/log/v1/entry.js";
 import { Error as Details } from "../src/generated/wpd/log/v1/error.js";
 import { type DeepPartial, LogServiceDefinition, type MessageFns } from "../src/generated/wpd/log/v1/log.js";
@@ -18,7 +19,14 @@ interface Definition {
   responseStream: boolean;
 }
 
-const services = [EntryServiceDefinition, LogServiceDefinition, PrefixServiceDefinition, TransactionServiceDefinition, TransferServiceDefinition];
+const services = [
+  CursorServiceDefinition,
+  EntryServiceDefinition,
+  LogServiceDefinition,
+  PrefixServiceDefinition,
+  TransactionServiceDefinition,
+  TransferServiceDefinition,
+];
 
 /** Converts a generated definition to the form that grpc-js takes. Messages may lack fields. */
 function grpcDefinition({ fullName, methods }: { fullName: string; methods: object }): grpc.ServiceDefinition {

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import type { ReadEntriesRequest } from "../src/generated/wpd/log/v1/entry.js";
+import type { AppendStreamRequest, ReadEntriesRequest } from "../src/generated/wpd/log/v1/entry.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
+import { Level } from "../src/generated/wpd/log/v1/log.js";
 import type { ReadPrefixRequest } from "../src/generated/wpd/log/v1/prefix.js";
 import type { Entry } from "../src/index.js";
-import { nodeError, startFake } from "./fake-node.js";
+import { always, nodeError, startFake } from "./fake-node.js";
 
 type Read = grpc.ServerWritableStream<ReadEntriesRequest, unknown>;
 type PrefixRead = grpc.ServerWritableStream<ReadPrefixRequest, unknown>;
@@ -36,17 +37,63 @@ test("a read resumes past a gap, with the log's id and the incarnation", async (
   assert.deepEqual(reader.position, { logId: 7n, nextLsn: 6n, incarnation: 3n });
 });
 
-test("a read that an open transaction cuts short waits for it", async (t) => {
+test("a read is linearizable and strict by default", async (t) => {
+  const requests: ReadEntriesRequest[] = [];
   const { log } = await startFake(t, {
     readEntries(call: Read) {
-      const waits = call.request.level?.linearizable;
-      const trailers = new grpc.Metadata();
-      if (!waits) trailers.set("wpd-open-transaction", "1");
-      call.write(waits ? page(3n, 2n) : page(2n, 1n));
-      call.end(trailers);
+      requests.push(call.request);
+      call.end();
     },
   });
-  assert.deepEqual(await collect(log.read()), [1n, 2n]);
+  for (const options of [{}, { follow: true }, { linearizable: true }, { linearizable: false, strict: false }]) await collect(log.read(options));
+  const levels = [{ linearizable: true, byDefault: true }, {}, { linearizable: true }, { allowStale: true }];
+  assert.deepEqual(requests.map(({ level }) => level), levels.map((level) => Level.create(level)));
+  assert.deepEqual(requests.map(({ strict }) => strict), [true, true, true, false]);
+});
+
+for (const kind of ["log", "prefix"]) {
+  test(`an append waits for an earlier read from the tail: ${kind}`, async (t) => {
+    const events = new EventEmitter();
+    const order: string[] = [];
+    const hold = (call: Read) => void events.emit("read", call);
+    const { client, log } = await startFake(t, {
+      readEntries: hold,
+      readPrefix: hold,
+      appendIf(_: unknown, done: grpc.sendUnaryData<unknown>) {
+        order.push("append");
+        done(null, {});
+      },
+      appendStream(stream: grpc.ServerDuplexStream<AppendStreamRequest, unknown>) {
+        stream.on("data", ({ batch }: AppendStreamRequest) => {
+          if (batch) order.push("append");
+          stream.write(batch ? { appended: { sequence: batch.sequence, fromLsn: 5n } } : { opened: { resume: "r" } });
+        });
+      },
+    });
+    const writer = await log.writer();
+    const options = { from: "tail", follow: true } as const;
+    const reader = kind === "log" ? log.read(options) : client.readPrefix("ord", options);
+    const appends = Promise.all([writer.append("a"), log.appendIf(6n, ["b"])]);
+    assert.throws(() => reader.position, /not known yet/);
+
+    const [call] = (await once(events, "read")) as [Read];
+    await log.info(); // an append that did not wait would arrive meanwhile
+    order.push("start");
+    call.write({ ...page(5n), position: "p5" });
+    await Promise.all([appends, reader.ready()]);
+    assert.deepEqual(order, ["start", "append", "append"]);
+    assert.deepEqual(reader.position, kind === "log" ? { logId: 7n, nextLsn: 5n, incarnation: 3n } : "p5");
+  });
+}
+
+test("a failed start at the tail is thrown by the loop, and holds up no append", async (t) => {
+  const { log } = await startFake(t, {
+    readEntries: (call: Read) => void call.emit("error", nodeError(grpc.status.NOT_FOUND, { reason: ErrorReason.ERROR_REASON_DELETED })),
+    appendIf: always({}),
+  });
+  const reader = log.read({ from: "tail" });
+  await log.appendIf(1n, ["a"]);
+  await assert.rejects(collect(reader), { name: "DeletedError" });
 });
 
 test("entries that a loss has overtaken come before its error", async (t) => {
@@ -89,19 +136,35 @@ for (const how of ["break", "close", "signal", "client"]) {
   });
 }
 
-test("a reader that resumes before an expired tombstone is warned, and one from the beginning is not", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => undefined);
+const cleaned = { toLsn: 9n, droppedTombstoneLsn: 5n };
+
+test("a first pass resumes with its tombstonesFrom", async (t) => {
+  const requests: ReadEntriesRequest[] = [];
   const { log } = await startFake(t, {
     readEntries(call: Read) {
-      call.write(page(2n));
-      call.write({ ...page(9n, 8n), cleaned: { toLsn: 9n, droppedTombstoneLsn: 5n } });
+      requests.push(call.request);
+      call.write({ ...page(3n, 2n), cleaned, tombstonesFrom: 9n });
       call.end();
     },
   });
-  await collect(log.read());
-  assert.equal(warn.mock.callCount(), 0);
-  await collect(log.read({ from: 2n }));
-  assert.equal(warn.mock.callCount(), 1);
+  const reader = log.read({ from: 1n });
+  await collect(reader);
+  await collect(log.read({ from: reader.position }));
+  assert.deepEqual([requests[1]?.value, requests[1]?.tombstonesFrom], [3n, 9n]);
+});
+
+test("missed deletions are found at a node without the check", async (t) => {
+  const { log } = await startFake(t, {
+    readEntries(call: Read) {
+      for (const response of [page(2n), { ...page(3n, 2n), cleaned }, { ...page(9n, 8n), cleaned }]) call.write(response);
+      call.end();
+    },
+  });
+  assert.deepEqual(await collect(log.read()), [2n, 8n]);
+  assert.deepEqual(await collect(log.read({ from: 2n, strict: false })), [2n, 8n]);
+  const reader = log.read({ from: 2n });
+  await assert.rejects(reader.next(), { reason: "MISSED_DELETIONS", message: /strict: false/ });
+  assert.equal(reader.position.nextLsn, 2n);
 });
 
 function prefixPage(position: string, ...lsns: bigint[]) {
@@ -122,17 +185,18 @@ test("the read of a prefix skips what a resumed call repeats", async (t) => {
   assert.equal(reader.position, "p2");
 });
 
-test("the read of a prefix warns of missed deletions", async (t) => {
+test("the read of a prefix fails at missed deletions", async (t) => {
+  const sent: unknown[] = [];
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {
+      sent.push([call.request.strict, call.request.allowStale]);
       call.write({ position: "p1", missedDeletions: ["table"] });
       call.end();
     },
   });
-  const warned = once(process, "warning") as Promise<[Error]>;
-  await collect(client.readPrefix(""));
-  const [warning] = await warned;
-  assert.match(warning.message, /tombstones of log table/);
+  await assert.rejects(collect(client.readPrefix("")), { reason: "MISSED_DELETIONS", message: /tombstones of log table/ });
+  await collect(client.readPrefix("", { linearizable: false, strict: false }));
+  assert.deepEqual(sent, [[true, false], [false, true]]);
 });
 
 test("the read of a prefix reports a loss after the entries before it", async (t) => {

@@ -101,7 +101,26 @@ test("a program that ends without close reports the failures that it has not see
   const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program, library, address], { signal: t.signal });
   const { stream } = await nextBatch();
   stream.emit("error", nodeError(grpc.status.ABORTED, { reason: ErrorReason.ERROR_REASON_FENCED, lastSequence: 0n }));
-  assert.match((await running).stderr, /^wpd: 2 of a writer's appends failed.*FencedError: append to log orders.*\n$/);
+  await assert.rejects(running, { code: 1, stderr: /^wpd: 2 of a writer's appends failed.*FencedError: append to log orders.*\n$/ });
+});
+
+test("process.exit reports the appends that it drops", async (t) => {
+  const { address } = await startNode(t);
+  const program = `
+    const { connect } = await import(process.argv[1]);
+    const writer = await (await (await connect(process.argv[2])).openLog("orders")).writer();
+    void writer.append("a");
+    process.exit(0);`;
+  const library = new URL("../src/index.js", import.meta.url).href;
+  const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program, library, address], { signal: t.signal });
+  await assert.rejects(running, { code: 1, stderr: /before 1 of a writer's appends were confirmed/ });
+});
+
+test("a named writer stops at an entry that is not sent", async (t) => {
+  const { log } = await startNode(t);
+  const writer = await log.writer({ producer: "import" });
+  await assert.rejects(writer.append("\ud83d"), TypeError);
+  await assert.rejects(writer.append("later"), { reason: "STOPPED" });
 });
 
 test("close with a signal leaves unanswered appends unknown", async (t) => {

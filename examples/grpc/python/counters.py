@@ -45,7 +45,7 @@ class Counters:
         while True:
             try:
                 self.restore()
-                for entry in self.log.read(self.position, follow=follow, linearizable=not follow):
+                for entry in self.log.read(self.position, follow=follow):
                     self.apply("applied", entry.lsn, entry.data)
                 return
             except (wpd.TrimmedError, wpd.UnavailableError) as error:
@@ -57,8 +57,8 @@ class Counters:
             return
         self.snapshot_lsn = self.position.next_lsn
         try:
-            # With two snapshots, the trim spares replicas that are slightly behind.
-            self.log.save_snapshot(json.dumps(self.counts).encode(), self.position, writer=writer, keep=2, trim=True)
+            # The log keeps two snapshots, so the trim spares replicas that are slightly behind.
+            self.log.save_snapshot(json.dumps(self.counts).encode(), self.position, writer=writer, trim=True)
         except wpd.WpdError as error:  # the next snapshot replaces it
             print(error, file=sys.stderr)
 

@@ -32,7 +32,7 @@ class Counters {
   }
 
   /** Restores the newest snapshot and applies the entries after it. It starts again if a trim overtakes it. */
-  async replay(options: ReadOptions): Promise<void> {
+  async replay(options: ReadOptions = {}): Promise<void> {
     for (;;) {
       try {
         await this.restore();
@@ -55,7 +55,7 @@ class Counters {
     this.snapshotLsn = position.nextLsn;
     await previous;
     try {
-      await this.log.saveSnapshot(state, position, { writer, trim: true, keep: 2, signal: AbortSignal.timeout(10_000) });
+      await this.log.saveSnapshot(state, position, { writer, trim: true, signal: AbortSignal.timeout(10_000) });
     } catch (error) {
       console.error(`the snapshot before LSN ${position.nextLsn} may not be saved: ${String(error)}`);
     }
@@ -64,9 +64,9 @@ class Counters {
 
 async function runPrimary(counters: Counters, term: bigint): Promise<void> {
   // Fence first and read then, so that no entry can arrive after the read.
-  const writer = await counters.log.writer({ producer: "primary", term, stopOnError: true });
+  const writer = await counters.log.writer({ producer: "primary", term });
   writer.waitClosed().catch(fail);
-  await counters.replay({ linearizable: true });
+  await counters.replay();
   console.log("ready");
 
   let saving = Promise.resolve();

@@ -114,7 +114,7 @@ class _BaseReader(_Closable, Generic[Item, Place]):
             while (ready and not core._ended) or run(core._fill()):
                 yield ready.popleft()
         finally:
-            core._download.hang_up()
+            core._leave()
 
     def __next__(self) -> Item:
         if not run(self._core._fill()):
@@ -127,7 +127,7 @@ class _BaseReader(_Closable, Generic[Item, Place]):
             while run(self._core._fill()):
                 yield self._core._drain()
         finally:
-            self._core._download.hang_up()
+            self._core._leave()
 
 
 @_documented_by(_reader.Reader)
@@ -167,11 +167,11 @@ class Log:
     def __repr__(self) -> str:
         return repr(self._core)
 
-    def info(self) -> LogInfo:
-        return run(self._core.info())
+    def info(self, *, linearizable: bool = True) -> LogInfo:
+        return run(self._core.info(linearizable=linearizable))
 
-    def tail(self) -> int:
-        return run(self._core.tail())
+    def tail(self, *, linearizable: bool = True) -> int:
+        return run(self._core.tail(linearizable=linearizable))
 
     def trim(self, before_lsn: int) -> None:
         run(self._core.trim(before_lsn))
@@ -180,7 +180,12 @@ class Log:
         return run(self._core.append_if(expected_tail, entries))
 
     def writer(
-        self, *, producer: str | None = None, term: int | None = None, stop_on_error: bool = False, max_buffer_bytes: int = BUFFER_BYTES
+        self,
+        *,
+        producer: str | None = None,
+        term: int | None = None,
+        stop_on_error: bool | None = None,
+        max_buffer_bytes: int = BUFFER_BYTES,
     ) -> Writer:
         opening = self._core.writer(producer=producer, term=term, stop_on_error=stop_on_error, max_buffer_bytes=max_buffer_bytes)
         return Writer(run(opening.__aenter__()))
@@ -191,11 +196,15 @@ class Log:
         end: int | None = None,
         *,
         follow: bool = False,
-        linearizable: bool = False,
+        linearizable: bool | None = None,
+        strict: bool = True,
         cursor: str | None = None,
         max_value_bytes: int = VALUE_BYTES,
     ) -> Reader:
-        return Reader(self._core.read(start, end, follow=follow, linearizable=linearizable, cursor=cursor, max_value_bytes=max_value_bytes))
+        reader = self._core.read(
+            start, end, follow=follow, linearizable=linearizable, strict=strict, cursor=cursor, max_value_bytes=max_value_bytes
+        )
+        return Reader(reader)
 
     def get_cursor(self, name: str) -> Cursor:
         return run(self._core.get_cursor(name))
@@ -207,7 +216,7 @@ class Log:
         run(self._core.delete_cursor(name))
 
     def save_snapshot(
-        self, source: Source, position: int | Position, *, writer: Writer | None = None, trim: bool = False, keep: int = 1
+        self, source: Source, position: int | Position, *, writer: Writer | None = None, trim: bool = False, keep: int | None = None
     ) -> None:
         core_writer = None if writer is None else check.instance("writer", writer, Writer)._core
         run(self._core.save_snapshot(source, position, writer=core_writer, trim=trim, keep=keep))
@@ -238,8 +247,8 @@ class Client(_Closable):
     def open_log(self, name: str) -> Log:
         return Log(run(self._core.open_log(name)))
 
-    def list_logs(self, prefix: str = "") -> Iterator[LogInfo]:
-        return iterate(self._core.list_logs(prefix))
+    def list_logs(self, prefix: str = "", *, linearizable: bool = True) -> Iterator[LogInfo]:
+        return iterate(self._core.list_logs(prefix, linearizable=linearizable))
 
     def delete_log(self, name: str) -> None:
         run(self._core.delete_log(name))
@@ -248,9 +257,19 @@ class Client(_Closable):
         return run(self._core.append_atomic(parts))
 
     def read_prefix(
-        self, prefix: str, start: str = "earliest", *, follow: bool = False, max_value_bytes: int = VALUE_BYTES
+        self,
+        prefix: str,
+        start: str = "earliest",
+        *,
+        follow: bool = False,
+        linearizable: bool = True,
+        strict: bool = True,
+        max_value_bytes: int = VALUE_BYTES,
     ) -> PrefixReader:
-        return PrefixReader(self._core.read_prefix(prefix, start, follow=follow, max_value_bytes=max_value_bytes))
+        reader = self._core.read_prefix(
+            prefix, start, follow=follow, linearizable=linearizable, strict=strict, max_value_bytes=max_value_bytes
+        )
+        return PrefixReader(reader)
 
 
 def connect(addresses: str | Iterable[str], *, token: str | None = None, tls: bool | TLS = False, timeout: float = TIMEOUT) -> Client:

@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
@@ -16,7 +16,7 @@ from ._generated import calls, pb
 from ._log import VALUE_BYTES, Log
 from ._nodes import Nodes
 from ._prefix import PrefixReader
-from ._runtime import Asyncio, Opening, Runtime, is_interrupt
+from ._runtime import Asyncio, Opening, Resumable, Runtime, is_interrupt
 from ._values import TLS, AppendResult, LogInfo, NewEntry, Position, log_info
 from ._writer import Writer
 
@@ -77,15 +77,24 @@ class Client:
         request = pb.GetLogRequest(name=check.log_name(name), id_only=True)
         return Log(self._nodes, (await self._nodes.ask(f"open log {name!r}", calls.GET_LOG, request)).log, self._writers)
 
-    def list_logs(self, prefix: str = "") -> AsyncIterator[LogInfo]:
-        """Iterates over the logs whose names begin with prefix, by name."""
-        return self._list_logs(pb.ListLogsRequest(prefix=check.instance("prefix", prefix, str)))
+    def list_logs(self, prefix: str = "", *, linearizable: bool = True) -> AsyncIterator[LogInfo]:
+        """Iterates over the logs whose names begin with prefix, by name. linearizable=False accepts an older list and older tails."""
+        check.instance("prefix", prefix, str)
+        after = ""
 
-    async def _list_logs(self, request: pb.ListLogsRequest) -> AsyncIterator[LogInfo]:
-        while logs := (await self._nodes.ask("list logs", calls.LIST_LOGS, request)).logs:
-            for log in logs:
-                yield log_info(log)
-            request.after = logs[-1].name
+        async def rest() -> AsyncGenerator[LogInfo, None]:
+            nonlocal after
+            while True:
+                request = pb.ListLogsRequest(prefix=prefix, after=after, allow_stale=not linearizable)
+                logs = (await self._nodes.ask("list logs", calls.LIST_LOGS, request)).logs
+                if not logs:
+                    return
+                for log in logs:
+                    info = log_info(log, linearizable)
+                    after = log.name
+                    yield info
+
+        return Resumable(rest)
 
     async def delete_log(self, name: str) -> None:
         """Deletes a log with its entries, cursors and snapshots."""
@@ -95,6 +104,7 @@ class Client:
     async def append_atomic(self, parts: Iterable[AtomicPart]) -> list[AppendResult]:
         """Stores the entries of all parts, or none. It returns one result for each part."""
         encoded = []
+        names = []
         for part in parts:
             handle = check.instance("a part", part, AtomicPart).log
             log = check.instance("a part's log", getattr(handle, "_core", handle), Log)
@@ -102,17 +112,34 @@ class Client:
                 raise ValueError(f"log {log.name!r} was opened by another client")
             tail = 0 if part.expected_tail is None else log._place("expected_tail", part.expected_tail)[0]
             encoded.append(pb.AtomicPart(log_id=log.id, if_tail=tail, entries=messages(part.entries, _atomic.ENTRIES_MAX)))
+            names.append(log.name)
         check.integer("the number of parts", len(encoded), high=_atomic.PARTS_MAX)
+        await self._nodes.await_tail_starts(*names)
         return await self._atomic.append(encoded)
 
     def read_prefix(
-        self, prefix: str, start: str = "earliest", *, follow: bool = False, max_value_bytes: int = VALUE_BYTES
+        self,
+        prefix: str,
+        start: str = "earliest",
+        *,
+        follow: bool = False,
+        linearizable: bool = True,
+        strict: bool = True,
+        max_value_bytes: int = VALUE_BYTES,
     ) -> PrefixReader:
-        """Returns the entries of all logs whose names begin with prefix. start is "earliest", "tail", or a reader's position."""
+        """Returns the entries of all logs whose names begin with prefix. start is "earliest", "tail", or a reader's position.
+
+        linearizable=False ends before open transactions, and strict=False accepts missed deletions, as in Log.read.
+        """
         if not re.fullmatch(r"[A-Za-z0-9_-]+", check.instance("start", start, str)):
             raise ValueError(f'start must be "earliest", "tail" or the position of a prefix reader, not {start!r}')
         check.integer("max_value_bytes", max_value_bytes, low=0)
-        return PrefixReader(self._nodes, check.instance("prefix", prefix, str), start, follow, max_value_bytes)
+        check.instance("prefix", prefix, str)
+        request = pb.ReadPrefixRequest(prefix=prefix, from_=start, follow=follow, allow_stale=not linearizable, strict=strict)
+        reader = PrefixReader(self._nodes, request, max_value_bytes)
+        if start == "tail":
+            reader._start_now(lambda name: name.startswith(prefix))
+        return reader
 
     async def close(self) -> None:
         """Closes the open writers, which flushes them, and then ends all calls and connections."""

@@ -24,7 +24,10 @@ class Download(Generic[Request, Response]):
         self._stream: Stream[Response] | None = None
         self._closed = False
         self.responses = 0  # of the present call
-        self.trailers: dict[str, str | bytes] = {}  # of the last call that has ended with OK
+
+    @property
+    def calling(self) -> bool:
+        return self._stream is not None
 
     async def receive(self) -> Response | None:
         """Returns None once it is closed, or when a call ends with OK. After that, or after an error, it makes a new call."""
@@ -46,7 +49,6 @@ class Download(Generic[Request, Response]):
                 self.hang_up()
                 raise
             if response is None:
-                self.trailers = await stream.trailers()
                 self.hang_up()
                 return None
             self.responses += 1

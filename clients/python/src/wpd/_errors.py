@@ -27,7 +27,7 @@ class DataLossError(WpdError):
 
 
 class RefusedError(WpdError):
-    """The call has changed nothing, and never will. The reason is a word such as "LIMIT"."""
+    """The call has changed nothing, and never will. The reason is a word such as "LIMIT" or "MISSED_DELETIONS"."""
 
     reason: str = ""
 

@@ -7,6 +7,7 @@ from typing import Literal
 
 from . import _checks as check
 from . import _snapshot
+from ._cursors import Cursors
 from ._encoding import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, messages
 from ._errors import refusal
 from ._generated import calls, pb
@@ -26,13 +27,21 @@ VALUE_BYTES = 64 << 20
 _PRIMARY = "wpd-primary"  # Exclusive writers fence each other anyway, so one name serves them all.
 
 
+def _level(linearizable: bool | None, follow: bool) -> pb.Level:
+    if linearizable is not None:
+        return pb.Level(linearizable=linearizable, allow_stale=not linearizable)
+    if follow:  # a follower gets all entries anyway
+        return pb.Level()
+    return pb.Level(linearizable=True, by_default=True)
+
+
 class Log:
     """One log. It is bound to the log's id, so it never reaches a later log of the same name."""
 
     def __init__(self, nodes: Nodes, log: pb.Log, writers: set[Writer]) -> None:
         self._nodes = nodes
         self._writers = writers
-        self._epochs: dict[str, int] = {}  # of the cursors that this handle has opened
+        self._cursors = Cursors(nodes, log.name, log.id)
         self.name = log.name
         self.id = log.id
 
@@ -50,13 +59,14 @@ class Log:
             raise refusal("DELETED", f"{name} is a position in the log with id {where.log_id}, but log {self.name!r} has id {self.id}")
         return where.next_lsn, where.incarnation
 
-    async def info(self) -> LogInfo:
-        """Describes the log."""
-        return log_info((await self._nodes.ask(self._what("describe"), calls.GET_LOG, pb.GetLogRequest(id=self.id))).log)
+    async def info(self, *, linearizable: bool = True) -> LogInfo:
+        """Describes the log. linearizable=False accepts an older tail."""
+        request = pb.GetLogRequest(id=self.id, allow_stale=not linearizable)
+        return log_info((await self._nodes.ask(self._what("describe"), calls.GET_LOG, request)).log, linearizable)
 
-    async def tail(self) -> int:
-        """Returns the LSN after all entries that were acknowledged before the call."""
-        request = pb.GetTailRequest(log_id=self.id, level=pb.Level(linearizable=True))
+    async def tail(self, *, linearizable: bool = True) -> int:
+        """Returns the LSN after all entries that were acknowledged before the call. linearizable=False accepts an older one."""
+        request = pb.GetTailRequest(log_id=self.id, level=pb.Level(linearizable=linearizable, allow_stale=not linearizable))
         return (await self._nodes.ask(self._what("get the tail of"), calls.GET_TAIL, request)).tail_lsn
 
     async def trim(self, before_lsn: int) -> None:
@@ -73,18 +83,26 @@ class Log:
         request = pb.AppendIfRequest(log=self.name, if_log_id=self.id, if_tail=tail, incarnation=incarnation, id=uuid.uuid4().hex)
         request.entries.extend(messages(entries, BATCH_ENTRIES_MAX))
         check.integer("the size of the entries", request.ByteSize(), high=BATCH_BYTES_MAX)
+        await self._nodes.await_tail_starts(self.name)
         response = await self._nodes.change(self._what("append to"), calls.APPEND_IF, request, final=["TAIL"])
         return AppendResult(response.from_lsn, response.to_lsn)
 
     def writer(
-        self, *, producer: str | None = None, term: int | None = None, stop_on_error: bool = False, max_buffer_bytes: int = BUFFER_BYTES
+        self,
+        *,
+        producer: str | None = None,
+        term: int | None = None,
+        stop_on_error: bool | None = None,
+        max_buffer_bytes: int = BUFFER_BYTES,
     ) -> Opening[Writer]:
         """Opens a writer.
 
         A producer's name fences earlier writers of that name, and the log counts its entries: see Writer.stored_at_open.
         A term fences all other writers, unless the log has seen a higher one. With stop_on_error, no entry is stored after one
-        that has failed.
+        that has failed. That is the default with a producer's name, so that the count points to the first missing entry.
         """
+        if stop_on_error is None:
+            stop_on_error = producer is not None
         opening = pb.StreamOpen(log_id=self.id)
         if term is not None:
             opening.term = check.integer("term", term)
@@ -92,7 +110,7 @@ class Log:
         if producer is not None:
             opening.producer = check.text("producer", producer, 255)
         queue = Queue(self._nodes.runtime.event, check.integer("max_buffer_bytes", max_buffer_bytes))
-        session = Session(self._nodes, self._what("append to"), opening, queue, stop_on_error=stop_on_error)
+        session = Session(self._nodes, self.name, opening, queue, stop_on_error=stop_on_error)
 
         async def start() -> Writer:
             return Writer(self._nodes, queue, session, await session.start(), self._writers)
@@ -105,16 +123,21 @@ class Log:
         end: int | None = None,
         *,
         follow: bool = False,
-        linearizable: bool = False,
+        linearizable: bool | None = None,
+        strict: bool = True,
         cursor: str | None = None,
         max_value_bytes: int = VALUE_BYTES,
     ) -> Reader:
         """Returns the entries from start to before the LSN end, or to the tail. With follow, it waits at the tail.
 
-        A linearizable read has all entries that were acknowledged before it. With a cursor, the read starts where that is,
-        and fences the cursor's earlier readers. A new cursor is created at start.
+        By default, the read has all entries that were acknowledged before it, or it fails. linearizable=False accepts what the
+        node knows, up to the first open transaction. True waits for open transactions without a limit, also before it follows.
+        strict=False accepts that compaction by key has removed deletions or values which the reader needs.
+
+        With a cursor, the read starts where that is, and fences the cursor's earlier readers. A new cursor is created at start.
         """
-        request = pb.ReadEntriesRequest(log_id=self.id, follow=follow, large_values=True, level=pb.Level(linearizable=linearizable))
+        level = _level(linearizable, follow)
+        request = pb.ReadEntriesRequest(log_id=self.id, follow=follow, large_values=True, level=level, strict=strict)
         if start in ("earliest", "tail"):
             request.from_ = pb.READ_FROM_TAIL if start == "tail" else pb.READ_FROM_EARLIEST
         elif isinstance(start, str):
@@ -122,40 +145,36 @@ class Log:
         else:
             request.from_ = pb.READ_FROM_LSN
             request.value, request.level.incarnation = self._place("start", start)
+        if isinstance(start, Position):
+            request.tombstones_from = start.tombstones_from
         if end is not None:
             request.to_lsn = check.integer("end", end, low=max(request.value, 1))
         open_cursor = None
         if cursor is not None:
             creation = pb.CursorStart(from_=request.from_, value=request.value)
-            open_cursor = functools.partial(self._open_cursor, check.cursor_name(cursor), creation)
+            open_cursor = functools.partial(self._cursors.open, check.cursor_name(cursor), creation)
             request.level.incarnation = 0
-        return Reader(self._nodes, self._what("read"), request, check.integer("max_value_bytes", max_value_bytes, low=0), open_cursor)
-
-    async def _open_cursor(self, name: str, start: pb.CursorStart) -> int:
-        request = pb.OpenCursorRequest(log_id=self.id, name=name, start=start)
-        cursor = (await self._nodes.ask(self._what(f"open cursor {name!r} of"), calls.OPEN_CURSOR, request)).cursor
-        self._epochs[name] = cursor.epoch
-        return cursor.next_lsn
+        reader = Reader(self._nodes, self._what("read"), request, check.integer("max_value_bytes", max_value_bytes, low=0), open_cursor)
+        if start == "tail":
+            reader._start_now(lambda name: name == self.name)
+        return reader
 
     async def get_cursor(self, name: str) -> Cursor:
         """Returns where a cursor is, and fences no reader."""
-        request = pb.GetCursorRequest(log_id=self.id, name=check.cursor_name(name))
-        cursor = (await self._nodes.ask(self._what(f"get cursor {name!r} of"), calls.GET_CURSOR, request)).cursor
-        return Cursor(cursor.next_lsn, cursor.lag)
+        return await self._cursors.get(check.cursor_name(name))
 
     async def commit_cursor(self, name: str, position: int | Position) -> None:
-        """Moves a cursor forward. It raises FencedError if the cursor was opened elsewhere since this handle has opened it."""
+        """Moves a cursor forward to its reader's position. It raises FencedError if the cursor has got a newer reader.
+
+        Any other position or LSN counts as that of this handle's last reader of the cursor. If the handle has had none, the
+        commit fences no reader, and creates the cursor if necessary.
+        """
         lsn, incarnation = self._place("position", position)
-        if check.cursor_name(name) not in self._epochs:
-            await self._open_cursor(name, pb.CursorStart(from_=pb.READ_FROM_EARLIEST))
-        request = pb.CommitCursorRequest(log_id=self.id, name=name, epoch=self._epochs[name], next_lsn=lsn, incarnation=incarnation)
-        await self._nodes.change(self._what(f"commit cursor {name!r} of"), calls.COMMIT_CURSOR, request)
+        await self._cursors.commit(check.cursor_name(name), lsn, incarnation, position._cursor if isinstance(position, Position) else None)
 
     async def delete_cursor(self, name: str) -> None:
         """Removes a cursor."""
-        request = pb.DeleteCursorRequest(log_id=self.id, name=check.cursor_name(name))
-        await self._nodes.remove(self._what(f"delete cursor {name!r} of"), calls.DELETE_CURSOR, request)
-        self._epochs.pop(name, None)
+        await self._cursors.delete(check.cursor_name(name))
 
     async def save_snapshot(
         self,
@@ -164,14 +183,16 @@ class Log:
         *,
         writer: Writer | None = None,
         trim: bool = False,
-        keep: int = 1,
+        keep: int | None = None,
     ) -> None:
         """Stores the state that results from the entries before position, whole or not at all.
 
-        The save is refused once the exclusive writer is fenced. The log keeps so many snapshots, and trim removes the
-        entries before the oldest of them. A seekable file is rewound to where it stood. Any other file or iterable, except a
-        sequence such as a list, can be passed only once.
+        The save is refused once the exclusive writer is fenced. The log keeps so many snapshots: by default one, or two with
+        trim, which removes the entries before the oldest of them. A seekable file is rewound to where it stood. Any other file
+        or iterable, except a sequence such as a list, can be passed only once.
         """
+        if keep is None:
+            keep = 2 if trim else 1
         head = pb.WriteSnapshotRequest(log_id=self.id, trim=trim, keep=check.integer("keep", keep, high=8))
         head.next_lsn, head.incarnation = self._place("position", position)
         if writer is not None:

@@ -1,7 +1,9 @@
 """The connections of a client, and the repetition of calls at the next node."""
 
+import asyncio
 import contextlib
 import functools
+import ipaddress
 import logging
 import random
 import re
@@ -56,6 +58,14 @@ def _parse_addresses(addresses: str | Iterable[str]) -> list[str]:
     return parsed
 
 
+def _is_loopback(address: str) -> bool:
+    host = address.rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 def _credentials(tls: TLS) -> object:
     pems = {"ca": tls.ca, "key": tls.key, "cert": tls.cert}
     for name, pem in pems.items():
@@ -79,6 +89,9 @@ class Nodes:
             token = check.instance("token", token, str).strip()
             if not re.fullmatch(r"[!-~]+", token):
                 raise ValueError("token must be one word of printable ASCII")
+            remote = [address for address in parsed if not _is_loopback(address)]
+            if remote and tls is False:
+                raise ValueError(f"a token for {remote[0]} needs tls: without it, tokens are sent only to the loopback")
             metadata = (("authorization", f"Bearer {token}"),)
         if tls is False:
             dial = functools.partial(runtime.grpc.insecure_channel, options=_CHANNEL_OPTIONS)
@@ -93,6 +106,8 @@ class Nodes:
         self._current = 0
         self.closed = False
         self.closing = runtime.event()
+        # With asyncio, the tasks in which readers find their start at the tail. Each has a test for the names of its logs.
+        self.tail_starts: dict[asyncio.Task[WpdError | None], Callable[[str], bool]] = {}
 
     async def greet(self) -> None:
         """Waits for a node. All later calls are refused by any other cluster, where the ids of logs mean other logs."""
@@ -114,6 +129,12 @@ class Nodes:
         """Waits until the current node answers. Older releases of gRPC get on with a reconnection only during a call."""
         with contextlib.suppress(Failure):  # the next call tells why
             await self.runtime.unary(self.current, calls.HELLO, pb.HelloRequest(), timeout, wait=True)
+
+    async def await_tail_starts(self, *logs: str) -> None:
+        """Precedes an append to these logs. Otherwise it could overtake an earlier read from the tail, which would miss it."""
+        tasks = [task for task, reads in self.tail_starts.items() if any(map(reads, logs))]
+        if tasks:
+            await asyncio.wait(tasks)
 
     async def ask(self, what: str, method: Method[Request, Response], request: Request) -> Response:
         """Makes a call that changes nothing, or whose change does not matter if the call fails."""
@@ -154,6 +175,7 @@ class Retry:
         self._deadline: float | None = None
         self._warn_at: float | None = None
         self._pause = _PAUSE_MIN
+        self._cause = ""  # the last failure, with its node
         self.timeout = nodes.timeout
         self.in_doubt = False  # an attempt may have made the change
 
@@ -183,8 +205,10 @@ class Retry:
         now = time.monotonic()
         if self._deadline is None:
             self._deadline = now + self.timeout
+        if failure.code != "DEADLINE_EXCEEDED" or not self._cause:  # the timeout must not hide what a node has said
+            self._cause = f"{self._node.address}: {failure}"
         if now >= self._deadline and not patient:
-            message = f"{self._what}: no node has served it for {self.timeout:g} s; {self._node.address}: {failure}"
+            message = f"{self._what}: no node has served it for {self.timeout:g} s; {self._cause}"
             raise self._verdict(UnavailableError(message)) from None
         self._report(failure, now)
         pause = max(self._pause * random.uniform(0.5, 1), failure.detail.retry_micros / 1e6)

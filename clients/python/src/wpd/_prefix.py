@@ -3,23 +3,27 @@
 from ._download import Download
 from ._errors import DeletedError, TrimmedError, WpdError
 from ._generated import calls, pb
-from ._nodes import Nodes, logger
-from ._reader import BaseReader
+from ._nodes import Nodes
+from ._reader import BaseReader, missed_deletions
 from ._values import PrefixEntry
 
 
 class PrefixReader(BaseReader[PrefixEntry, str]):
     """The entries of all logs under a prefix, each once. A log's entries are in order, and there is no order between logs."""
 
-    def __init__(self, nodes: Nodes, prefix: str, start: str, follow: bool, max_value_bytes: int) -> None:
-        self._what = f"read prefix {prefix!r}"
+    def __init__(self, nodes: Nodes, request: pb.ReadPrefixRequest, max_value_bytes: int) -> None:
+        self._what = f"read prefix {request.prefix!r}"
 
-        def request() -> pb.ReadPrefixRequest:
-            return pb.ReadPrefixRequest(prefix=prefix, from_=self._after, follow=follow)
+        def resumed() -> pb.ReadPrefixRequest:
+            copy = pb.ReadPrefixRequest()
+            copy.CopyFrom(request)
+            copy.from_ = self._after
+            return copy
 
-        super().__init__(nodes, Download(nodes, self._what, calls.READ_PREFIX, request, patient=follow), max_value_bytes)
-        self._before = start  # the position before the last response
-        self._after = start
+        super().__init__(nodes, Download(nodes, self._what, calls.READ_PREFIX, resumed, patient=request.follow), max_value_bytes)
+        self._strict = request.strict
+        self._before = request.from_  # the position before the last response
+        self._after = request.from_
         self._last_lsns: dict[int, int] = {}  # by log id, because entries can come again after a broken call
 
     @property
@@ -38,8 +42,8 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
         if response is None:
             self._ended = True
             return
-        for log in response.missed_deletions:
-            logger.warning("%s: it may miss deletions, because compaction has removed tombstones of log %r", self._what, log)
+        if self._strict and response.missed_deletions:
+            raise missed_deletions(self._what, f"of log {response.missed_deletions[0]!r}")
         entries = []
         for run in response.logs:
             log = run.log

@@ -3,7 +3,10 @@
 import atexit
 import contextlib
 import ctypes
+import multiprocessing
 import os
+import signal
+import sys
 import threading
 import time
 import weakref
@@ -17,7 +20,10 @@ if TYPE_CHECKING:
 
 forked = False  # this process is a fork of one that had connected, so it must not touch gRPC
 sessions: set["Session"] = set()  # of the writers that are not closed
+unconfirmed = False  # a writer has reported entries that may not be stored
 connections: weakref.WeakSet["Connection"] = weakref.WeakSet()
+
+_REPORT_SECONDS = 1
 
 _connected = False
 
@@ -40,12 +46,32 @@ def begin() -> None:
     atexit.register(_at_exit)
     # A new stream needs a thread, and Python 3.12 starts none in atexit. This hook runs earlier; concurrent.futures uses it too.
     with contextlib.suppress(AttributeError, RuntimeError):  # it is private, and refused once the main thread has ended
-        threading._register_atexit(_drain)  # type: ignore[attr-defined]
+        threading._register_atexit(_before_exit)  # type: ignore[attr-defined]
+
+
+def watch(session: "Session") -> None:
+    """Has a writer's unconfirmed entries reported when the process ends."""
+    sessions.add(session)
+    # SIGTERM is the ordinary end of a daemonic child of multiprocessing, such as the worker of a Pool.
+    may_handle = threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    if multiprocessing.current_process().daemon and may_handle:
+        signal.signal(signal.SIGTERM, _on_terminate)
+
+
+def _on_terminate(number: int, frame: object) -> None:
+    signal.signal(number, signal.SIG_DFL)
+    try:
+        reporter = threading.Thread(target=_report, name="wpd", daemon=True)  # the interrupted code may hold a queue's lock
+        reporter.start()
+        reporter.join(_REPORT_SECONDS)
+    finally:
+        signal.raise_signal(number)
 
 
 def _after_fork() -> None:
-    global forked
+    global forked, unconfirmed
     forked = True
+    unconfirmed = False
     # To free a call or a channel would end it on the parent's socket. Only a leaked reference outlasts the exit.
     inherited = [(connection, *connection.streams, *connection.short_calls) for connection in connections]
     ctypes.pythonapi.Py_IncRef(ctypes.py_object(inherited))
@@ -59,9 +85,34 @@ def _drain() -> None:
         session.drain(start)
 
 
+def _report() -> None:
+    for session in sessions.copy():
+        session.report_unconfirmed()
+
+
+def _before_exit() -> None:
+    """Runs when the main thread has ended, and before Python waits for the others."""
+    try:
+        _drain()
+    finally:
+        if multiprocessing.parent_process() is not None:
+            threading.Thread(target=_end_child, name="wpd", daemon=False).start()
+
+
+def _end_child() -> None:
+    """Takes the place of atexit, which a child of multiprocessing may skip. The exit code tells the parent of a loss."""
+    own = (threading.main_thread(), threading.current_thread())
+    while others := [thread for thread in threading.enumerate() if thread.is_alive() and not thread.daemon and thread not in own]:
+        others[0].join()
+    _at_exit()
+    if unconfirmed:
+        with contextlib.suppress(AttributeError, OSError, ValueError):  # it may be absent or closed
+            sys.stdout.flush()
+        os._exit(1)
+
+
 def _at_exit() -> None:
     try:
         _drain()  # other threads may have submitted more
     finally:
-        for session in sessions.copy():
-            session.report_unconfirmed()
+        _report()

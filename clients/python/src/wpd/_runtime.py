@@ -12,7 +12,7 @@ import threading
 import time
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
 from typing import Any, Generic, TypeVar
 
 import grpc
@@ -78,9 +78,6 @@ class Stream(ABC, Generic[Response]):
     @abstractmethod
     async def receive(self) -> Response | None:
         """Returns None once the call has ended with OK, and raises Failure after any other end."""
-
-    @abstractmethod
-    async def trailers(self) -> dict[str, str | bytes]: ...
 
     def close(self) -> None:
         self._calls.discard(self)
@@ -156,6 +153,31 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
             yield run(step())
 
 
+class Resumable(Generic[T]):
+    """Iterates over one asynchronous generator after another. Each must go on where the last one was interrupted.
+
+    A timeout ends a generator for good, and its next step would then pass for the end of the items.
+    """
+
+    __slots__ = ("_begin", "_loop")
+
+    def __init__(self, begin: Callable[[], AsyncGenerator[T, None]]) -> None:
+        self._begin = begin
+        self._loop: Any = begin()
+
+    def __aiter__(self) -> "Resumable[T]":
+        return self
+
+    def __anext__(self) -> Coroutine[Any, Any, T]:
+        if self._loop.ag_frame is None:
+            self._loop = self._begin()
+        step: Coroutine[Any, Any, T] = self._loop.__anext__()
+        return step
+
+    async def aclose(self) -> None:
+        await self._loop.aclose()
+
+
 class Opening(Generic[Closable]):
     """The result of an asyncio call that opens something. Await it, or enter it with "async with"."""
 
@@ -219,9 +241,6 @@ class _BlockingStream(Stream[Response]):
             return next(self._call, None)
         except grpc.RpcError as error:
             raise _failure(error) from None
-
-    async def trailers(self) -> dict[str, str | bytes]:
-        return dict(self._call.trailing_metadata() or ())
 
 
 class Blocking(Runtime):
@@ -375,9 +394,6 @@ class _AsyncStream(Stream[Response]):
         except StopAsyncIteration:
             return None
         return response
-
-    async def trailers(self) -> dict[str, str | bytes]:
-        return dict(tuple(await self._call.trailing_metadata() or ()))
 
     def close(self) -> None:
         self._cancelled = True

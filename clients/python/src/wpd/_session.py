@@ -21,7 +21,9 @@ _CLEANUP_SECONDS = 2
 class _Link:
     """One call of AppendStream."""
 
-    def __init__(self, nodes: Nodes, node: Node, queue: Queue, opening: pb.StreamOpen) -> None:
+    def __init__(self, nodes: Nodes, node: Node, log: str, queue: Queue, opening: pb.StreamOpen) -> None:
+        self._nodes = nodes
+        self._log = log
         self._queue = queue
         self._closed = False
         self.wake = nodes.runtime.event()
@@ -37,8 +39,10 @@ class _Link:
             request = self._queue.take(self.wake)
             if request is None:
                 await self.wake.wait()
-            else:
-                yield request
+                continue
+            if self._nodes.tail_starts:
+                await self._nodes.await_tail_starts(self._log)
+            yield request
 
     async def receive(self) -> pb.AppendStreamResponse:
         response = await self.stream.receive()
@@ -55,9 +59,10 @@ class _Link:
 class Session:
     """One opened producer. The first stream fences earlier writers, and all later ones resume it."""
 
-    def __init__(self, nodes: Nodes, what: str, opening: pb.StreamOpen, queue: Queue, *, stop_on_error: bool) -> None:
+    def __init__(self, nodes: Nodes, log: str, opening: pb.StreamOpen, queue: Queue, *, stop_on_error: bool) -> None:
         self._nodes = nodes
-        self._what = what
+        self._log = log
+        self._what = f"append to log {log!r}"
         self._open = opening
         self._queue = queue
         self._stop_on_error = stop_on_error
@@ -75,7 +80,7 @@ class Session:
         retry = Retry(self._nodes, self._what)
         link, opened = await retry.repeat(self._connect)
         self._task = self._nodes.runtime.spawn(self._run(link, retry))
-        _process.sessions.add(self)
+        _process.watch(self)
         return opened
 
     async def _connect(self, node: Node) -> tuple[_Link, pb.StreamOpened]:
@@ -88,7 +93,7 @@ class Session:
         return await self._open_stream(node)
 
     async def _open_stream(self, node: Node) -> tuple[_Link, pb.StreamOpened]:
-        link = _Link(self._nodes, node, self._queue, self._open)
+        link = _Link(self._nodes, node, self._log, self._queue, self._open)
         self._link = link
         try:
             if self._closing:  # close() may have missed this link
@@ -179,8 +184,9 @@ class Session:
         _process.sessions.discard(self)
         count, error = self._queue.unconfirmed()
         if count:
+            _process.unconfirmed = True
             cause = error or f"{self._what}: the program has ended"
-            print(f"wpd: a writer was not closed, and {count} of its entries were not confirmed: {cause}", file=sys.stderr)
+            print(f"wpd: a writer was not closed, and {count} of its entries were not confirmed: {cause}", file=sys.stderr, flush=True)
 
     def disown(self, error: WpdError) -> None:
         """Ends the copy of the session in a forked process, without a call."""

@@ -1,11 +1,12 @@
 """The values that calls take and return."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _checks as check
+from ._errors import UnavailableError
 from ._generated import pb
 
 KEY_HEADER = "kafka.key"
@@ -30,16 +31,30 @@ class Position:
 
     They reveal that the log was replaced, or that a recovery has lost entries. They do not reveal that a node and its
     bucket were put back to an earlier copy.
+
+    tombstones_from is 0, except during a first pass over a compacted log. Without it, a read that resumes such a pass
+    may be refused with the reason MISSED_DELETIONS.
     """
 
     log_id: int
     next_lsn: int
     incarnation: int
+    # These are no fields, so astuple() and == see three numbers, while replace() keeps them.
+    if TYPE_CHECKING:
+        tombstones_from: int = 0
+        _cursor: tuple[str, int] | None = None
+    else:
+        tombstones_from: InitVar[int] = 0
+        _cursor: InitVar[tuple[str, int] | None] = None  # the name and the epoch of the cursor that its reader has opened
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, tombstones_from: int = 0, cursor: tuple[str, int] | None = None) -> None:  # noqa: RUF033
         check.integer("log_id", self.log_id)
         check.integer("next_lsn", self.next_lsn)
         check.integer("incarnation", self.incarnation, low=0)
+        if check.integer("tombstones_from", tombstones_from, low=0):
+            object.__setattr__(self, "tombstones_from", tombstones_from)
+        if cursor:
+            object.__setattr__(self, "_cursor", cursor)
 
 
 @dataclass(frozen=True)
@@ -151,5 +166,7 @@ class PrefixEntry(Entry):
         return f"PrefixEntry(log={self.log!r}, {super().__repr__().removeprefix('Entry(')}"
 
 
-def log_info(log: pb.Log) -> LogInfo:
+def log_info(log: pb.Log, linearizable: bool) -> LogInfo:
+    if linearizable and log.tail_unconfirmed:  # a node of 0.8.0 does not fail the call
+        raise UnavailableError(f"the writer node of log {log.name!r} has not confirmed its tail; linearizable=False accepts an older one")
     return LogInfo(log.name, log.id, log.first_lsn, log.tail_lsn)
