@@ -52,6 +52,13 @@ func (c consoleNode) Invoke(ctx context.Context, call logcall.LocalRPC) *logv1.E
 	return c.n.server.Invoke(ctx, call)
 }
 
+func (c consoleNode) Confirm(ctx context.Context) error {
+	if err := c.n.member.Confirm(ctx); err != nil {
+		return fmt.Errorf("%w: confirm the metadata: %v", api.ErrUnavailable, err)
+	}
+	return nil
+}
+
 func (c consoleNode) View(f func(*fsm.State)) { c.n.member.View(f) }
 
 func (c consoleNode) Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
@@ -76,6 +83,7 @@ func (c consoleNode) Self() console.Self {
 	if a := n.Addr(); s.Addr == "" && a != nil {
 		s.Addr = a.String()
 	}
+	s.Leaderless = n.peers != nil && n.member.Leader() == ""
 	return s
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,8 +13,16 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 )
 
-// ownBodyBytesMax bounds the request of a "console/" call.
-const ownBodyBytesMax = 4 << 10
+// limitsOf returns the bounds of a "console/" call.
+func limitsOf(name string) (requestBytes int64, timeout time.Duration) {
+	switch name {
+	case topicRecords:
+		return recordsBodyBytesMax, unaryTimeout
+	case previewCall, confirmCall:
+		return changeBodyBytesMax, previewTimeout + unaryTimeout
+	}
+	return 4 << 10, unaryTimeout
+}
 
 // caller is the client that makes one of the console's own calls.
 type caller struct {
@@ -35,7 +44,8 @@ func handle[Q, A any](f func(context.Context, caller, Q) (A, error)) ownCall {
 }
 
 func (c *console) serveOwn(w http.ResponseWriter, r *http.Request, name string, own ownCall) {
-	ctx, cancel := context.WithTimeout(r.Context(), unaryTimeout)
+	most, timeout := limitsOf(name)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	who := caller{credentials: auth.CredentialsOf(r)}
 	err := c.Node.Ready(ctx)
@@ -44,10 +54,6 @@ func (c *console) serveOwn(w http.ResponseWriter, r *http.Request, name string, 
 		defer func() { who.End(err) }()
 	}
 	var answer any
-	most := int64(ownBodyBytesMax)
-	if name == topicRecords {
-		most = recordsBodyBytesMax
-	}
 	if err == nil {
 		answer, err = own(ctx, who, func(q any) error {
 			return readBody(w, r, most, func(body []byte) error {

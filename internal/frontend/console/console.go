@@ -35,6 +35,8 @@ type Node interface {
 	Ready(ctx context.Context) error
 	// Invoke runs a gRPC method.
 	Invoke(ctx context.Context, c logcall.LocalRPC) *logv1.Error
+	// Confirm waits until the metadata have all that was committed before the call.
+	Confirm(ctx context.Context) error
 	// View runs f on the metadata.
 	View(f func(*fsm.State))
 	// Rows returns index rows of a log, beginning with the one that holds from.
@@ -58,6 +60,8 @@ type Self struct {
 	Version   string `json:"version"`
 	Addr      string `json:"addr"` // of gRPC; empty: none
 	TLS       bool   `json:"tls"`
+	// Leaderless is set while the node knows of no leader. Its metadata may then be out of date.
+	Leaderless bool `json:"leaderless"`
 }
 
 // Survey is what the nodes of a cluster said at one time.
@@ -111,10 +115,14 @@ func New(cfg Config) http.Handler {
 		topicRecords:            handle(newRecordReader(cfg).read),
 		"console/TopicSettings": handle(topicSettings),
 
+		previewCall: handle(c.preview),
+		confirmCall: handle(c.confirm),
+
 		"console/WhoAmI":     handle(c.whoAmI),
 		"console/Overview":   handle(c.overview),
 		"console/Usage":      handle(c.usage),
 		"console/SearchLogs": handle(c.searchLogs),
+		"console/GetLog":     handle(c.getLog),
 		"console/GetStorage": handle(c.storage),
 		"console/Consumers":  handle(c.consumers),
 		"console/Groups":     handle(c.listGroups),
@@ -139,6 +147,8 @@ func (c *console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.serveOwn(w, r, name, own)
 	case methods[name] != 0:
 		c.serveRPC(w, r, name)
+	case previewers[name].preview != nil: // a page that an earlier release has served
+		c.fail(w, r, fmt.Errorf("%w: the console makes this change only after a preview; reload the page", api.ErrInvalid))
 	default:
 		c.fail(w, r, fmt.Errorf("the console's call %.200q: %w", name, api.ErrNotFound))
 	}

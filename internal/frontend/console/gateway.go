@@ -44,53 +44,33 @@ const (
 	getUsage = "wpd.admin.v1.GCService/GetUsage"
 )
 
-// methods are the gRPC methods that the page may call.
+// methods are the gRPC methods that the page may call directly. It reaches those in previewers only through confirmCall.
 var methods = map[string]methodKind{
-	getLog:                                   unary,
-	"wpd.log.v1.LogService/CreateLog":        unary,
-	"wpd.log.v1.LogService/ListLogs":         unary,
-	"wpd.log.v1.LogService/ConfigureLog":     unary,
-	"wpd.log.v1.LogService/DeleteLog":        unary,
-	"wpd.log.v1.LogService/TrimLog":          unary,
-	"wpd.log.v1.LogService/GetTail":          unary,
-	"wpd.log.v1.LogService/ListProducers":    unary,
-	"wpd.log.v1.LogService/DeleteProducer":   unary,
-	"wpd.log.v1.LogService/ReleaseExclusive": unary,
+	getLog:                                unary,
+	"wpd.log.v1.LogService/CreateLog":     unary,
+	"wpd.log.v1.LogService/ListLogs":      unary,
+	"wpd.log.v1.LogService/GetTail":       unary,
+	"wpd.log.v1.LogService/ListProducers": unary,
 
-	"wpd.log.v1.TopicService/CreateTopic":    unary,
-	"wpd.log.v1.TopicService/GetTopic":       unary,
-	"wpd.log.v1.TopicService/ConfigureTopic": unary,
-	"wpd.log.v1.TopicService/GrowTopic":      unary,
-	"wpd.log.v1.TopicService/DeleteTopic":    unary,
-	"wpd.log.v1.TopicForkService/ForkTopic":  unary,
-
-	"wpd.log.v1.TopicDefaultsService/GetTopicDefaults": unary,
+	"wpd.log.v1.TopicService/GetTopic":      unary,
+	"wpd.log.v1.TopicForkService/ForkTopic": unary,
 
 	"wpd.log.v1.EntryService/AppendEntries":  unary,
 	"wpd.log.v1.EntryService/ReadEntries":    streaming,
 	"wpd.log.v1.FilterService/FilterEntries": streaming,
 
-	"wpd.log.v1.CursorService/ListCursors":  unary,
-	"wpd.log.v1.CursorService/GetCursor":    unary,
-	"wpd.log.v1.CursorService/SetCursor":    unary,
-	"wpd.log.v1.CursorService/DeleteCursor": unary,
+	"wpd.log.v1.CursorService/ListCursors": unary,
+	"wpd.log.v1.CursorService/GetCursor":   unary,
 
-	"wpd.log.v1.GroupService/GetGroup":    unary,
-	"wpd.log.v1.GroupService/ResetGroup":  unary,
-	"wpd.log.v1.GroupService/DeleteGroup": unary,
+	"wpd.log.v1.GroupService/GetGroup":   unary,
+	"wpd.log.v1.GroupService/ResetGroup": unary,
 
 	"wpd.log.v1.TransactionService/ListTransactions": unary,
 	"wpd.log.v1.TransactionService/GetTransaction":   unary,
-	"wpd.log.v1.TransactionService/AbortTransaction": unary,
 
-	"wpd.log.v1.RetentionService/TrimLogByTime": unary,
-	"wpd.log.v1.RetentionService/SetHold":       unary,
-	"wpd.log.v1.RetentionService/ReleaseHold":   unary,
-	"wpd.log.v1.ForkService/ForkLog":            unary,
-	"wpd.log.v1.PreviewService/PreviewChange":   unary,
+	"wpd.log.v1.ForkService/ForkLog": unary,
 
 	"wpd.log.v1.TrashService/GetTrashWindow": unary,
-	"wpd.log.v1.TrashService/SetTrashWindow": unary,
 	"wpd.log.v1.TrashService/ListTrash":      unary,
 	"wpd.log.v1.TrashService/RestoreTrash":   unary,
 	"wpd.log.v1.TrashService/PurgeTrash":     unary,

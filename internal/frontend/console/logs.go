@@ -85,10 +85,10 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 				found[i] = c.topicRow(ctx, m)
 				return nil
 			}
-			r, err := invoke[*logv1.GetLogResponse](ctx, c.Node, who, getLog, &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: l.GetId()}})
+			details, err := c.describeLog(ctx, who, logChoice{ID: l.GetId()})
 			switch {
 			case err == nil:
-				found[i] = foundLog{Log: message{r.GetLog()}}
+				found[i] = foundLog{Log: message{details}}
 			case ctx.Err() != nil:
 				found[i] = foundLog{Log: message{l}, Error: fmt.Sprintf("its details did not come within %v", detailsTimeout)}
 			default:
@@ -142,11 +142,11 @@ func (m *storageMap) extend(kind string, to fragment.LSN, bytes uint64) {
 
 // storage reads the log's index rows, and no entries.
 func (c *console) storage(ctx context.Context, who caller, q logRequest) (*storageMap, error) {
-	r, err := invoke[*logv1.GetLogResponse](ctx, c.Node, who, getLog, &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Name{Name: q.Log}})
+	l, err := c.describeLog(ctx, who, logChoice{Name: q.Log})
 	if err != nil {
 		return nil, err
 	}
-	l, m := r.GetLog(), &storageMap{Ranges: []storedRange{}}
+	m := &storageMap{Ranges: []storedRange{}}
 	tail, uploaded := fragment.LSN(l.GetTailLsn()), fragment.LSN(l.GetTailLsn()-l.GetNotUploaded())
 	m.extend("trimmed", fragment.LSN(l.GetFirstLsn()), 0)
 	m.extend("cleaned", fragment.LSN(l.GetCleaning().GetToLsn()), l.GetCleaning().GetBytes())

@@ -66,7 +66,7 @@ func (c *console) loadSizes(ctx context.Context) (map[fragment.LogID]logSize, er
 			return sizes, err
 		}
 		for _, l := range page {
-			sizes[l.ID], after = logSize{int64(jsonlines.EntryCount(l)), int64(l.Bytes), max(l.LastAppend.UnixMicro(), 0)}, l.Name
+			sizes[l.ID], after = logSize{int64(jsonlines.EntryCount(l)), int64(l.Bytes + l.Fork.SharedBytes), max(l.LastAppend.UnixMicro(), 0)}, l.Name
 		}
 	}
 }

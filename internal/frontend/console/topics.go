@@ -68,11 +68,16 @@ func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
 		sum.Config = l.Config
 		sum.Tail += fragment.LSN(jsonlines.EntryCount(l))
 		sum.Bytes += l.Bytes
+		sum.Fork.SharedBytes += l.Fork.SharedBytes
+		sum.TailUnconfirmed = sum.TailUnconfirmed || l.TailUnconfirmed
 		sum.Importing = sum.Importing || l.Importing
 		sum.Holds = append(l.Holds, sum.Holds...)
 		sum.Holds = sum.Holds[:min(1, len(sum.Holds))]
 		if l.ID == first.ID {
 			sum.Created, sum.Fork.At = l.Created, l.Fork.At // not the source, which the caller may not see
+			if l.Fork.Source == l.Name {                    // it was restored from the trash
+				sum.Fork.Source = topic
+			}
 		}
 		if l.LastAppend.After(sum.LastAppend) {
 			sum.LastAppend = l.LastAppend

@@ -17,8 +17,21 @@ import (
 func (w *consoleWorld) fill(token, name string, entries int) {
 	w.call(200, token, logService+"CreateLog", `{"name":"`+name+`"}`)
 	if entries > 0 {
-		w.call(200, token, appendEntries, `{"log":"`+name+`","entries":[{}`+strings.Repeat(",{}", entries-1)+`]}`)
+		w.add(token, name, entries)
 	}
+}
+
+func (w *consoleWorld) add(token, name string, entries int) {
+	w.call(200, token, appendEntries, `{"log":"`+name+`","entries":[{}`+strings.Repeat(",{}", entries-1)+`]}`)
+}
+
+func (w *consoleWorld) createCursor(log, name string, next wpd.LSN, hold bool) {
+	l, err := w.Client().Log(w.t.Context(), log)
+	require.NoError(w.t, err)
+	_, err = l.SetCursor(w.t.Context(), name, wpd.From(next))
+	require.NoError(w.t, err)
+	_, err = l.HoldCursor(w.t.Context(), name, hold)
+	require.NoError(w.t, err)
 }
 
 func TestSort(t *testing.T) {
@@ -44,16 +57,13 @@ func TestConsumers(t *testing.T) {
 	for _, name := range []string{"shop/orders", "secret", "trimmed", "deleted"} {
 		w.fill(root, name, 10)
 	}
-	set := func(log, name string, next int, hold bool) {
-		w.call(200, root, "wpd.log.v1.CursorService/SetCursor", fmt.Sprintf(`{"log":%q,"name":%q,"to":{"from":"READ_FROM_LSN","value":%d},"hold":%t}`, log, name, next, hold))
-	}
-	set("shop/orders", "billing", 9, false)
-	set("shop/orders", "audit", 2, true)
-	set("secret", "mailer", 6, false)
-	set("trimmed", "late", 8, false)
-	set("deleted", "gone", 1, false)
-	w.call(200, root, logService+"TrimLog", `{"logId":3,"beforeLsn":9}`)
-	w.call(200, root, logService+"DeleteLog", `{"logId":4}`)
+	w.createCursor("shop/orders", "billing", 9, false)
+	w.createCursor("shop/orders", "audit", 2, true)
+	w.createCursor("secret", "mailer", 6, false)
+	w.createCursor("trimmed", "late", 8, false)
+	w.createCursor("deleted", "gone", 1, false)
+	w.change(200, root, logService+"TrimLog", `{"logId":3,"beforeLsn":9}`)
+	w.change(200, root, logService+"DeleteLog", `{"logId":4}`)
 	list := func(token, request string) (rows []string) {
 		o := w.call(200, token, "console/Consumers", request)
 		for i := range o["consumers"].([]any) {
@@ -117,7 +127,7 @@ func TestGroups(t *testing.T) {
 func TestSingleNodeCountsAgreeWithLists(t *testing.T) {
 	w := open(t, node.Config{})
 	w.fill("", "orders", 1)
-	w.call(200, "", "wpd.log.v1.TopicService/CreateTopic", `{"name":"clicks","partitions":4}`)
+	w.change(200, "", "wpd.log.v1.TopicService/CreateTopic", `{"name":"clicks","partitions":4}`)
 	w.call(200, "", "wpd.log.v1.GroupService/ResetGroup", `{"name":"g","topics":[{"topic":"clicks"}],"latest":true}`)
 	o := w.call(200, "", "console/Overview", "{}")
 	require.Equal(t, "5", o.at("cluster", "logs"))

@@ -85,7 +85,7 @@ func TestGateway(t *testing.T) {
 	require.Len(t, once().at("result", "entries"), 2)
 	require.Equal(t, object{"end": true}, once())
 
-	w.call(200, "", logService+"TrimLog", `{"logId":1,"beforeLsn":"2"}`)
+	w.change(200, "", logService+"TrimLog", `{"logId":1,"beforeLsn":"2"}`)
 	require.Equal(t, "2", w.call(410, "", readEntries, `{"log":"a","from":"READ_FROM_LSN","value":1}`).at("error", "first"))
 	for _, c := range []struct {
 		code             int
@@ -131,7 +131,7 @@ func TestTokens(t *testing.T) {
 		w.call(200, root, logService+"CreateLog", `{"name":"`+name+`"}`)
 	}
 	reader := w.token("reader", wpd.TokenConfig{}, "read:shop/*")
-	for _, name := range []string{"console/WhoAmI", "console/Overview", "console/Usage", "console/SearchLogs", "console/GetStorage", logService + "ListLogs", readEntries} {
+	for _, name := range []string{"console/WhoAmI", "console/Overview", "console/Usage", "console/SearchLogs", "console/GetStorage", "console/GetLog", "console/Preview", "console/Confirm", logService + "ListLogs", readEntries} {
 		w.call(401, "", name, "{}")
 		w.call(401, "wpd_wrong", name, "{}")
 	}
@@ -150,7 +150,9 @@ func TestTokens(t *testing.T) {
 	w.call(200, reader, "console/GetStorage", `{"log":"shop/orders"}`)
 	denied := map[string]string{
 		"console/Overview": `{}`, "console/Usage": `{}`, "console/GetStorage": `{"log":"secret"}`, readEntries: `{"log":"secret"}`,
-		appendEntries: `{"log":"shop/orders","entries":[{}]}`, logService + "DeleteLog": `{"logId":1}`, "wpd.admin.v1.GCService/StartGC": `{}`,
+		appendEntries: `{"log":"shop/orders","entries":[{}]}`, "wpd.admin.v1.GCService/StartGC": `{}`, "console/GetLog": `{"name":"secret"}`,
+		"console/Preview": `{"method":"` + logService + `DeleteLog","request":{"logId":2}}`,
+		"console/Confirm": `{"method":"` + logService + `DeleteLog","request":{"logId":1}}`,
 	}
 	for name, body := range denied {
 		require.Equal(t, "ERROR_REASON_NOT_ALLOWED", w.call(403, reader, name, body).at("error", "reason"), name)
@@ -177,7 +179,7 @@ func TestTokens(t *testing.T) {
 		lines = append(lines, fmt.Sprint(o["who"], " ", o["action"], " ", o["result"]))
 	}
 	require.Subset(t, lines, []string{
-		"creator " + logService + "CreateLog ok", "reader " + logService + "DeleteLog denied", "reader console/Overview denied",
+		"creator " + logService + "CreateLog ok", "reader console/Confirm denied", "reader console/Overview denied",
 	})
 }
 
@@ -213,8 +215,8 @@ func TestOverTLS(t *testing.T) {
 	config.Certificates = []tls.Certificate{certificate}
 	w.client.Transport = &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
 	require.Equal(t, "node", w.call(200, "", "console/WhoAmI", "{}")["kind"])
-	w.post(403, "", logService+"DeleteLog", `{"logId":1}`, "Origin", "https://other.test")
-	w.call(200, "", logService+"GetLog", `{"name":"a"}`)
+	w.post(403, "", logService+"CreateLog", `{"name":"b"}`, "Origin", "https://other.test")
+	w.call(404, "", logService+"GetLog", `{"name":"b"}`)
 }
 
 func TestSearch(t *testing.T) {
@@ -223,7 +225,7 @@ func TestSearch(t *testing.T) {
 		w.call(200, "", logService+"CreateLog", fmt.Sprintf(`{"name":"Shop/%02d"}`, i))
 	}
 	w.call(200, "", appendEntries, `{"log":"Shop/11","entries":[{}]}`)
-	w.call(200, "", "wpd.log.v1.CursorService/SetCursor", `{"log":"Shop/11","name":"c","to":{}}`) // makes an internal log
+	w.createCursor("Shop/11", "c", 1, false) // makes an internal log
 	search := func(request string, total int, names ...string) {
 		t.Helper()
 		var got []string
@@ -277,7 +279,7 @@ func TestStorageMap(t *testing.T) {
 	want("a", "[]")
 	add("a", 5)
 	want("a", "[{fragments 1 6}]")
-	w.call(200, "", logService+"TrimLog", `{"logId":1,"beforeLsn":3}`)
+	w.change(200, "", logService+"TrimLog", `{"logId":1,"beforeLsn":3}`)
 	_, err := w.Client().RunGC(t.Context())
 	require.NoError(t, err)
 	add("a", 2)

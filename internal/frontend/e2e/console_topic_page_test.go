@@ -218,8 +218,8 @@ func TestTopicRecordsCall(t *testing.T) {
 	for _, bad := range []string{`,"partition":2`, `,"rest":[{"partition":-1}]`, `,"where":"1 +"`, `,"incarnation":"99"`} {
 		call(400, reader, "t", bad)
 	}
-	w.call(403, reader, "wpd.log.v1.TopicService/DeleteTopic", `{"name":"t"}`)
-	w.call(200, root, "wpd.log.v1.TopicService/DeleteTopic", `{"name":"t"}`)
+	w.change(403, reader, "wpd.log.v1.TopicService/DeleteTopic", `{"name":"t"}`)
+	w.change(200, root, "wpd.log.v1.TopicService/DeleteTopic", `{"name":"t"}`)
 	createTopic(t, w.Node, 2)
 	call(404, reader, "t", "")
 }

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -97,6 +98,25 @@ func (w *consoleWorld) post(code int, token, name, body string, headers ...strin
 func (w *consoleWorld) call(code int, token, name, body string) object {
 	w.t.Helper()
 	return w.parse(w.text(w.post(code, token, name, body)))
+}
+
+// preview returns the effect that a dialog shows for a change.
+func (w *consoleWorld) preview(token, method, request string) string {
+	w.t.Helper()
+	effect, err := json.Marshal(w.call(200, token, "console/Preview", fmt.Sprintf(`{"method":%q,"request":%s}`, method, request))["effect"])
+	require.NoError(w.t, err)
+	return string(effect)
+}
+
+func (w *consoleWorld) confirm(code int, token, method, request, shown string) object {
+	w.t.Helper()
+	return w.call(code, token, "console/Confirm", fmt.Sprintf(`{"method":%q,"request":%s,"shown":%s}`, method, request, shown))
+}
+
+// change previews a change and confirms it.
+func (w *consoleWorld) change(code int, token, method, request string) {
+	w.t.Helper()
+	w.confirm(code, token, method, request, w.preview(token, method, request))
 }
 
 // stream returns a function that reads the next line that is no heartbeat.

@@ -193,10 +193,14 @@ var rules = map[string]rule{
 	"console/TopicRecords":  inHandler,
 	"console/TopicSettings": authenticated,
 
+	"console/Preview": inHandler, // calls the RPCs that describe the change
+	"console/Confirm": inHandler, // and then the RPC that makes it
+
 	"console/WhoAmI":     authenticated,
 	"console/SearchLogs": inHandler,
 	"console/Consumers":  inHandler,
 	"console/Groups":     inHandler,
+	"console/GetLog":     inHandler, // calls GetLog
 	"console/GetStorage": inHandler, // calls GetLog
 	"console/Usage":      inHandler, // calls GetUsage
 	"console/Overview":   onCluster(Metrics),

@@ -185,6 +185,12 @@ export class Cluster {
     ) as T;
   }
 
+  /** Previews a change and confirms it, as a dialog does. */
+  async change(method: string, request: object) {
+    const { effect } = await this.call<{ effect: object }>("console/Preview", { method, request });
+    await this.call("console/Confirm", { method, request, shown: effect });
+  }
+
   /** Makes a request of the HTTP API, without a body. */
   async stream(method: string, name: string, headers: Record<string, string>) {
     await this.send(method, `/v1/stream/${name}`, headers);

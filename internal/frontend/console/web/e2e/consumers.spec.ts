@@ -3,13 +3,9 @@ import { expect, orders, test } from "./fixtures";
 test("consumers by lag, and a reset", async ({ ui, cluster }) => {
   await cluster.create("lag/orders", orders(1, 50));
   await cluster.create("lag/mail", orders(1, 20));
-  for (const [log, name, value] of [
-    ["lag/orders", "billing", 41],
-    ["lag/orders", "audit", 51],
-    ["lag/mail", "sender", 6],
-  ]) {
-    await cluster.call("wpd.log.v1.CursorService/SetCursor", { log, name, to: { from: "READ_FROM_LSN", value } });
-  }
+  await cluster.wpd(["cursor", "set", "lag/orders", "billing", "41"]);
+  await cluster.wpd(["cursor", "set", "lag/orders", "audit", "51"]);
+  await cluster.wpd(["cursor", "set", "lag/mail", "sender", "6"]);
   await ui.open("logs");
   await ui.link("Consumers").click();
   await ui.field("Search consumers").fill("lag/");
@@ -28,11 +24,7 @@ test("consumers by lag, and a reset", async ({ ui, cluster }) => {
 
 test("Kafka groups by lag", async ({ ui, cluster }) => {
   await cluster.create("grouped/orders", orders(1, 50));
-  await cluster.call("wpd.log.v1.CursorService/SetCursor", {
-    log: "grouped/orders",
-    name: "export",
-    to: { from: "READ_FROM_TAIL" },
-  });
+  await cluster.wpd(["cursor", "set", "grouped/orders", "export", "tail"]);
   for (const [name, to] of Object.entries({ "<b>billing</b>": "40", search: "latest", fraud: "earliest" })) {
     await cluster.wpd(["group", "reset", name, "--topic", "grouped/orders", "--to", to]);
   }

@@ -85,7 +85,12 @@ test("without a majority, the overview says so", async ({ ui, page, cluster }) =
   await expect(page.getByText("Critical")).toBeVisible();
   await ui.inspect("overview-no-leader");
   await ui.link("Logs").click();
-  await expect(ui.link("stranded")).toBeVisible();
+  await expect(page.getByText("Node n1 knows of no leader")).toBeVisible();
+  await expect(ui.rows("Logs").filter({ hasText: "stranded" })).toContainText("may be out of date");
+  await ui.link("stranded").click();
+  await expect(page.getByText("its tail cannot be confirmed")).toBeVisible();
+  await expect(ui.lsns()).toHaveText(["1"]);
+  await ui.inspect("log-no-leader");
 
   await ui.link("Overview").click();
   await cluster.startAll();

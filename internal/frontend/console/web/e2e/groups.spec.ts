@@ -4,7 +4,7 @@ import { KafkaClient } from "./kafka";
 
 /** Each of the first four partitions gets 100 records more than the one before. */
 async function createTopic(cluster: Cluster, name: string, partitions: number) {
-  await cluster.call("wpd.log.v1.TopicService/CreateTopic", { name, partitions });
+  await cluster.change("wpd.log.v1.TopicService/CreateTopic", { name, partitions });
   for (let p = 0; p < Math.min(partitions, 4); p++) await cluster.append(`${name}~${p}`, orders(1, 100 * (p + 1)));
 }
 
@@ -15,7 +15,7 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await createTopic(cluster, "charges", 4);
   await createTopic(cluster, "refunds", 2);
   await commit(cluster, "ledger", 40, "charges", "refunds");
-  await cluster.call("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("charges~1")).id, beforeLsn: 51 });
+  await cluster.change("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("charges~1")).id, beforeLsn: 51 });
   await new KafkaClient(cluster, "ledger-1").joinClassic("ledger", "charges", [0, 1, 3]);
 
   await ui.open("topic?name=charges&tab=groups", { node: "n2" });
@@ -114,7 +114,7 @@ test("a group with 1,000 partitions", async ({ ui, page, cluster }) => {
   await expect(ui.button("Reset")).toBeInViewport({ ratio: 1 });
   await ui.submit("Reset");
   await expect(ui.row("Topics", "up to date")).toBeVisible();
-  await cluster.call("wpd.log.v1.TopicService/DeleteTopic", { name: "meters" });
+  await cluster.change("wpd.log.v1.TopicService/DeleteTopic", { name: "meters" });
   await expect(ui.region("Topics")).toContainText("No topics");
 });
 

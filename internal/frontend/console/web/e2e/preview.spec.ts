@@ -44,11 +44,13 @@ test("settings, trims and deletions say what goes", async ({ ui, page, cluster }
   await expect(ui.dialog()).toContainText(/Group billing has not read (up to )?13 records/);
   await ui.submit("Cancel");
 
-  // A preview that fails does not keep the user from deleting.
-  await page.route("**/PreviewChange", (route) => route.abort());
+  // The dialog waits until it has shown a preview.
+  await page.route("**/console/Preview", (route) => route.abort());
   await ui.button("Delete").click();
-  await expect(ui.dialog()).toContainText("whether it can be undone is unknown");
   await ui.fill({ "Type the topic's name to confirm": "warned" });
+  await expect(ui.dialog()).toContainText("The node does not answer");
+  await expect(ui.dialog().getByRole("button", { name: "Delete" })).toBeDisabled();
+  await page.unroute("**/console/Preview");
   await ui.submit("Delete");
   await expect(cluster.log("warned")).rejects.toThrow("NOT_FOUND");
 });

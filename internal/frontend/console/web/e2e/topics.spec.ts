@@ -2,7 +2,8 @@ import type { Cluster, Entry } from "./cluster";
 import { expect, orders, range, test } from "./fixtures";
 
 const topics = "wpd.log.v1.TopicService/";
-const create = (cluster: Cluster, name: string, partitions: number) => cluster.call(topics + "CreateTopic", { name, partitions });
+const create = (cluster: Cluster, name: string, partitions: number) =>
+  cluster.change(topics + "CreateTopic", { name, partitions });
 
 /** An entry as a Kafka producer's record is stored. */
 const record = (key: string, data: Entry["data"], headers = {}): Entry => ({
@@ -80,13 +81,13 @@ test("a live topic grows, gets a burst, and is created again", async ({ ui, page
   await create(cluster, "ticks", 8);
   await ui.open("topic?name=ticks&live=1");
   await expect(page.getByText("Waiting for records")).toBeVisible();
-  await cluster.call(topics + "GrowTopic", { name: "ticks", partitions: 10 });
+  await cluster.change(topics + "GrowTopic", { name: "ticks", partitions: 10 });
   for (const p of range(0, 9)) await cluster.append(`ticks~${p}`, [record(p, "tick")]);
   await expect(ui.rows("Records")).toHaveCount(10);
   await cluster.append("ticks~3", purchases(1, 1000));
   await expect(page.getByText("the live tail has skipped to the newest")).toBeVisible();
   await expect(ui.rows("Records").last()).toContainText('"order":1000,');
-  await cluster.call(topics + "DeleteTopic", { name: "ticks" });
+  await cluster.change(topics + "DeleteTopic", { name: "ticks" });
   await create(cluster, "ticks", 2);
   await cluster.append("ticks~1", [record("k", "second life")]);
   await expect(ui.rows("Records")).toHaveText([/second life/]);
@@ -95,7 +96,7 @@ test("a live topic grows, gets a burst, and is created again", async ({ ui, page
   await ui.go("log?name=ticks~1");
   await expect(ui.rows("Entries")).toHaveCount(1);
   await expect(page.getByText("that you opened")).toBeHidden();
-  await cluster.call(topics + "DeleteTopic", { name: "ticks" });
+  await cluster.change(topics + "DeleteTopic", { name: "ticks" });
   await create(cluster, "ticks", 2);
   await expect(page.getByText("The log that you opened was deleted.")).toBeVisible();
 });
@@ -105,7 +106,7 @@ test("a live topic with journals outlasts a writer", async ({ ui, cluster }) => 
     { name: "wpd.durability", value: "journal" },
     { name: "wpd.encrypt", value: "true" },
   ];
-  await cluster.call(topics + "CreateTopic", { name: "payments", partitions: 3, settings });
+  await cluster.change(topics + "CreateTopic", { name: "payments", partitions: 3, settings });
   for (const p of range(0, 2)) await cluster.append(`payments~${p}`, [record(p, "before")]);
   const { writer } = await cluster.log("payments~0");
   await ui.open("topic?name=payments&live=1", { node: writer === "n1" ? "n2" : "n1" });
@@ -220,5 +221,5 @@ test("the first screen of 1,000 partitions", async ({ ui, page, cluster }) => {
   );
   console.log(`The requests of the last load, in ms: ${calls.join(", ")}`);
   console.log(`From navigation to the newest record, in ms: ${times.join(", ")}`);
-  await cluster.call(topics + "DeleteTopic", { name: "wide" });
+  await cluster.change(topics + "DeleteTopic", { name: "wide" });
 });

@@ -39,7 +39,7 @@ test("the trash restores the chosen state, also under another name", async ({ ui
 test("the trash offers a token only what it may do", async ({ ui, page, cluster }) => {
   for (const name of ["bin/own", "bin/shared", "bin/secret"]) {
     await cluster.create(name);
-    await cluster.call("wpd.log.v1.LogService/DeleteLog", { logId: (await cluster.log(name)).id });
+    await cluster.change("wpd.log.v1.LogService/DeleteLog", { logId: (await cluster.log(name)).id });
   }
   await ui.open("trash", { token: await cluster.token("sweeper", "create,delete:bin/own", "read:bin/shared") });
   await expect(ui.rows("Trash")).toHaveText([/bin\/shared/, /bin\/own/]);

@@ -3,6 +3,7 @@ import { hasReason } from "./api/errors";
 import { whoAmI, type Identity } from "./api/identity";
 import { storedToken, storeToken } from "./api/token";
 import { ConnectionNotice } from "./components/connection-notice";
+import { DialogHost } from "./components/dialog-host";
 import { PageHeader } from "./components/layout";
 import { Empty, Loading } from "./components/states";
 import { TopBar } from "./components/top-bar";
@@ -65,7 +66,13 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
         ) : (
           <>
             <ConnectionNotice identity={identity} error={error} />
-            {identity ? <Page key={view} identity={identity} page={page} params={route.params} /> : !error && <Loading />}
+            {identity ? (
+              <DialogHost key={view}>
+                <Page identity={identity} page={page} params={route.params} />
+              </DialogHost>
+            ) : (
+              !error && <Loading />
+            )}
           </>
         )}
       </main>
@@ -75,12 +82,12 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
 
 function Page({ identity, page, params }: Route & { identity: Identity }) {
   if (page === "topics") return <TopicsPage params={params} />;
-  if (page === "topic" && params.name) return <TopicPage name={params.name} params={params} />;
+  if (page === "topic" && params.name) return <TopicPage name={params.name.trim()} params={params} />;
   if (page === "logs") return <LogsPage params={params} />;
   if (page === "consumers") return <ConsumersPage params={params} />;
   if (page === "trash") return <TrashPage params={params} />;
   if (page === "group") return <GroupPage name={params.name ?? ""} params={params} />;
-  if (page === "log" && params.name) return <LogPage name={params.name} params={params} />;
+  if (page === "log" && params.name) return <LogPage name={params.name.trim()} params={params} />;
   const needsMetrics = page === "overview" || page === "cluster";
   if (needsMetrics && identity.metrics) return page === "overview" ? <OverviewPage /> : <ClusterPage />;
   return (

@@ -31,7 +31,7 @@ export interface Point {
 
 export interface Member {
   node: Node;
-  state: "serving" | "draining" | "refusing" | "sick" | "failed" | "unreachable";
+  state: "serving" | "draining" | "refusing" | "sick" | "failed" | "unreachable" | "unknown";
   uptimeSeconds: number;
   rssBytes: number;
   cpuPercent: number;
@@ -124,6 +124,12 @@ const gc = "wpd.admin.v1.GCService/";
 export const getOverview = (signal: AbortSignal, historyFrom?: number) =>
   call<Overview>("console/Overview", { historyFrom }, { signal });
 
+/** What can still be said of the nodes once an overview is out of date. */
+export const withoutStates = (overview: Overview): Overview => ({
+  ...overview,
+  nodes: overview.nodes.map((member) => ({ ...member, state: "unknown", node: { ...member.node, role: "" } })),
+});
+
 /** Lists the whole bucket, so it is never polled. */
 export const getUsage = () => call<Usage>("console/Usage", {}, { timeoutMs: 600_000 });
 
@@ -132,4 +138,5 @@ export const drainNode = (nodeId: string, signal: AbortSignal) =>
 export const fillNode = (nodeId: string) => call(cluster + "FillNode", { nodeId });
 export const getGCStatus = (signal: AbortSignal) => call<GCStatus>(gc + "GetGCStatus", {}, { signal });
 export const setGCPaused = (paused: boolean) => call(gc + "SetGCPaused", { paused });
-export const startGC = (options: { keepTrash: boolean }) => call(gc + "StartGC", options);
+/** The cycle purges the items of the trash up to that id, and keeps later ones. */
+export const startGC = (purgeThrough = "0") => call(gc + "StartGC", { keepTrash: true, purgeThrough });

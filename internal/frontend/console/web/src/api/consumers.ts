@@ -1,7 +1,7 @@
 // Calls about the cursors of all logs, and about Kafka consumer groups.
 
-import type { Start } from "./entries";
 import type { Cursor } from "./logs";
+import type { Change } from "./preview";
 import { call } from "./transport";
 
 export interface Consumer {
@@ -35,5 +35,8 @@ export interface Group {
 export const listGroups = (request: { query: string; topic?: string; offset: number; limit: number }, signal: AbortSignal) =>
   call<{ total: number; groups: Group[]; unavailable: string[] }>("console/Groups", request, { signal });
 
-export const setCursor = (logId: string, name: string, to: Start | { from: "READ_FROM_TAIL" }) =>
-  call("wpd.log.v1.CursorService/SetCursor", { logId, name, to });
+/** The confirmation adds the field to. */
+export const cursorReset = (logId: string, name: string): Change<Cursor> => ({
+  method: "wpd.log.v1.CursorService/SetCursor",
+  request: { logId, name },
+});

@@ -38,9 +38,15 @@ export interface ReadResponse {
   warnings?: string[];
 }
 
+/**
+ * A page is a range of what is stored, and no table. It ends before an open transaction, and is also read in an outage.
+ * The page's header has the confirmed tail, or says that there is none.
+ */
+const asStored = { level: { allowStale: true }, strict: false };
+
 export function readEntries(request: ReadRequest, signal: AbortSignal): AsyncIterable<ReadResponse> {
   const name = request.where ? "FilterService/FilterEntries" : "EntryService/ReadEntries";
-  return stream<ReadResponse>(`wpd.log.v1.${name}`, { ...request, where: request.where || undefined }, signal);
+  return stream<ReadResponse>(`wpd.log.v1.${name}`, { ...request, ...asStored, where: request.where || undefined }, signal);
 }
 
 export const appendEntry = (logId: string, data: string, headers: Header[]) =>

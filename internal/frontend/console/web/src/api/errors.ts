@@ -31,6 +31,8 @@ export class ApiError extends Error {
   }
 }
 
+export const silence = () => new ApiError(0, { message: "The node does not answer." });
+
 export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }

@@ -1,6 +1,7 @@
 // Calls about one Kafka consumer group. The messages are those of rpc/proto/wpd/log/v1/group.proto.
 
 import type { Group } from "./consumers";
+import type { Change } from "./preview";
 import { call } from "./transport";
 
 export interface GroupDetails extends Pick<Group, "name" | "state" | "hiddenTopics"> {
@@ -57,4 +58,7 @@ export const previewReset = async (name: string, topics: { topic: string; partit
 export const applyReset = (name: string, changes: OffsetChange[]) =>
   call(groups + "ResetGroup", { name, previewed: { changes } });
 
-export const deleteGroup = (name: string) => call(groups + "DeleteGroup", { name });
+export const groupDeletion = (name: string): Change<{ topics: string[]; hiddenTopics: number }> => ({
+  method: groups + "DeleteGroup",
+  request: { name },
+});

@@ -21,6 +21,8 @@ export interface Identity {
   /** Where the node serves gRPC. */
   addr: string;
   tls: boolean;
+  /** The node knows of no leader, so its metadata may be out of date. */
+  leaderless: boolean;
 }
 
 /** The caller has signed in with a token whose grants may hide some names. */

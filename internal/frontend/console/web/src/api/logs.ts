@@ -1,5 +1,6 @@
 // Calls about logs. The messages are those of rpc/proto/wpd/log/v1, with 64-bit numbers as strings.
 
+import type { Change, Release } from "./preview";
 import { call } from "./transport";
 
 export interface LogConfig {
@@ -56,7 +57,7 @@ export interface Log {
   ttlMicros: string;
   /** Of its topic; 0 unless that has several. */
   partitions: number;
-  fork?: { source: string; sourceId: string; atLsn: string };
+  fork?: { source: string; sourceId: string; atLsn: string; sharedBytes: string };
   /** How far compaction by key has got. Entries and bytes are those that it has kept before toLsn. */
   cleaning?: { toLsn: string; entries: string; bytes: string; timeMicros: string; uncleanedBytes: string };
   /** The newest last. Each includes the entries before nextLsn. */
@@ -106,6 +107,10 @@ export function entryCount(
 }
 
 export const topicOf = (log: Log) => log.name.replace(/~\d+$/, "");
+/** With what it shares with the source of a fork or a restore. */
+export const storedBytes = ({ bytes, fork }: Pick<Log, "bytes" | "fork">) => BigInt(bytes) + BigInt(fork?.sharedBytes ?? 0);
+/** Only a restore from the trash gives a fork the name of its source. */
+export const isRestored = ({ name, fork }: Pick<Log, "name" | "fork">) => fork?.source === name;
 export const usesJournal = (config?: LogConfig) => config?.durability === "DURABILITY_JOURNAL";
 export const takesJson = (log: Log) => /^application\/json\s*(;|$)/i.test(log.config?.contentType ?? "");
 
@@ -120,8 +125,8 @@ export const searchLogs = (
   signal: AbortSignal,
 ) => call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
 
-export const getLog = async (which: { name: string } | { id: string }, signal: AbortSignal) =>
-  (await call<{ log: Log }>(logs + "GetLog", which, { signal })).log;
+export const getLog = (which: { name: string } | { id: string }, signal: AbortSignal) =>
+  call<Log>("console/GetLog", which, { signal });
 
 export const getStorage = async (log: string, signal: AbortSignal) =>
   (await call<{ ranges: StoredRange[] }>("console/GetStorage", { log }, { signal })).ranges;
@@ -134,18 +139,37 @@ export const listProducers = async (logId: string, signal: AbortSignal) =>
 
 export const createLog = (name: string, config: LogConfig) => call(logs + "CreateLog", { name, config });
 
-export const configureRequest = (log: Log, config: LogConfig) => ({ logId: log.id, configVersion: log.configVersion, config });
-
 /** Fails if the configuration has changed since log was read. */
-export const configureLog = (log: Log, config: LogConfig) => call(logs + "ConfigureLog", configureRequest(log, config));
+export const configuration = (log: Log, config: LogConfig): Change<Release> => ({
+  method: logs + "ConfigureLog",
+  request: { logId: log.id, configVersion: log.configVersion, config },
+});
 
-export const deleteProducer = (logId: string, name: string) => call(logs + "DeleteProducer", { logId, name });
-export const deleteLog = (logId: string, erase: boolean) => call(logs + "DeleteLog", { logId, erase });
-export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn, keepInTrash: true });
-export const trimLogByTime = (logId: string, beforeMicros: bigint) =>
-  call(retention + "TrimLogByTime", { logId, beforeMicros, keepInTrash: true });
+export const logDeletion = (logId: string, erase: boolean): Change<Release> => ({
+  method: logs + "DeleteLog",
+  request: { logId, erase },
+});
+
+export const trim = (logId: string, at: { lsn: bigint } | { micros: bigint }): Change<Release> =>
+  "lsn" in at
+    ? { method: logs + "TrimLog", request: { logId, beforeLsn: String(at.lsn), keepInTrash: true } }
+    : { method: retention + "TrimLogByTime", request: { logId, beforeMicros: String(at.micros), keepInTrash: true } };
+
+export const producerDeletion = (logId: string, name: string): Change<Producer> => ({
+  method: logs + "DeleteProducer",
+  request: { logId, name },
+});
+
+/** The view is the hold of that name, if there is one. */
+export const holdSetting = (logId: string, name: string): Change<Hold> => ({
+  method: retention + "SetHold",
+  request: { logId, hold: { name } },
+});
+
+export const holdRelease = (logId: string, name: string): Change<Hold> => ({
+  method: retention + "ReleaseHold",
+  request: { logId, name },
+});
+
 export const forkLog = (logId: string, name: string, atLsn?: bigint) =>
   call("wpd.log.v1.ForkService/ForkLog", { logId, name, atLsn });
-export const setHold = (logId: string, name: string, fromLsn?: bigint) =>
-  call(retention + "SetHold", { logId, hold: { name, fromLsn } });
-export const releaseHold = (logId: string, name: string) => call(retention + "ReleaseHold", { logId, name });

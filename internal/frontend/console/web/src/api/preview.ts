@@ -1,18 +1,30 @@
-// What a change would release. The messages are those of rpc/proto/wpd/log/v1/preview.proto.
+// Changes that are made only as they were previewed; see confirm.go. Preview is PreviewChangeResponse of
+// rpc/proto/wpd/log/v1/preview.proto.
 
 import type { ErrorDetail } from "./errors";
-import type { Hold, LogConfig } from "./logs";
-import type { Setting } from "./topics";
+import type { Hold } from "./logs";
 import { call } from "./transport";
 
-/** The request of the call that makes the change. */
-export type Change =
-  | { configureLog: { logId: string; configVersion: string; config: LogConfig } }
-  | { configureTopic: { name: string; id: string; configVersion: string; settings: Setting[] } }
-  | { trimLog: { logId: string; beforeLsn: string; keepInTrash: true } }
-  | { trimLogByTime: { logId: string; beforeMicros: string; keepInTrash: true } }
-  | { deleteLog: { logId: string; erase: boolean } }
-  | { deleteTopic: { name: string; id: string; erase: boolean } };
+/** A call whose preview shows a View. */
+export interface Change<View> {
+  method: string;
+  request: object;
+  /** Never set. It carries the type. */
+  view?: View;
+}
+
+export interface Previewed<View> {
+  view: View | null;
+  /** Only the node looks into it. */
+  effect: object;
+}
+
+/** The view of a change that may remove entries. It has one of its fields. */
+export interface Release {
+  preview?: Preview;
+  /** Why there is no preview. The change itself may still work. */
+  failure?: string;
+}
 
 export interface UnreadBy {
   group?: string;
@@ -75,5 +87,12 @@ export interface Preview {
   otherKeysUnknown: string;
 }
 
-export const previewChange = (change: Change, signal: AbortSignal) =>
-  call<Preview>("wpd.log.v1.PreviewService/PreviewChange", change, { signal });
+export const previewChange = <View>(change: Change<View>, signal: AbortSignal) =>
+  call<Previewed<View>>("console/Preview", change, { signal });
+
+/**
+ * Fails, and changes nothing, if the change would do more than was shown: without a preview, if it would remove anything.
+ * The node previews it again, which takes time.
+ */
+export const confirmChange = (change: Change<unknown>, shown?: Previewed<unknown>) =>
+  call("console/Confirm", { ...change, shown: shown?.effect }, { timeoutMs: 60_000 });

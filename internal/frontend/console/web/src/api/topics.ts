@@ -2,6 +2,7 @@
 
 import type { Counts, Entry } from "./entries";
 import type { Hold, Log, LogConfig } from "./logs";
+import type { Change, Release } from "./preview";
 import { call } from "./transport";
 
 /** Without a value, a change returns the setting to wpd's default. */
@@ -92,23 +93,22 @@ export const describeSettings = (signal: AbortSignal) => call<SettingInfo[]>("co
 export const readRecords = (topic: string, id: string, query: RecordsQuery, signal: AbortSignal) =>
   call<RecordsPage>("console/TopicRecords", { topic, id, ...query }, { signal });
 
-export const getTopicDefaults = (signal: AbortSignal) =>
-  call<{ defaults: Setting[] }>("wpd.log.v1.TopicDefaultsService/GetTopicDefaults", {}, { signal });
-
-export const createTopic = (name: string, partitions: number, settings: Setting[]) =>
-  call(topics + "CreateTopic", { name, partitions, settings });
+/** The view has the cluster's defaults. The confirmation adds the fields name, partitions and settings. */
+export const topicCreation: Change<{ defaults: Setting[] }> = { method: topics + "CreateTopic", request: {} };
 
 /** Fails if the topic has changed since it was read. */
-export const configureTopic = ({ name, id, configVersion }: Topic, settings: Setting[]) =>
-  call(topics + "ConfigureTopic", { name, id, configVersion, settings });
+export const topicConfiguration = ({ name, id, configVersion }: Topic, settings: Setting[]): Change<Release> => ({
+  method: topics + "ConfigureTopic",
+  request: { name, id, configVersion, settings },
+});
 
-export async function growTopic({ name, id }: Topic, partitions: number) {
-  // GrowTopic takes no id.
-  if ((await getTopic(name)).topic.id !== id) throw new Error("This topic was deleted, and another has its name.");
-  await call(topics + "GrowTopic", { name, partitions });
-}
+/** The confirmation adds the field partitions. */
+export const topicGrowth = (name: string): Change<Topic> => ({ method: topics + "GrowTopic", request: { name } });
 
-export const deleteTopic = ({ name, id }: Topic, erase: boolean) => call(topics + "DeleteTopic", { name, id, erase });
+export const topicDeletion = ({ name, id }: Topic, erase: boolean): Change<Release> => ({
+  method: topics + "DeleteTopic",
+  request: { name, id, erase },
+});
 
 export const forkTopic = (source: Topic, fork: { name: string; atMicros?: bigint; groups: { from: string; to: string }[] }) =>
   call<{ warnings: string[] }>("wpd.log.v1.TopicForkService/ForkTopic", { source: source.name, sourceId: source.id, ...fork });

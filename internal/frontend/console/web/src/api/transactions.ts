@@ -1,5 +1,6 @@
 // The messages are those of rpc/proto/wpd/log/v1/transaction.proto.
 
+import type { Change } from "./preview";
 import { call } from "./transport";
 
 export interface Transaction {
@@ -42,4 +43,7 @@ export async function listOpenTransactions(signal: AbortSignal): Promise<Listed>
 export const getTransaction = async (id: string, signal?: AbortSignal) =>
   (await call<{ transaction: Transaction }>(transactions + "GetTransaction", { id }, { signal })).transaction;
 
-export const abortTransaction = (id: string) => call(transactions + "AbortTransaction", { id });
+export const transactionAbort = (id: string): Change<Transaction> => ({
+  method: transactions + "AbortTransaction",
+  request: { id },
+});

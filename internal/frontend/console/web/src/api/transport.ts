@@ -1,6 +1,6 @@
 // Calls to the node that served the page: POST api/NAME, with JSON both ways.
 
-import { ApiError, type ErrorDetail } from "./errors";
+import { ApiError, silence, type ErrorDetail } from "./errors";
 import { storedToken } from "./token";
 
 export interface Options {
@@ -14,7 +14,7 @@ export interface Options {
 const silenceMs = 15_000;
 
 function noAnswer(): never {
-  throw new ApiError(0, { message: "The node does not answer." });
+  throw silence();
 }
 
 async function post(name: string, request: object, signal: AbortSignal, token = storedToken()): Promise<Response> {

@@ -1,6 +1,7 @@
 // Calls about the trash. The messages are those of rpc/proto/wpd/log/v1/trash.proto.
 
 import type { LogConfig } from "./logs";
+import type { Change } from "./preview";
 import { call } from "./transport";
 
 const service = "wpd.log.v1.TrashService";
@@ -54,4 +55,8 @@ export const restoreTrash = ({ name, id }: TrashItem, newName: string) =>
 
 export const purgeTrash = ({ name, id }: TrashItem) => call(`${service}/PurgeTrash`, { name, id });
 
-export const setTrashWindow = (micros: bigint) => call(`${service}/SetTrashWindow`, { windowMicros: String(micros) });
+/** The view counts the items that the window expires. */
+export const windowSetting = (micros: bigint): Change<{ items: number }> => ({
+  method: `${service}/SetTrashWindow`,
+  request: { windowMicros: String(micros) },
+});

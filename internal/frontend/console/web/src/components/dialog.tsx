@@ -1,7 +1,8 @@
 import type { ComponentChildren } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { isUncertain } from "../api/errors";
 import { useAction } from "../hooks/use-action";
+import type { PreviewState } from "../hooks/use-preview";
 import { Command } from "./command";
 import { Notice } from "./states";
 
@@ -13,6 +14,8 @@ interface Props {
   dismiss?: string;
   danger?: boolean;
   disabled?: boolean;
+  /** What the dialog shows of the node's state. Submit must call its confirm. */
+  preview?: PreviewState<unknown>;
   command: string;
   /** What to do if the outcome is unknown. */
   ifUncertain?: string;
@@ -31,6 +34,7 @@ export function Dialog({
   dismiss = "Cancel",
   danger,
   disabled,
+  preview,
   command,
   ifUncertain,
   interruptible,
@@ -53,12 +57,23 @@ export function Dialog({
   }
 
   const locked = busy && !interruptible; // the dialog stays open, so that the outcome is seen
+  function onKeyDown(event: KeyboardEvent) {
+    // A browser lets a second Escape close the dialog whatever onCancel does. The late answer would then leave the next form.
+    if (locked && event.key === "Escape") event.preventDefault();
+  }
   return (
-    <dialog ref={dialog} aria-labelledby={id} onClose={onClose} onCancel={(event) => locked && event.preventDefault()}>
+    <dialog
+      ref={dialog}
+      aria-labelledby={id}
+      onClose={onClose}
+      onCancel={(event) => locked && event.preventDefault()}
+      onKeyDown={onKeyDown}
+    >
       <form onSubmit={onSubmit}>
         <h2 id={id}>{title}</h2>
         {children}
         <Command text={command} />
+        {preview?.error && preview.error.message !== error?.message && <Notice tone="warn">{preview.error.message}</Notice>}
         {error && (
           <Notice tone="bad">
             {isUncertain(error) && <strong>The outcome is unknown. {ifUncertain ?? "Check it before you try again."} </strong>}
@@ -69,33 +84,17 @@ export function Dialog({
           <button type="button" disabled={locked} onClick={close}>
             {dismiss}
           </button>
-          <button type="submit" class={danger ? "danger" : "primary"} disabled={disabled} aria-busy={busy}>
+          <button
+            type="submit"
+            class={danger ? "danger" : "primary"}
+            disabled={Boolean(disabled) || preview?.missing}
+            aria-busy={busy}
+          >
             {busy && <span class="spinner" />}
             {verb}
           </button>
         </div>
       </form>
     </dialog>
-  );
-}
-
-interface ButtonProps {
-  label: ComponentChildren;
-  /** The accessible name, if the label alone is ambiguous. */
-  name?: string;
-  class?: string;
-  children: (close: () => void) => ComponentChildren;
-}
-
-/** A button that opens a dialog. Each opening starts with a fresh form. */
-export function DialogButton({ label, name, class: className, children }: ButtonProps) {
-  const [open, setOpen] = useState(false);
-  return (
-    <>
-      <button type="button" class={className} aria-label={name} aria-haspopup="dialog" onClick={() => setOpen(true)}>
-        {label}
-      </button>
-      {open && children(() => setOpen(false))}
-    </>
   );
 }

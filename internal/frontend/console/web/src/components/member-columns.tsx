@@ -11,6 +11,7 @@ const tones: Record<Member["state"], Tone> = {
   sick: "bad",
   failed: "bad",
   unreachable: "bad",
+  unknown: "plain",
 };
 
 /** The first columns of a table of nodes. */

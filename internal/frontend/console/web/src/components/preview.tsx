@@ -1,10 +1,11 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { ApiError } from "../api/errors";
-import type { Change, Preview, Tightening, UnreadBy } from "../api/preview";
+import type { Change, Preview, Release, Tightening, UnreadBy } from "../api/preview";
 import { usePreview, type PreviewState } from "../hooks/use-preview";
 import { visible } from "../lib/bytes";
 import { count, durationInWords, plural, size } from "../lib/format";
+import { sentence } from "../lib/sentence";
 import { Field } from "./field";
 import { compactionCauses, namedMax, spaceText, trashLines, unerasedLines } from "./preview-text";
 import { Notice } from "./states";
@@ -22,7 +23,8 @@ function counted({ noun }: Subject, n: string, atMost: boolean): string {
 }
 
 /** For example "3 entries (114 B)". Without an answer it is the page's own count. */
-export function amount(subject: Subject, { preview }: PreviewState, own: string): string {
+export function amount(subject: Subject, { view }: PreviewState<Release>, own: string): string {
+  const preview = view?.preview;
   if (!preview || preview.refusal) return own;
   if (preview.entries === undefined) return `an unknown number of ${units(subject)}`;
   if (preview.entries === "0") return `no ${units(subject)}`;
@@ -67,7 +69,7 @@ function undoText({ undoMicros, entries }: Preview, deletes?: boolean): string {
 
 interface Props {
   subject: Subject;
-  state: PreviewState;
+  state: PreviewState<Release>;
   /** There is something to undo even if no entry goes. */
   deletes?: boolean;
   /** The sentence that says what the change does. */
@@ -75,14 +77,15 @@ interface Props {
 }
 
 /** Says what a change releases, who has not read that, and whether it can be undone. */
-export function PreviewNotice({ subject, state: { pending, preview, error }, deletes, children }: Props) {
+export function PreviewNotice({ subject, state: { missing, error, view }, deletes, children }: Props) {
+  const { preview, failure } = view ?? {};
   const examined = preview && !preview.refusal ? preview : undefined;
   return (
     <Notice tone="warn">
       <div aria-live="polite">
         {children} {examined && undoText(examined, deletes)}
-        {pending && <div class="muted">Finding out what goes…</div>}
-        {error && <div>How much goes, who has not read it, and whether it can be undone is unknown. {error.message}</div>}
+        {missing && !error && <div class="muted">Finding out what goes…</div>}
+        {failure && <div>How much goes, who has not read it, and whether it can be undone is unknown. {sentence(failure)}</div>}
         {preview?.refusal && <div>The node would refuse this. {new ApiError(409, preview.refusal).message}</div>}
         {examined && details(subject, examined).map((line) => <div key={line}>{line}</div>)}
         {examined && !deletes && <div>{spaceText(examined)}</div>}
@@ -107,12 +110,12 @@ function causes(subject: Subject, tightening: Tightening): string {
  * The question of a dialog for settings. change is undefined unless they may release entries. If they do, or if that
  * is unknown, the dialog is blocked until the user has typed the name.
  */
-export function useSettingsQuestion(subject: Subject, change?: Change) {
+export function useSettingsQuestion(subject: Subject, change?: Change<Release>) {
   const state = usePreview(change);
   const [typed, setTyped] = useState("");
-  const { pending, preview, error } = state;
+  const { preview, failure } = state.view ?? {};
   const tightening = preview?.tightening;
-  const releases = error !== undefined || (tightening !== undefined && preview?.entries !== "0");
+  const releases = failure !== undefined || (tightening !== undefined && preview?.entries !== "0");
   const harmless = !change || (preview !== undefined && !preview.refusal && !tightening);
   const question = !harmless && (
     <>
@@ -124,7 +127,7 @@ export function useSettingsQuestion(subject: Subject, change?: Change) {
       {releases && <Field label={`Type the ${subject.noun}'s name to confirm`} value={typed} onInput={setTyped} />}
     </>
   );
-  return { question, danger: !harmless, blocked: pending || (releases && typed !== subject.name) };
+  return { question, danger: !harmless, blocked: releases && typed.trim() !== subject.name, preview: state };
 }
 
 /** For a form that is not complete yet. Submitting it says what is wrong. */

@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { isOffline } from "../api/errors";
 import type { Query } from "../hooks/use-query";
+import { moment } from "../lib/format";
 import { Icon } from "./icon";
 
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
@@ -32,11 +33,15 @@ export function Notice({ tone, children }: { tone: "warn" | "bad"; children: Com
 
 /** Shows a query's data, or why there is none. Old data stays, below the error that followed it. */
 export function Loaded<T>({ query, children }: { query: Query<T>; children: (data: T) => ComponentChildren }) {
-  const { data, error } = query;
+  const { data, at = 0, error } = query;
   if (data === undefined) return error ? <Notice tone="bad">{error.message}</Notice> : <Loading />;
   return (
     <>
-      {error && !isOffline(error) && <Notice tone="bad">Not up to date: {error.message}</Notice>}
+      {error && (
+        <Notice tone={isOffline(error) ? "warn" : "bad"}>
+          Not up to date: this is as of {moment(at)}. {error.message}
+        </Notice>
+      )}
       {children(data)}
     </>
   );

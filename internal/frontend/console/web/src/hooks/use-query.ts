@@ -1,44 +1,33 @@
 import { useEffect, useState } from "preact/hooks";
-import { asError, hasReason } from "../api/errors";
-import { pause } from "../lib/pause";
+import { silence } from "../api/errors";
+import { poll, type Load } from "../lib/poll";
 
 export interface Query<T> {
-  /** The last answer. It stays while later attempts fail. */
+  /** The last answer. It stays while later attempts fail or are overdue. */
   data?: T;
+  /** When it arrived, in microseconds. */
+  at?: number;
+  /** Why there is no current answer. */
   error?: Error;
 
   reload: () => void;
 }
 
-type Load<T> = (signal: AbortSignal) => Promise<T>;
-
-/**
- * Calls load, and again everyMs after each answer while the page is visible. So a query never
- * holds more than one connection. Load must keep its identity between renders.
- */
+/** Polls load, which must keep its identity between renders. */
 export function useQuery<T>(load: Load<T>, everyMs = 3000): Query<T> {
-  const [state, setState] = useState<{ data?: T; error?: Error; load?: Load<T> }>({});
+  type State = Omit<Query<T>, "reload"> & { load?: Load<T> };
+  const [state, setState] = useState<State>({});
   const [reloads, setReloads] = useState(0);
   useEffect(() => {
     const abort = new AbortController();
-    const stopped = () => abort.signal.aborted;
-    async function poll() {
-      while (!stopped()) {
-        let delay = everyMs;
-        try {
-          const data = await load(abort.signal);
-          if (!stopped()) setState({ data, load });
-        } catch (error) {
-          if (!stopped()) setState((old) => ({ data: old.load === load ? old.data : undefined, error: asError(error), load }));
-          // Each denied call is a line in the audit log, and the next would be denied too.
-          if (hasReason(error, "UNAUTHENTICATED", "NOT_ALLOWED")) return;
-          delay = Math.min(everyMs, 3000);
-        }
-        await pause(delay, abort.signal);
-      }
-    }
-    void poll();
+    const own = (old: State): State => (old.load === load ? old : { load });
+    const overdue = (old: State): State => (old.data === undefined ? old : { ...old, error: old.error ?? silence() });
+    void poll(load, everyMs, abort.signal, {
+      answer: (data) => setState({ data, at: Date.now() * 1000, load }),
+      failure: (error) => setState((old) => ({ ...own(old), error })),
+      late: () => setState((old) => overdue(own(old))),
+    });
     return () => abort.abort();
   }, [load, everyMs, reloads]);
-  return { data: state.data, error: state.error, reload: () => setReloads((n) => n + 1) };
+  return { data: state.data, at: state.at, error: state.error, reload: () => setReloads((n) => n + 1) };
 }

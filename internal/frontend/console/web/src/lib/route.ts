@@ -20,6 +20,9 @@ export function href(page: string, params: Params = {}): string {
   return `#/${page}${query.length > 0 ? "?" : ""}${query.join("&")}`;
 }
 
+/** What the user searches for. A pasted name often ends with a space. */
+export const searchOf = (params: Params) => params.q?.trim() ?? "";
+
 export function logHref(name: string, params: Params = {}): string {
   return href("log", { name, ...params });
 }

@@ -1,6 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { drainNode, fillNode, type Node } from "../../api/cluster";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { plural } from "../../lib/format";
 import { useCli } from "../../session";
 

@@ -1,5 +1,7 @@
 import { getGCStatus, setGCPaused, startGC, type GCStatus } from "../../api/cluster";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { getTrash } from "../../api/trash";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Badge, Card, Facts } from "../../components/layout";
 import { Loaded, Notice } from "../../components/states";
 import { useAction } from "../../hooks/use-action";
@@ -7,6 +9,9 @@ import { useQuery } from "../../hooks/use-query";
 import { count, durationInWords, moment, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
+
+/** The dialog keeps its first count, so that no item joins it just before the click. */
+const countedMs = 86_400_000;
 
 export function GarbageCollection() {
   const { admin } = useIdentity();
@@ -21,28 +26,12 @@ export function GarbageCollection() {
       <button type="button" class="small" onClick={() => run(() => setGCPaused(!paused).then(query.reload))}>
         {paused ? "Resume" : "Pause"}
       </button>
-      <button
-        type="button"
-        class="small"
-        disabled={paused}
-        onClick={() => run(() => startGC({ keepTrash: true }).then(query.reload))}
-      >
+      <button type="button" class="small" disabled={paused} onClick={() => run(() => startGC().then(query.reload))}>
         Run now
       </button>
       {!paused && trashItems > 0 && (
         <DialogButton label="Empty the trash" class="small">
-          {(close) => (
-            <Dialog
-              title="Empty the trash and run a cycle"
-              verb="Empty and run"
-              danger
-              command={cli("gc run")}
-              submit={() => startGC({ keepTrash: false }).then(query.reload)}
-              onClose={close}
-            >
-              <p>This removes {plural(trashItems, "item")} from the trash for good, and frees the space now.</p>
-            </Dialog>
-          )}
+          {(close) => <EmptyDialog reload={query.reload} onClose={close} />}
         </DialogButton>
       )}
     </>
@@ -52,6 +41,32 @@ export function GarbageCollection() {
       {error && <Notice tone="bad">{error.message}</Notice>}
       <Loaded query={query}>{(status) => <Status status={status} />}</Loaded>
     </Card>
+  );
+}
+
+function EmptyDialog({ reload, onClose }: { reload: () => void; onClose: () => void }) {
+  const cli = useCli();
+  const query = useQuery(getTrash, countedMs);
+  const newest = query.data?.items[0];
+  return (
+    <Dialog
+      title="Empty the trash and run a cycle"
+      verb="Empty and run"
+      danger
+      disabled={!newest}
+      command={cli("gc run", [], { "keep-trash=false": true })}
+      submit={() => startGC(newest?.id).then(reload)}
+      onClose={onClose}
+    >
+      <Loaded query={query}>
+        {({ items }) => (
+          <p>
+            This removes {plural(items.length, "item")} from the trash for good, and frees the space now. Items that come later
+            stay.
+          </p>
+        )}
+      </Loaded>
+    </Dialog>
   );
 }
 

@@ -1,4 +1,4 @@
-import { getOverview, type Overview } from "../../api/cluster";
+import { getOverview, withoutStates, type Overview } from "../../api/cluster";
 import { Card, Facts, PageHeader } from "../../components/layout";
 import { Loaded } from "../../components/states";
 import { useQuery } from "../../hooks/use-query";
@@ -16,7 +16,7 @@ export function ClusterPage() {
       <Loaded query={query}>
         {(overview) => (
           <>
-            <Members overview={overview} onChange={query.reload} />
+            <Members overview={query.error ? withoutStates(overview) : overview} onChange={query.reload} />
             {overview.journalBuckets && <JournalBuckets buckets={overview.journalBuckets} />}
             <div class="columns">
               <Metadata cluster={overview.cluster} />

@@ -8,7 +8,7 @@ import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { lagHint } from "../../lib/counts";
 import { count } from "../../lib/format";
-import { href, type Params } from "../../lib/route";
+import { href, searchOf, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { groupTitle, stateOf } from "../group/model";
 
@@ -17,7 +17,7 @@ const param = "groups";
 /** Without a topic, it is left out while there is nothing to say, because many clusters have no Kafka clients. */
 export function GroupsCard({ topic, params }: { topic?: string; params: Params }) {
   const cli = useCli();
-  const { q = "" } = params;
+  const q = searchOf(params);
   const offset = offsetOf(params, param);
   const query = useQuery(
     useCallback((signal) => listGroups({ query: q, topic, offset, limit: pageSize }, signal), [q, topic, offset]),

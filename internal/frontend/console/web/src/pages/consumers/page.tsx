@@ -1,7 +1,7 @@
 import { useCallback } from "preact/hooks";
 import { listConsumers, type Consumer } from "../../api/consumers";
 import { Command } from "../../components/command";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Lag } from "../../components/lag";
 import { PageHeader } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
@@ -11,7 +11,7 @@ import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { lagHint } from "../../lib/counts";
 import { moment } from "../../lib/format";
-import { logHref, type Params } from "../../lib/route";
+import { logHref, searchOf, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { GroupsCard } from "./groups-card";
 import { ResetDialog } from "./reset-dialog";
@@ -19,7 +19,7 @@ import { TransactionsCard } from "./transactions-card";
 
 export function ConsumersPage({ params }: { params: Params }) {
   const cli = useCli();
-  const { q = "" } = params;
+  const q = searchOf(params);
   const offset = offsetOf(params);
   const query = useQuery(useCallback((signal) => listConsumers({ query: q, offset, limit: pageSize }, signal), [q, offset]));
   return (

@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
-import { setCursor, type Consumer } from "../../api/consumers";
+import { cursorReset, type Consumer } from "../../api/consumers";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { Notice } from "../../components/states";
+import { usePreview } from "../../hooks/use-preview";
 import { parseStart, withZone } from "../../lib/position";
 import { useCli } from "../../session";
 
@@ -11,9 +12,10 @@ export function ResetDialog({ consumer, reload, onClose }: { consumer: Consumer;
   const cli = useCli();
   const [input, setInput] = useState("");
   const to = input.trim();
+  const preview = usePreview(cursorReset(logId, cursor.name));
 
   async function submit() {
-    await setCursor(logId, cursor.name, to === "tail" || to === "latest" ? { from: "READ_FROM_TAIL" } : parseStart(to, "To"));
+    await preview.confirm({ to: to === "tail" || to === "latest" ? { from: "READ_FROM_TAIL" } : parseStart(to, "To") });
     reload();
   }
   return (
@@ -21,6 +23,7 @@ export function ResetDialog({ consumer, reload, onClose }: { consumer: Consumer;
       title={`Reset ${cursor.name} of ${log}?`}
       verb="Reset"
       danger
+      preview={preview}
       command={cli("cursor set", [log, cursor.name, withZone(to) || "POSITION"])}
       submit={submit}
       onClose={onClose}
@@ -33,8 +36,8 @@ export function ResetDialog({ consumer, reload, onClose }: { consumer: Consumer;
         hint="earliest, tail, an LSN, or a time such as 2026-01-31 15:04 or -5m"
       />
       <Notice tone="warn">
-        The cursor is at LSN {cursor.nextLsn}. An earlier position delivers entries again, and a later one skips them. A consumer
-        that is running stops with an error, and must be started again.
+        {preview.view && `The cursor is at LSN ${preview.view.nextLsn}.`} An earlier position delivers entries again, and a later
+        one skips them. A consumer that is running stops with an error, and must be started again.
       </Notice>
     </Dialog>
   );

@@ -1,12 +1,14 @@
 import { useCallback, useState } from "preact/hooks";
-import { abortTransaction, getTransaction, listOpenTransactions, type Transaction } from "../../api/transactions";
+import { getTransaction, listOpenTransactions, transactionAbort, type Transaction } from "../../api/transactions";
 import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Badge, Card, Facts } from "../../components/layout";
 import { PagedTable } from "../../components/paged-table";
 import { Empty, Loaded, Notice } from "../../components/states";
+import { usePreview } from "../../hooks/use-preview";
 import { useQuery } from "../../hooks/use-query";
 import { duration, moment } from "../../lib/format";
-import type { Params } from "../../lib/route";
+import { searchOf, type Params } from "../../lib/route";
 import { sentence } from "../../lib/sentence";
 import { useCli } from "../../session";
 
@@ -24,14 +26,13 @@ function state(t: Transaction) {
 export function TransactionsCard({ params }: { params: Params }) {
   const cli = useCli();
   const query = useQuery(listOpenTransactions);
-  const [chosen, choose] = useState<Transaction>(); // its dialog outlives its row
-  const q = (params.q ?? "").toLowerCase();
+  const q = searchOf(params).toLowerCase();
   const rows = query.data?.transactions.filter((t) => t.id.toLowerCase().includes(q)) ?? [];
   const none = query.data?.restricted ? "No open transactions that you may see" : "No open transactions";
   const details = (t: Transaction) => (
-    <button type="button" class="small" aria-label={`Details of ${t.id}`} aria-haspopup="dialog" onClick={() => choose(t)}>
-      Details
-    </button>
+    <DialogButton class="small" label="Details" name={`Details of ${t.id}`}>
+      {(close) => <TransactionDialog chosen={t} reload={query.reload} onClose={close} />}
+    </DialogButton>
   );
   return (
     <Card title="Open transactions" command={cli("transaction list", [], { open: true })}>
@@ -61,38 +62,32 @@ export function TransactionsCard({ params }: { params: Params }) {
           )
         }
       </Loaded>
-      {chosen && <TransactionDialog chosen={chosen} reload={query.reload} onClose={() => choose(undefined)} />}
     </Card>
   );
 }
 
 function TransactionDialog({ chosen, reload, onClose }: { chosen: Transaction; reload: () => void; onClose: () => void }) {
-  const { id, beganMicros } = chosen;
+  const [{ id, beganMicros }] = useState(chosen); // the producer may begin its next one
   const cli = useCli();
   const query = useQuery(useCallback((signal) => getTransaction(id, signal), [id]));
-  const ended = "This transaction has ended.";
-
-  async function submit() {
-    // The producer may have begun its next one.
-    if ((await getTransaction(id)).beganMicros !== beganMicros) throw new Error(ended);
-    await abortTransaction(id);
-    reload();
-  }
+  const preview = usePreview(transactionAbort(id));
+  const isOpen = (t?: Transaction) => t?.state === "Ongoing" && t.beganMicros === beganMicros;
   return (
     <Dialog
       title={`Transaction of ${id}`}
       verb="Abort transaction"
       dismiss="Close"
       danger
-      disabled={query.data?.state !== "Ongoing" || query.data.beganMicros !== beganMicros}
+      disabled={!isOpen(query.data) || !isOpen(preview.view)}
+      preview={preview}
       command={cli("transaction abort", [id])}
-      submit={submit}
+      submit={() => preview.confirm().then(reload)}
       onClose={onClose}
     >
       <Loaded query={query}>
         {(t) =>
           t.beganMicros !== beganMicros ? (
-            <p>{ended}</p>
+            <p>This transaction has ended.</p>
           ) : (
             <>
               <Facts

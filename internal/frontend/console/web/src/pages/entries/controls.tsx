@@ -1,6 +1,7 @@
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { Field } from "../../components/field";
 import { Icon } from "../../components/icon";
+import { Badge } from "../../components/layout";
 import { withZone } from "../../lib/position";
 import type { Params } from "../../lib/route";
 import type { Selection } from "./load";
@@ -11,7 +12,8 @@ const formats = { text: "Text", json: "JSON", hex: "Hex" };
 export interface ViewProps {
   format: Format;
   onFormat: (format: string) => void;
-  onLive: () => void;
+  /** Starts or stops the live tail, with the filters that are typed. */
+  onLive: (filters: Params) => void;
 }
 
 interface Props extends ViewProps {
@@ -26,8 +28,8 @@ export const startOf = (from: string) => (/^(end|tail|latest)$/.test(from.trim()
 export function Controls({ selection, go, ...view }: Props) {
   const [from, setFrom] = useState(selection.from);
   const [where, setWhere] = useState(selection.where);
-  useEffect(() => setFrom(selection.from), [selection.from]);
-  useEffect(() => setWhere(selection.where), [selection.where]);
+  useLayoutEffect(() => setFrom(selection.from), [selection.from, selection.live]);
+  useLayoutEffect(() => setWhere(selection.where), [selection.where]);
 
   function onSubmit(event: Event) {
     event.preventDefault();
@@ -43,13 +45,25 @@ export function Controls({ selection, go, ...view }: Props) {
         onInput={setWhere}
         placeholder={'A word, or json.status >= 500 && headers["region"] == "eu"'}
       />
-      <button type="submit">Apply</button>
-      <ViewButtons {...view} live={selection.live} />
+      <Apply pending={where.trim() !== selection.where || startOf(from) !== startOf(selection.from)} />
+      <ViewButtons {...view} live={selection.live} filters={{ where: where.trim() }} />
     </form>
   );
 }
 
-export function ViewButtons({ format, live, onFormat, onLive }: ViewProps & { live: boolean }) {
+/** While pending, the rows do not follow what is typed. */
+export function Apply({ pending }: { pending: boolean }) {
+  return (
+    <>
+      <button type="submit" class={pending ? "primary" : undefined}>
+        Apply
+      </button>
+      {pending && <Badge tone="warn">not applied</Badge>}
+    </>
+  );
+}
+
+export function ViewButtons({ format, live, filters, onFormat, onLive }: ViewProps & { live: boolean; filters: Params }) {
   return (
     <>
       <div class="segments" role="group" aria-label="Format">
@@ -59,7 +73,7 @@ export function ViewButtons({ format, live, onFormat, onLive }: ViewProps & { li
           </button>
         ))}
       </div>
-      <button type="button" aria-pressed={live} onClick={onLive}>
+      <button type="button" aria-pressed={live} onClick={() => onLive(filters)}>
         <Icon name={live ? "pause" : "play"} />
         Live tail
       </button>

@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { Badge } from "../../components/layout";
 import { count, plural } from "../../lib/format";
 import type { Entries } from "./load";
@@ -13,8 +14,14 @@ export function scanText({ counts, timedOut }: Pick<Page, "counts" | "timedOut">
   return `${parts.filter(Boolean).join(", ")}.${timedOut ? " The scan stopped at its time limit; turn the page to go on." : ""}`;
 }
 
+interface Props {
+  entries: Entries;
+  filtered: boolean;
+  children: ComponentChildren;
+}
+
 /** Says what the page covers, and how the read stands. */
-export function Summary({ entries: { page, phase, behind = 0n }, filtered }: { entries: Entries; filtered: boolean }) {
+export function Summary({ entries: { page, phase, behind = 0n }, filtered, children }: Props) {
   return (
     <div class="actions muted summary">
       <Phase phase={phase} />
@@ -23,6 +30,7 @@ export function Summary({ entries: { page, phase, behind = 0n }, filtered }: { e
       )}
       {phase === "live" && behind > liveRows && <Badge tone="warn">{count(behind)} behind</Badge>}
       {filtered && page.counts.scanned > 0 && <span>{scanText(page)}</span>}
+      {children}
     </div>
   );
 }

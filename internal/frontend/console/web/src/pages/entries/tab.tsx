@@ -10,6 +10,7 @@ import { Controls } from "./controls";
 import { EntryTable } from "./entry-table";
 import { expressionOf } from "./filter";
 import type { Entries, Selection } from "./load";
+import { Outdated } from "./outdated";
 import { pageRows } from "./reader";
 import { Summary } from "./summary";
 import { useEntries } from "./use-entries";
@@ -30,6 +31,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
     else navigate(to);
   }
   const started = page.to > 0n;
+  const current = page.to >= BigInt(log.tailLsn) && page.from >= BigInt(log.firstLsn);
   const range = page.to > page.from ? { from: String(page.from), to: String(page.to) } : { from: from || `-${pageRows}` };
   const flags = { where: expressionOf(where), format: format === "json" && "json" };
 
@@ -40,7 +42,9 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         format={format}
         go={go}
         onFormat={(id) => navigate(logHref(log.name, { ...params, format: id === "text" ? "" : id }), true)}
-        onLive={() => go(selection.live ? { before: started ? String(page.to) : "" } : { live: "1" })}
+        onLive={(filters) =>
+          go(selection.live ? { ...filters, before: started ? String(page.to) : "" } : { ...filters, live: "1" })
+        }
       />
       {error && <ReadError error={error} go={go} />}
       {entries.phase !== "reading" &&
@@ -61,7 +65,15 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         !error && <Empty title={emptyText(log, selection, entries)} />
       )}
       <div class="pager">
-        <Summary entries={entries} filtered={where !== ""} />
+        <Summary entries={entries} filtered={where !== ""}>
+          <Outdated
+            key={[from, before, where, selection.live, changes + refreshes].join()}
+            logs={[log]}
+            mayLack={entries.phase === "done" && !error && !current}
+            blank={!where && page.entries.length === 0}
+            refresh={() => setRefreshes(refreshes + 1)}
+          />
+        </Summary>
         <nav class="actions" aria-label="Pages">
           <PageButton label="Start" onClick={() => go({ from: "earliest" })} />
           <PageButton

@@ -1,11 +1,13 @@
 import { useCallback, useMemo } from "preact/hooks";
 import { hasReason } from "../../api/errors";
-import { deleteGroup, getGroup, type GroupDetails, type GroupTopic } from "../../api/groups";
+import { getGroup, groupDeletion, type GroupDetails, type GroupTopic } from "../../api/groups";
 import { whoAmI } from "../../api/identity";
 import { Chart, type ChartSpec } from "../../components/chart";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Badge, Card, PageHeader } from "../../components/layout";
 import { Empty, Loaded, Notice } from "../../components/states";
+import { usePreview } from "../../hooks/use-preview";
 import { useQuery } from "../../hooks/use-query";
 import { compact, moment, plural } from "../../lib/format";
 import { href, navigate, type Params } from "../../lib/route";
@@ -115,18 +117,23 @@ function LagChart({ title, topics }: { title: string; topics: GroupTopic[] }) {
 
 function DeleteDialog({ group, onClose }: { group: GroupDetails; onClose: () => void }) {
   const cli = useCli();
-  const submit = () => deleteGroup(group.name).then(() => navigate(href("consumers")));
+  const preview = usePreview(groupDeletion(group.name));
+  const topics = preview.view && plural(preview.view.topics.length + preview.view.hiddenTopics, "topic");
+  const submit = () => preview.confirm().then(() => navigate(href("consumers")));
   return (
     <Dialog
       title={`Delete ${groupTitle(group.name)}?`}
       verb="Delete"
       danger
       disabled={group.members.length > 0}
+      preview={preview}
       command={cli("group delete", [group.name])}
       submit={submit}
       onClose={onClose}
     >
-      <p>Its offsets in all topics are deleted. A consumer that joins later starts where its auto.offset.reset says.</p>
+      <p>
+        Its offsets in {topics ?? "all topics"} are deleted. A consumer that joins later starts where its auto.offset.reset says.
+      </p>
       <HasMembers group={group} />
     </Dialog>
   );

@@ -1,10 +1,12 @@
 import { useCallback } from "preact/hooks";
-import { deleteProducer, listCursors, listMax, listProducers, type Producer } from "../../api/logs";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { listCursors, listMax, listProducers, producerDeletion, type Producer } from "../../api/logs";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Lag } from "../../components/lag";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
+import { usePreview } from "../../hooks/use-preview";
 import { useQuery } from "../../hooks/use-query";
 import { lagHint } from "../../lib/counts";
 import { count, moment } from "../../lib/format";
@@ -93,16 +95,23 @@ function Producers(view: LogView) {
 
 function DeleteProducerDialog({ log, name, reload, onClose }: LogDialogProps & { name: string }) {
   const cli = useCli();
-  const submit = () => deleteProducer(log.id, name).then(reload);
+  const preview = usePreview(producerDeletion(log.id, name));
+  const submit = () => preview.confirm().then(reload);
   return (
     <Dialog
       title={`Delete producer ${name} of ${log.name}?`}
       verb="Delete"
       danger
+      preview={preview}
       command={cli("log delete-producer", [log.name, name])}
       submit={submit}
       onClose={onClose}
     >
+      {preview.view && (
+        <p>
+          It has epoch {preview.view.epoch}. Last append: {moment(preview.view.timeMicros)}.
+        </p>
+      )}
       <p>Its entries stay. A writer that still uses it fails, and a later one of that name starts again at sequence 1.</p>
     </Dialog>
   );

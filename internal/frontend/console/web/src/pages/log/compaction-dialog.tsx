@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
-import { configureLog, configureRequest, type Compaction } from "../../api/logs";
+import { configuration, type Compaction } from "../../api/logs";
+import { confirmChange } from "../../api/preview";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
@@ -47,11 +48,11 @@ export function CompactionDialog({ log: current, reload, onClose }: LogDialogPro
   // The node knows whether these keep less than before.
   const mayRelease = begins || flags["tombstone-age"] || flags["compact-min-lag"];
   const config = () => ({ ...parseForm(formOf(log.config)), compaction: parse(enabled, enabled ? form : before) });
-  const change = mayRelease ? unlessInvalid(() => ({ configureLog: configureRequest(log, config()) })) : undefined;
-  const { question, danger, blocked } = useSettingsQuestion({ noun: "log", name: log.name }, change);
+  const change = mayRelease ? unlessInvalid(() => configuration(log, config())) : undefined;
+  const { question, danger, blocked, preview } = useSettingsQuestion({ noun: "log", name: log.name }, change);
 
   async function submit() {
-    await configureLog(log, config());
+    await (change ? preview.confirm() : confirmChange(configuration(log, config())));
     reload();
   }
   return (
@@ -60,6 +61,7 @@ export function CompactionDialog({ log: current, reload, onClose }: LogDialogPro
       verb="Save"
       danger={danger}
       disabled={blocked}
+      preview={preview}
       command={cli("log set", [log.name], flags)}
       submit={submit}
       onClose={onClose}

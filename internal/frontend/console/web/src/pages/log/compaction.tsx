@@ -1,5 +1,5 @@
 import type { Log } from "../../api/logs";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Card, Facts } from "../../components/layout";
 import { Empty } from "../../components/states";
 import { moment, plural, size } from "../../lib/format";

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
-import { deleteLog, entryCount, type Log } from "../../api/logs";
-import type { Change } from "../../api/preview";
+import { entryCount, logDeletion, type Log } from "../../api/logs";
+import type { Change, Release } from "../../api/preview";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { amount, PreviewNotice } from "../../components/preview";
@@ -13,14 +13,7 @@ import type { LogDialogProps } from "./view";
 export function DeleteDialog({ log, onClose }: LogDialogProps) {
   const content = plural(entryCount(log), "entry", "entries");
   return (
-    <ConfirmDelete
-      noun="log"
-      target={log}
-      content={content}
-      change={(erase) => ({ deleteLog: { logId: log.id, erase } })}
-      remove={(erase) => deleteLog(log.id, erase)}
-      onClose={onClose}
-    />
+    <ConfirmDelete noun="log" target={log} content={content} change={(erase) => logDeletion(log.id, erase)} onClose={onClose} />
   );
 }
 
@@ -31,12 +24,11 @@ interface Props {
   content: string;
   /** Follows the content. */
   where?: string;
-  change: (erase: boolean) => Change;
-  remove: (erase: boolean) => Promise<unknown>;
+  change: (erase: boolean) => Change<Release>;
   onClose: () => void;
 }
 
-export function ConfirmDelete({ noun, target: { name, config }, content, where, change, remove, onClose }: Props) {
+export function ConfirmDelete({ noun, target: { name, config }, content, where, change, onClose }: Props) {
   const cli = useCli();
   const [typed, setTyped] = useState("");
   const [erase, setErase] = useState(false);
@@ -44,7 +36,7 @@ export function ConfirmDelete({ noun, target: { name, config }, content, where, 
   const state = usePreview(change(erase));
 
   async function submit() {
-    await remove(erase);
+    await state.confirm();
     navigate(href(`${noun}s`));
   }
   return (
@@ -52,7 +44,8 @@ export function ConfirmDelete({ noun, target: { name, config }, content, where, 
       title={`Delete ${name}?`}
       verb="Delete"
       danger
-      disabled={typed !== name || state.pending}
+      disabled={typed.trim() !== name}
+      preview={state}
       command={cli(`${noun} delete`, [name], { erase })}
       submit={submit}
       onClose={onClose}

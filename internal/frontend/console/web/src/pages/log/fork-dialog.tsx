@@ -9,7 +9,8 @@ import type { LogDialogProps } from "./view";
 
 export function ForkDialog({ log, onClose }: LogDialogProps) {
   const cli = useCli();
-  const [name, setName] = useState("");
+  const [typed, setTyped] = useState("");
+  const name = typed.trim();
   const [at, setAt] = useState("");
 
   async function submit() {
@@ -25,7 +26,7 @@ export function ForkDialog({ log, onClose }: LogDialogProps) {
       onClose={onClose}
     >
       <p>The new log shares the earlier entries without copying them.</p>
-      <Field label="Name" value={name} onInput={setName} required hint="Of the new log" />
+      <Field label="Name" value={typed} onInput={setTyped} required hint="Of the new log" />
       <Field label="At LSN" value={at} onInput={setAt} placeholder="the tail" hint="The LSN of the new log's first own entry" />
     </Dialog>
   );

@@ -1,10 +1,12 @@
 import { useState } from "preact/hooks";
-import { releaseHold, setHold, type Hold } from "../../api/logs";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { holdRelease, holdSetting, type Hold } from "../../api/logs";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Field } from "../../components/field";
 import { Card } from "../../components/layout";
-import { Empty } from "../../components/states";
+import { Empty, Notice } from "../../components/states";
 import { Table } from "../../components/table";
+import { usePreview } from "../../hooks/use-preview";
 import { parseLsn } from "../../lib/units";
 import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
@@ -50,11 +52,14 @@ export function Holds(view: LogView) {
 
 function HoldDialog({ log, reload, onClose }: LogDialogProps) {
   const cli = useCli();
-  const [name, setName] = useState("");
+  const [typed, setTyped] = useState("");
+  const name = typed.trim();
   const [from, setFrom] = useState("");
+  const preview = usePreview(name ? holdSetting(log.id, name) : undefined);
 
   async function submit() {
-    await setHold(log.id, name, from ? parseLsn("From LSN", from) : undefined);
+    if (!name) throw new Error("A hold needs a name.");
+    await preview.confirm({ hold: { name, fromLsn: from ? parseLsn("From LSN", from) : undefined } });
     reload();
   }
   return (
@@ -65,25 +70,32 @@ function HoldDialog({ log, reload, onClose }: LogDialogProps) {
       submit={submit}
       onClose={onClose}
     >
-      <Field label="Name" value={name} onInput={setName} required hint="An existing hold of this name is moved" />
+      <Field label="Name" value={typed} onInput={setTyped} required hint="An existing hold of this name is moved" />
       <Field label="From LSN" value={from} onInput={setFrom} placeholder={log.firstLsn} hint="The first LSN to keep" />
+      {preview.view && (
+        <Notice tone="warn">
+          This moves the hold {name}, which begins at LSN {preview.view.fromLsn}.
+        </Notice>
+      )}
     </Dialog>
   );
 }
 
 function ReleaseDialog({ log, hold, reload, onClose }: LogDialogProps & { hold: Hold }) {
   const cli = useCli();
-  const submit = () => releaseHold(log.id, hold.name).then(reload);
+  const preview = usePreview(holdRelease(log.id, hold.name));
+  const submit = () => preview.confirm().then(reload);
   return (
     <Dialog
       title={`Release ${hold.name} on ${log.name}?`}
       verb="Release"
+      preview={preview}
       danger
       command={cli("log release", [log.name, hold.name])}
       submit={submit}
       onClose={onClose}
     >
-      <p>Retention may then trim the entries from LSN {hold.fromLsn} on, unless something else holds them.</p>
+      <p>Retention may then trim the entries from LSN {(preview.view ?? hold).fromLsn} on, unless something else holds them.</p>
     </Dialog>
   );
 }

@@ -1,8 +1,8 @@
 import { useCallback, useState } from "preact/hooks";
 import { hasReason } from "../../api/errors";
 import { whoAmI } from "../../api/identity";
-import { entryCount, getLog, usesJournal } from "../../api/logs";
-import { DialogButton } from "../../components/dialog";
+import { entryCount, getLog, isRestored, storedBytes, usesJournal } from "../../api/logs";
+import { DialogButton } from "../../components/dialog-host";
 import { PageHeader } from "../../components/layout";
 import { Empty, Loaded, Notice } from "../../components/states";
 import { Tabs } from "../../components/tabs";
@@ -110,13 +110,14 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
     <>
       <PageHeader title={log.name} actions={actions}>
         <span title={countHint}>{plural(entryCount(log), "entry", "entries")}</span>
-        <span>{size(log.bytes)}</span>
+        <span>{size(storedBytes(log))}</span>
         <span>{log.writer ? `Written by ${log.writer}` : "No writer now"}</span>
         <span>{usesJournal(log.config) ? "Journal" : "Bucket"} durability</span>
         {log.config?.compaction?.enabled && <span>Compacted by key, {uncleanedShare(log)} uncleaned</span>}
         {log.config?.encrypt && <span>Encrypted</span>}
         {log.config?.contentType && <span>{log.config.contentType}</span>}
         {expiryText(log) && <span>Expires {expiryText(log)}</span>}
+        {isRestored(log) && <span>Restored from the trash</span>}
         {log.closed && <span>Closed</span>}
         {log.importing && <span>Importing from {log.importSource}, and may be incomplete</span>}
       </PageHeader>
@@ -128,7 +129,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
       />
       {log.tailUnconfirmed && (
         <Notice tone="warn">
-          This log may have acknowledged entries beyond those shown, because no writer confirms its tail. wpd status says why.
+          This log may have acknowledged entries beyond those shown, because its tail cannot be confirmed. wpd status says why.
         </Notice>
       )}
       {log.fallback && (

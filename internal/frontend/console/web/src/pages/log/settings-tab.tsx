@@ -1,7 +1,9 @@
 import { useCallback, useState } from "preact/hooks";
 import { hasReason } from "../../api/errors";
-import { configureLog, configureRequest, getLog, topicOf, type Log } from "../../api/logs";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { configuration, getLog, isRestored, storedBytes, topicOf, type Log } from "../../api/logs";
+import { confirmChange } from "../../api/preview";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Card, Facts } from "../../components/layout";
 import { unlessInvalid, useSettingsQuestion } from "../../components/preview";
 import { useQuery } from "../../hooks/use-query";
@@ -25,8 +27,7 @@ export function SettingsTab(view: LogView) {
       {(close) => <SettingsDialog {...view} onClose={close} />}
     </DialogButton>
   );
-  // Only a restore from the trash gives a fork the name of its source.
-  const restored = log.fork?.source === log.name;
+  const restored = isRestored(log);
   return (
     <>
       <div class="columns">
@@ -56,7 +57,7 @@ export function SettingsTab(view: LogView) {
               Closed: log.closed && "yes, it takes no more entries",
               Expires: expiryText(log),
               LSNs: `first ${log.firstLsn}, tail ${log.tailLsn}`,
-              Stored: size(log.bytes) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
+              Stored: size(storedBytes(log)) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
               "Newest snapshot":
                 snapshot && `before LSN ${snapshot.nextLsn}, ${size(snapshot.bytes)}, saved ${moment(snapshot.timeMicros)}`,
               "Snapshot metadata": snapshot?.metadata && metadataText(snapshot.metadata),
@@ -101,15 +102,15 @@ function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
   const [form, setForm] = useState(formOf(log.config));
   const flags = changedFlags(formOf(log.config), form);
   const limited = (["retention-age", "retention-bytes"] as const).some((key) => flags[key] && flags[key] !== "0");
-  const change = limited ? unlessInvalid(() => ({ configureLog: configureRequest(log, parseForm(form)) })) : undefined;
-  const { question, danger, blocked } = useSettingsQuestion({ noun: "log", name: log.name }, change);
+  const change = limited ? unlessInvalid(() => configuration(log, parseForm(form))) : undefined;
+  const { question, danger, blocked, preview } = useSettingsQuestion({ noun: "log", name: log.name }, change);
 
   async function submit() {
     const config = parseForm(form);
     if (log.config?.contentType && !config.contentType) {
       throw new Error("A content type cannot be removed. For any bytes, use application/octet-stream.");
     }
-    await configureLog(log, config);
+    await (change ? preview.confirm() : confirmChange(configuration(log, config)));
     reload();
   }
   return (
@@ -118,6 +119,7 @@ function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
       verb="Save"
       danger={danger}
       disabled={blocked}
+      preview={preview}
       command={cli("log set", [log.name], flags)}
       submit={submit}
       onClose={onClose}

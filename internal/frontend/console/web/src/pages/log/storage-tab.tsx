@@ -13,7 +13,7 @@ import type { LogView } from "./view";
 const kinds: Record<StoredRange["kind"], { color: string; meaning: string }> = {
   trimmed: { color: "plain", meaning: "No longer readable" },
   cleaned: { color: "series-5", meaning: "In the bucket, only the last entry of each key" },
-  shared: { color: "series-4", meaning: "In the bucket, shared with the log that this one was forked from" },
+  shared: { color: "series-4", meaning: "In the bucket, shared with the log that this one was forked or restored from" },
   compacted: { color: "series-3", meaning: "In the bucket, rewritten into large objects" },
   fragments: { color: "series-1", meaning: "In the bucket, as they were flushed" },
   journal: { color: "series-2", meaning: "In journals, not uploaded yet" },

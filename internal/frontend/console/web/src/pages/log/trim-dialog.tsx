@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
-import { entryCount, trimLog, trimLogByTime, type Log } from "../../api/logs";
-import type { Change } from "../../api/preview";
+import { entryCount, trim, type Log } from "../../api/logs";
+import type { Release } from "../../api/preview";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { amount, PreviewNotice, unlessInvalid } from "../../components/preview";
@@ -13,7 +13,7 @@ import type { LogDialogProps } from "./view";
 type Point = ReturnType<typeof parseLsnOrTime>;
 
 /** Names the entries that a trim would remove. */
-function removed(log: Log, at: Point | undefined, state: PreviewState): string {
+function removed(log: Log, at: Point | undefined, state: PreviewState<Release>): string {
   if (!at) return "the oldest entries";
   const figures = (own: string) => amount({ noun: "log", name: log.name }, state, own);
   if ("micros" in at) return `${figures("all entries")} appended before ${moment(at.micros)}`;
@@ -24,11 +24,6 @@ function removed(log: Log, at: Point | undefined, state: PreviewState): string {
   return `${figures(own)}, LSN ${first} to ${at.lsn - 1n},`;
 }
 
-const changeOf = (logId: string, at: Point): Change =>
-  "lsn" in at
-    ? { trimLog: { logId, beforeLsn: String(at.lsn), keepInTrash: true } }
-    : { trimLogByTime: { logId, beforeMicros: String(at.micros), keepInTrash: true } };
-
 export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
   const cli = useCli();
   const [input, setInput] = useState("");
@@ -36,11 +31,11 @@ export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
   const flags = /^\d*$/.test(text) ? { before: text || "LSN" } : { "before-time": withZone(text) };
   // A time such as -30d is fixed when it is typed, so that no more goes than was shown.
   const point = useMemo(() => unlessInvalid(() => parseLsnOrTime("Before", text)), [text]);
-  const state = usePreview(point && changeOf(log.id, point));
+  const state = usePreview(point && trim(log.id, point));
 
   async function submit() {
-    const at = point ?? parseLsnOrTime("Before", text);
-    await ("lsn" in at ? trimLog(log.id, at.lsn) : trimLogByTime(log.id, at.micros));
+    if (!point) parseLsnOrTime("Before", text); // it throws what is wrong
+    await state.confirm();
     reload();
   }
   return (
@@ -48,7 +43,7 @@ export function TrimDialog({ log, reload, onClose }: LogDialogProps) {
       title={`Trim ${log.name}?`}
       verb="Trim"
       danger
-      disabled={state.pending}
+      preview={state}
       command={cli("log trim", [log.name], flags)}
       submit={submit}
       onClose={onClose}

@@ -9,7 +9,8 @@ import { ConfigFields, EncryptionField } from "../log/config-fields";
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const cli = useCli();
-  const [name, setName] = useState("");
+  const [typed, setTyped] = useState("");
+  const name = typed.trim();
   const [form, setForm] = useState(formOf());
   const [encrypt, setEncrypt] = useState(false);
 
@@ -25,7 +26,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
       submit={submit}
       onClose={onClose}
     >
-      <Field label="Name" value={name} onInput={setName} required placeholder="orders/eu" hint="Letters, digits and . _ - /" />
+      <Field label="Name" value={typed} onInput={setTyped} required placeholder="orders/eu" hint="Letters, digits and . _ - /" />
       <ConfigFields form={form} onChange={setForm} />
       <EncryptionField value={encrypt} onChange={setEncrypt} />
     </Dialog>

@@ -1,8 +1,8 @@
 import { useCallback } from "preact/hooks";
 import { hasLimitedToken } from "../../api/identity";
-import { entryCount, searchLogs, topicOf, usesJournal, type FoundLog, type Log } from "../../api/logs";
+import { entryCount, isRestored, searchLogs, storedBytes, topicOf, usesJournal, type FoundLog, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Icon } from "../../components/icon";
 import { Badge, PageHeader } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
@@ -12,7 +12,7 @@ import { Table, type Column } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { countHint } from "../../lib/counts";
 import { count, moment, plural, size } from "../../lib/format";
-import { href, logHref, navigate, type Params } from "../../lib/route";
+import { href, logHref, navigate, searchOf, type Params } from "../../lib/route";
 import { sentence } from "../../lib/sentence";
 import { quote } from "../../lib/shell";
 import { useCli, useIdentity } from "../../session";
@@ -22,7 +22,8 @@ import { CreateDialog } from "./create-dialog";
 export function LogsPage({ params }: { params: Params }) {
   const identity = useIdentity();
   const cli = useCli();
-  const { q = "", writer = "", topic = "", sort = "name" } = params;
+  const q = searchOf(params);
+  const { writer = "", topic = "", sort = "name" } = params;
   const offset = offsetOf(params);
   const query = useQuery(
     useCallback(
@@ -103,8 +104,9 @@ export function LogTable({
       {topic && !asTopics && <Badge>{plural(log.partitions, "partition")}</Badge>}
       {log.config?.compaction?.enabled && <Badge>compacted</Badge>}
       {log.config?.encrypt && <Badge>encrypted</Badge>}
-      {log.fork && <Badge>fork</Badge>}
+      {log.fork && <Badge>{isRestored(log) ? "restored" : "fork"}</Badge>}
       {log.holds.length > 0 && <Badge>held</Badge>}
+      {log.tailUnconfirmed && <Badge tone="warn">may be out of date</Badge>}
       {log.closed && <Badge>closed</Badge>}
       {log.importing && <Badge>importing</Badge>}
       {error && <small class="wrap">{sentence(error)}</small>}
@@ -125,7 +127,7 @@ export function LogTable({
           right: true,
           cell: ifKnown((log) => count(entryCount(log))),
         },
-        { title: "Size", sort: by("size"), right: true, cell: ifKnown((log) => size(log.bytes)) },
+        { title: "Size", sort: by("size"), right: true, cell: ifKnown((log) => size(storedBytes(log))) },
         {
           title: "Last append",
           sort: by("appended"),

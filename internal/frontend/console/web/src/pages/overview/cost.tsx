@@ -3,19 +3,24 @@ import { getUsage, type Overview, type Usage } from "../../api/cluster";
 import { Card, Facts } from "../../components/layout";
 import { Notice } from "../../components/states";
 import { useAction } from "../../hooks/use-action";
-import { count, dollars, plural, size } from "../../lib/format";
+import { count, dollars, moment, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
 
 export function Cost({ overview: { cost, bucket, journalBuckets } }: { overview: Overview }) {
   const { admin } = useIdentity();
   const cli = useCli();
-  const [usage, setUsage] = useState<Usage>();
+  const [usage, setUsage] = useState<Usage & { micros: number }>();
   const { busy, error, run } = useAction();
+
+  async function measureStorage() {
+    const micros = Date.now() * 1000;
+    setUsage({ ...(await getUsage()), micros });
+  }
 
   // Listing the bucket costs requests itself, so it waits for a click.
   const measure = admin && (
-    <button type="button" class="small" aria-busy={busy} onClick={() => run(() => getUsage().then(setUsage))}>
+    <button type="button" class="small" aria-busy={busy} onClick={() => run(measureStorage)}>
       {busy && <span class="spinner" />}
       Measure storage
     </button>
@@ -37,6 +42,7 @@ export function Cost({ overview: { cost, bucket, journalBuckets } }: { overview:
           Storage: usage
             ? `${dollars(usage.storageDollarsPerMonth)} for ${size(usage.bytes)} in ${plural(usage.objects, "object")}; ${size(usage.reclaimableBytes)} can be freed`
             : "Not measured, because that lists the whole bucket",
+          Measured: usage && moment(usage.micros),
           Trash: usage && `${size(usage.trashBytes)} of that is kept only for the trash`,
           Total: usage && <strong>{dollars(cost.requestDollarsPerMonth + usage.storageDollarsPerMonth)}</strong>,
           Prices: cost.assumed ? `${cost.prices}, for comparison: this bucket has no list prices` : cost.prices,

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import type { Member, Overview, Point } from "../../api/cluster";
+import { withoutStates, type Member, type Overview, type Point } from "../../api/cluster";
 import { Chart, type ChartSpec } from "../../components/chart";
 import { Card, PageHeader, Tile } from "../../components/layout";
 import { memberColumns, Writes } from "../../components/member-columns";
@@ -62,7 +62,7 @@ export function OverviewPage() {
                 <Chart key={spec.title} spec={spec} history={overview.history} />
               ))}
             </div>
-            <Nodes overview={overview} />
+            <Nodes overview={query.error ? withoutStates(overview) : overview} />
             {overview.lastBackup && <Backup backup={overview.lastBackup} />}
             <Cost overview={overview} />
           </>
@@ -76,13 +76,14 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
   const { cluster, nodes, problems, cost, logCounts } = overview;
   const [tone, health] = stale ? ["plain", "Unknown"] : healths[overview.health];
   const found = problems.length > 0 ? plural(problems.length, "problem") : "No problems";
+  const leader = cluster.leaderNodeId ? `The leader is ${cluster.leaderNodeId}` : "There is no leader";
   return (
     <dl class="tiles">
       <Tile name="Health" note={stale ? "No current answer" : found}>
         <span class={`dot ${tone}`}>{health}</span>
       </Tile>
-      <Tile name="Nodes serving" note={cluster.leaderNodeId ? `The leader is ${cluster.leaderNodeId}` : "There is no leader"}>
-        {nodes.filter((member) => member.state === "serving").length} of {nodes.length}
+      <Tile name="Nodes serving" note={stale ? undefined : leader}>
+        {stale ? "?" : nodes.filter((member) => member.state === "serving").length} of {nodes.length}
       </Tile>
       <Tile
         name="Logs"
@@ -104,7 +105,7 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
 function Nodes({ overview }: { overview: Overview }) {
   const cli = useCli();
   const ifReached = (cell: (member: Member) => string) => (member: Member) =>
-    member.state === "unreachable" ? "–" : cell(member);
+    member.state === "unreachable" || member.state === "unknown" ? "–" : cell(member);
   return (
     <Card title="Nodes" command={cli("cluster nodes")}>
       <Table

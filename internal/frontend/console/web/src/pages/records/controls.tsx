@@ -1,7 +1,7 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { Field } from "../../components/field";
 import type { Params } from "../../lib/route";
-import { startOf, ViewButtons, type ViewProps } from "../entries/controls";
+import { Apply, startOf, ViewButtons, type ViewProps } from "../entries/controls";
 import type { Selection } from "./selection";
 
 export function Controls({ selection, go, ...view }: ViewProps & { selection: Selection; go: (params: Params) => void }) {
@@ -12,16 +12,13 @@ export function Controls({ selection, go, ...view }: ViewProps & { selection: Se
     onInput: (value: string) => setForm({ ...form, [name]: value }),
   });
 
+  const filters = { partition: form.partition.trim(), key: form.key, where: form.where.trim() };
+  const from = startOf(form.from);
+  const filtersDiffer = (["partition", "key", "where"] as const).some((name) => filters[name] !== selection[name]);
+
   function onSubmit(event: Event) {
     event.preventDefault();
-    const from = startOf(form.from);
-    go({
-      partition: form.partition.trim(),
-      key: form.key,
-      where: form.where.trim(),
-      from,
-      live: selection.live && !from ? "1" : "",
-    });
+    go({ ...filters, from, live: selection.live && !from ? "1" : "" });
   }
   return (
     <form class="toolbar entry-controls record-controls" aria-label="Select records" onSubmit={onSubmit}>
@@ -29,8 +26,8 @@ export function Controls({ selection, go, ...view }: ViewProps & { selection: Se
       <Field label="From" {...bind("from")} placeholder="Time, -5m or offset" />
       <Field label="Key" {...bind("key")} placeholder="The whole key" />
       <Field label="Filter" {...bind("where")} placeholder="A word, or json.status >= 500" />
-      <button type="submit">Apply</button>
-      <ViewButtons {...view} live={selection.live} />
+      <Apply pending={filtersDiffer || from !== startOf(selection.from)} />
+      <ViewButtons {...view} live={selection.live} filters={filters} />
     </form>
   );
 }

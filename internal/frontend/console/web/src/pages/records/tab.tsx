@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import type { Topic } from "../../api/topics";
+import type { Partition, Topic } from "../../api/topics";
 import { Command } from "../../components/command";
 import { Badge } from "../../components/layout";
 import { PageButton } from "../../components/page-button";
@@ -8,6 +8,7 @@ import { count, plural } from "../../lib/format";
 import { href, navigate, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { EntryTable } from "../entries/entry-table";
+import { Outdated } from "../entries/outdated";
 import { Phase, scanText } from "../entries/summary";
 import { Controls } from "./controls";
 import { Notices } from "./notices";
@@ -15,7 +16,7 @@ import { compare } from "./search";
 import { positionText, rangeFlags, whereFlag, type Selection } from "./selection";
 import { useRecords, type Records } from "./use-records";
 
-export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) {
+export function RecordsTab({ topic, partitions, params }: { topic: Topic; partitions: Partition[]; params: Params }) {
   const cli = useCli();
   const { partition = "", key = "", where = "", from = "", before = "", after = "" } = params;
   const live = Boolean(params.live);
@@ -52,7 +53,7 @@ export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) 
         format={format}
         go={go}
         onFormat={(id) => navigate(href("topic", { ...params, format: id === "text" ? "" : id }), true)}
-        onLive={() => go(live ? { before: newer } : { live: "1" })}
+        onLive={(filters) => go(live ? { ...filters, before: newer } : { ...filters, live: "1" })}
       />
       <Notices records={records} />
       {rows.length > 0 ? (
@@ -76,6 +77,13 @@ export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) 
           )}
           {(key || where) && page.counts.scanned > 0 && <span>{scanText(page)}</span>}
           {(key || where) && complete && !records.error && <span>{coverage(selection, records)}</span>}
+          <Outdated
+            key={[...Object.values(selection), refreshes].join()}
+            logs={partitions}
+            mayLack={phase === "done" && !records.error}
+            blank={!key && !where && rows.length === 0}
+            refresh={() => setRefreshes(refreshes + 1)}
+          />
         </div>
         <nav class="actions" aria-label="Pages">
           <PageButton label="Start" onClick={() => go({ from: "earliest" })} />

@@ -1,4 +1,4 @@
-import { deleteTopic } from "../../api/topics";
+import { topicDeletion } from "../../api/topics";
 import { plural } from "../../lib/format";
 import { ConfirmDelete } from "../log/delete-dialog";
 import { recordCount, type TopicDialogProps } from "./view";
@@ -10,8 +10,7 @@ export function DeleteDialog({ topic, partitions, onClose }: TopicDialogProps) {
       target={topic}
       content={plural(recordCount(partitions), "record")}
       where={` in ${plural(topic.partitions, "partition")}`}
-      change={(erase) => ({ deleteTopic: { name: topic.name, id: topic.id, erase } })}
-      remove={(erase) => deleteTopic(topic, erase)}
+      change={(erase) => topicDeletion(topic, erase)}
       onClose={onClose}
     />
   );

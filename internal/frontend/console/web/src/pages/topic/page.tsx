@@ -3,7 +3,7 @@ import { hasReason } from "../../api/errors";
 import { whoAmI } from "../../api/identity";
 import { usesJournal } from "../../api/logs";
 import { getTopic } from "../../api/topics";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { PageHeader } from "../../components/layout";
 import { Empty, Loaded, Notice } from "../../components/states";
 import { Tabs } from "../../components/tabs";
@@ -79,7 +79,10 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
       <PageHeader title={topic.name} actions={actions}>
         <span>{plural(topic.partitions, "partition")}</span>
         <span title={countHint}>{plural(recordCount(partitions), "record")}</span>
-        <span>{size(partitions.reduce((sum, { bytes }) => sum + BigInt(bytes), 0n))}</span>
+        <span>
+          {size(partitions.reduce((sum, { bytes }) => sum + BigInt(bytes), 0n))}
+          {topic.forkOf && " of its own, beside what it shares"}
+        </span>
         <span>{usesJournal(topic.config) ? "Journal" : "Bucket"} durability</span>
         {topic.config?.compaction?.enabled && <span>Compacted by key</span>}
         {topic.config?.encrypt && <span>Encrypted</span>}
@@ -102,7 +105,7 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
           A partition may have acknowledged records beyond those shown, because no writer confirms its end. wpd status says why.
         </Notice>
       )}
-      {tab === "records" && <RecordsTab topic={topic} params={params} />}
+      {tab === "records" && <RecordsTab topic={topic} partitions={partitions} params={params} />}
       {tab === "partitions" && <PartitionsTab view={view} params={params} />}
       {tab === "groups" && <GroupsCard topic={topic.name} params={params} />}
       {tab === "settings" && <SettingsTab {...view} />}

@@ -1,12 +1,14 @@
 import { useState } from "preact/hooks";
 import { entryCount } from "../../api/logs";
-import { growTopic, offsetAt } from "../../api/topics";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { offsetAt, topicGrowth } from "../../api/topics";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Field } from "../../components/field";
 import { Badge, Card } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Notice } from "../../components/states";
 import { Table } from "../../components/table";
+import { usePreview } from "../../hooks/use-preview";
 import { countHint } from "../../lib/counts";
 import { count, size } from "../../lib/format";
 import { href, logHref, type Params } from "../../lib/route";
@@ -39,7 +41,7 @@ export function PartitionsTab({ view, params }: { view: TopicView; params: Param
           { title: "First offset", right: true, cell: (row) => offsetAt(row.firstLsn) },
           { title: "End offset", right: true, cell: (row) => offsetAt(row.tailLsn) },
           { title: "Records", hint: countHint, right: true, cell: (row) => count(entryCount(row)) },
-          { title: "Size", right: true, cell: (row) => size(row.bytes) },
+          { title: view.topic.forkOf ? "Own size" : "Size", right: true, cell: (row) => size(row.bytes) },
           { title: "Writer", cell: (row) => row.writer || "–" },
           {
             title: "Log",
@@ -60,14 +62,19 @@ export function PartitionsTab({ view, params }: { view: TopicView; params: Param
 function GrowDialog({ topic, reload, onClose }: TopicDialogProps) {
   const cli = useCli();
   const [partitions, setPartitions] = useState(String(topic.partitions + 1));
+  const preview = usePreview(topicGrowth(topic.name));
+  const shown = preview.view ?? topic;
+  const replaced = shown.id !== topic.id;
   async function submit() {
-    await growTopic(topic, parsePartitions(partitions, topic.partitions + 1));
+    await preview.confirm({ partitions: parsePartitions(partitions, shown.partitions + 1) });
     reload();
   }
   return (
     <Dialog
       title={`Add partitions to ${topic.name}`}
       verb="Add"
+      preview={preview}
+      disabled={replaced}
       command={cli("topic set", [topic.name], { partitions })}
       submit={submit}
       onClose={onClose}
@@ -77,8 +84,9 @@ function GrowDialog({ topic, reload, onClose }: TopicDialogProps) {
         value={partitions}
         onInput={setPartitions}
         required
-        hint={`It has ${topic.partitions} now`}
+        hint={`It has ${shown.partitions} now`}
       />
+      {replaced && <Notice tone="warn">This topic was deleted, and another has its name.</Notice>}
       <Notice tone="warn">
         Partitions cannot be removed. Producers will send many keys to another partition than before, so consumers may get the
         records of such a key out of order.

@@ -1,6 +1,8 @@
 import { useState } from "preact/hooks";
-import { configureTopic, describeSettings, type SettingInfo } from "../../api/topics";
-import { Dialog, DialogButton } from "../../components/dialog";
+import { confirmChange } from "../../api/preview";
+import { describeSettings, topicConfiguration, type SettingInfo } from "../../api/topics";
+import { Dialog } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Badge, Card } from "../../components/layout";
 import { useSettingsQuestion } from "../../components/preview";
 import { Loaded, Notice } from "../../components/states";
@@ -79,12 +81,12 @@ function SettingsDialog({ topic: current, reload, onClose, known }: TopicDialogP
   const [form, setForm] = useState(before);
   const inherited = topic.settings.filter((setting) => setting.inherited);
   const changes = spellOut(changesSoFar(before, form), inherited, known);
-  const { name, id, configVersion } = topic;
-  const change = removesRecords(changes) ? { configureTopic: { name, id, configVersion, settings: changes } } : undefined;
-  const { question, danger, blocked } = useSettingsQuestion({ noun: "topic", name }, change);
+  const change = removesRecords(changes) ? topicConfiguration(topic, changes) : undefined;
+  const { question, danger, blocked, preview } = useSettingsQuestion({ noun: "topic", name: topic.name }, change);
 
   async function submit() {
-    await configureTopic(topic, spellOut(changesOf(before, form), inherited, known));
+    const settings = spellOut(changesOf(before, form), inherited, known); // it throws what is wrong
+    await (change ? preview.confirm() : confirmChange(topicConfiguration(topic, settings)));
     reload();
   }
   return (
@@ -93,6 +95,7 @@ function SettingsDialog({ topic: current, reload, onClose, known }: TopicDialogP
       verb="Save"
       danger={danger}
       disabled={blocked}
+      preview={preview}
       command={cli("topic set", [topic.name], flagsOf(changes))}
       submit={submit}
       onClose={onClose}

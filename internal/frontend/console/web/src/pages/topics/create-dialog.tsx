@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
-import { createTopic, describeSettings, getTopicDefaults, type Setting } from "../../api/topics";
+import { describeSettings, topicCreation, type Setting } from "../../api/topics";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
+import { usePreview } from "../../hooks/use-preview";
 import { useQuery } from "../../hooks/use-query";
 import { href, navigate } from "../../lib/route";
 import { useCli } from "../../session";
@@ -14,15 +15,16 @@ const numPartitions = "num.partitions";
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const cli = useCli();
   const [typed, setTyped] = useState("");
+  const preview = usePreview(topicCreation);
   // A field shows the cluster's default until the user changes it.
-  const ofCluster = useQuery(getTopicDefaults, 600_000).data?.defaults ?? [];
+  const ofCluster = preview.view?.defaults ?? [];
   const defaults = formOf(ofCluster.filter(({ name }) => name !== numPartitions));
   const [typedPartitions, setPartitions] = useState<string>();
   const partitions = typedPartitions ?? ofCluster.find(({ name }) => name === numPartitions)?.value ?? "1";
   const [edits, setEdits] = useState<Form>({});
   const form = { ...defaults, ...edits };
   function setForm(next: Form) {
-    setEdits(Object.fromEntries(Object.entries(next).filter(([name, value]) => value !== defaults[name])));
+    setEdits({ ...edits, ...Object.fromEntries(Object.entries(next).filter(([name, value]) => value !== form[name])) });
   }
   const [encrypt, setEncrypt] = useState(false);
   const name = logNameOf(typed.trim());
@@ -33,7 +35,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
   }
 
   async function submit() {
-    await createTopic(name, parsePartitions(partitions), complete(changesOf(defaults, form)));
+    await preview.confirm({ name, partitions: parsePartitions(partitions), settings: complete(changesOf(defaults, form)) });
     navigate(href("topic", { name }));
   }
   const { config } = flagsOf(complete(changesSoFar(defaults, form)));
@@ -41,6 +43,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
     <Dialog
       title="Create topic"
       verb="Create"
+      preview={preview}
       command={cli("topic create", [name || "TOPIC"], { partitions, config })}
       submit={submit}
       onClose={onClose}

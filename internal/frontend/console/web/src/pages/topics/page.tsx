@@ -2,14 +2,14 @@ import { useCallback } from "preact/hooks";
 import { hasLimitedToken } from "../../api/identity";
 import { searchLogs } from "../../api/logs";
 import { Command } from "../../components/command";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Icon } from "../../components/icon";
 import { PageHeader } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Search } from "../../components/search";
 import { Empty, Loaded } from "../../components/states";
 import { useQuery } from "../../hooks/use-query";
-import { href, navigate, type Params } from "../../lib/route";
+import { href, navigate, searchOf, type Params } from "../../lib/route";
 import { useCli, useIdentity } from "../../session";
 import { LogTable } from "../logs/page";
 import { logNameOf } from "../topic/form";
@@ -18,7 +18,8 @@ import { CreateDialog } from "./create-dialog";
 export function TopicsPage({ params }: { params: Params }) {
   const identity = useIdentity();
   const cli = useCli();
-  const { q = "", sort = "name" } = params;
+  const q = searchOf(params);
+  const { sort = "name" } = params;
   const offset = offsetOf(params);
   const query = useQuery(
     useCallback(

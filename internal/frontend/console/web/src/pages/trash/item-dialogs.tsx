@@ -21,7 +21,7 @@ function suggestedName({ name, reason, restoredAs }: TrashItem): string {
 export function RestoreDialog({ item, onRestored, onClose }: Props & { onRestored: (restored: Restored) => void }) {
   const cli = useCli();
   const [typed, setTyped] = useState(suggestedName(item));
-  const name = typed === item.name ? typed : logNameOf(typed);
+  const name = typed.trim() === item.name ? item.name : logNameOf(typed.trim());
 
   async function submit() {
     try {
@@ -57,7 +57,7 @@ export function PurgeDialog({ item, reload, onClose }: Props & { reload: () => v
       title={`Purge ${item.name}?`}
       verb="Purge"
       danger
-      disabled={typed !== item.name}
+      disabled={typed.trim() !== item.name}
       command={cli("trash purge", [item.name], { id: item.id })}
       submit={() => purgeTrash(item).then(reload)}
       onClose={onClose}

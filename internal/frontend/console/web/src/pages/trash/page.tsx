@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { hasLimitedToken } from "../../api/identity";
 import { getTrash, type Restored, type TrashItem } from "../../api/trash";
 import { Command } from "../../components/command";
-import { DialogButton } from "../../components/dialog";
+import { DialogButton } from "../../components/dialog-host";
 import { Badge, PageHeader } from "../../components/layout";
 import { PagedTable } from "../../components/paged-table";
 import { Search } from "../../components/search";
@@ -10,7 +10,7 @@ import { Empty, Loaded, Notice } from "../../components/states";
 import type { Column } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { count, durationInWords, moment, plural } from "../../lib/format";
-import { href, type Params } from "../../lib/route";
+import { href, searchOf, type Params } from "../../lib/route";
 import { useCli, useIdentity } from "../../session";
 import { logNameOf } from "../topic/form";
 import { PurgeDialog, RestoreDialog } from "./item-dialogs";
@@ -41,12 +41,9 @@ export function TrashPage({ params }: { params: Params }) {
   const cli = useCli();
   const query = useQuery(getTrash, 5000);
   const trash = query.data;
-  // A dialog outlives its row.
-  const [restoring, setRestoring] = useState<TrashItem>();
-  const [purging, setPurging] = useState<TrashItem>();
   const [restored, setRestored] = useState<Restored>();
 
-  const q = (params.q ?? "").toLowerCase();
+  const q = searchOf(params).toLowerCase();
   const matches = ({ name }: TrashItem) => [q, logNameOf(q)].some((part) => name.toLowerCase().includes(part));
   const rows = trash?.items.filter(matches) ?? [];
 
@@ -54,15 +51,18 @@ export function TrashPage({ params }: { params: Params }) {
     setRestored(outcome);
     query.reload();
   }
-  const button = (verb: string, item: TrashItem, choose: (item: TrashItem) => void) => (
-    <button type="button" class="small" aria-label={`${verb} ${item.name}`} aria-haspopup="dialog" onClick={() => choose(item)}>
-      {verb}
-    </button>
-  );
   const actions = (item: TrashItem) => (
     <>
-      {item.mayRestore && identity.create && button("Restore", item, setRestoring)}{" "}
-      {item.mayPurge && button("Purge", item, setPurging)}
+      {item.mayRestore && identity.create && (
+        <DialogButton class="small" label="Restore" name={`Restore ${item.name}`}>
+          {(close) => <RestoreDialog item={item} onRestored={onRestored} onClose={close} />}
+        </DialogButton>
+      )}{" "}
+      {item.mayPurge && (
+        <DialogButton class="small" label="Purge" name={`Purge ${item.name}`}>
+          {(close) => <PurgeDialog item={item} reload={query.reload} onClose={close} />}
+        </DialogButton>
+      )}
     </>
   );
   const setWindow = identity.admin && trash && (
@@ -108,8 +108,6 @@ export function TrashPage({ params }: { params: Params }) {
         </Loaded>
         <Command text={cli("trash list")} />
       </div>
-      {restoring && <RestoreDialog item={restoring} onRestored={onRestored} onClose={() => setRestoring(undefined)} />}
-      {purging && <PurgeDialog item={purging} reload={query.reload} onClose={() => setPurging(undefined)} />}
     </>
   );
 }

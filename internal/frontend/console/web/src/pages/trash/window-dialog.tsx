@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
-import { setTrashWindow, type Trash } from "../../api/trash";
+import { windowSetting, type Trash } from "../../api/trash";
 import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { Notice } from "../../components/states";
+import { usePreview } from "../../hooks/use-preview";
 import { durationInWords, plural } from "../../lib/format";
 import { durationText, parseDuration } from "../../lib/units";
 import { useCli } from "../../session";
@@ -22,29 +23,24 @@ function draftWindow(text: string): bigint | undefined {
   }
 }
 
-/** Counts the items that a shorter window would expire. It goes by their expiry, because a recovery restarts the window. */
-function expiredBy(micros: bigint, { windowMicros, items }: Trash): number {
-  if (micros >= BigInt(windowMicros)) return 0;
-  if (micros === 0n) return items.length;
-  const shortenedBy = Number(BigInt(windowMicros) - micros);
-  return items.filter((item) => Number(item.expiresMicros) - shortenedBy <= Date.now() * 1000).length;
-}
-
 export function WindowDialog({ trash, reload, onClose }: { trash: Trash; reload: () => void; onClose: () => void }) {
   const cli = useCli();
   const [text, setText] = useState(durationText(trash.windowMicros) || "24h");
   const [typed, setTyped] = useState("");
   const draft = draftWindow(text);
-  const expired = draft === undefined ? 0 : expiredBy(draft, trash);
+  const preview = usePreview(draft === undefined ? undefined : windowSetting(draft));
+  const expired = preview.view?.items ?? 0;
 
   async function submit() {
-    await setTrashWindow(parseWindow(text));
+    parseWindow(text); // it throws what is wrong
+    await preview.confirm();
     reload();
   }
   return (
     <Dialog
       title="The window of the trash"
       verb="Save"
+      preview={preview}
       danger={expired > 0}
       disabled={expired > 0 && typed !== "yes"}
       command={cli("trash window", [text.replaceAll(" ", "") || "DURATION"])}
