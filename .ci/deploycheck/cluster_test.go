@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -209,4 +210,35 @@ func TestScale(t *testing.T) {
 	require.NotEqual(t, before["wpd-1"].Identity, members(k.pods[0])["wpd-1"].Identity)
 	k.pods[2].stop(k.grace()) // the ready pod must have a vote by now
 	load.finish(t)
+}
+
+func TestHTTPUnderTheNamesOfTheService(t *testing.T) {
+	for name, stateless := range map[string]bool{"cluster": false, "stateless": true} {
+		t.Run(name, func(t *testing.T) {
+			k, _ := install(t, fmt.Sprint("insecure=true,config.http_api=true,config.http_cors_origin=https://app.test,stateless=", stateless))
+			if stateless {
+				k.route(k.create(0))
+			} else {
+				k.reconcile()
+			}
+			k.pods[0].wpd("log create a")
+			status := func(host, origin, path string) int {
+				r, err := http.NewRequest(http.MethodGet, k.url("http", k.pods[0], "http", path), nil)
+				require.NoError(t, err)
+				r.Host = host + ":7073"
+				r.Header.Set("Origin", origin)
+				resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
+				require.NoError(t, err)
+				require.NoError(t, resp.Body.Close())
+				return resp.StatusCode
+			}
+			for _, path := range []string{"/v1/entries/a", "/ui/"} {
+				for _, host := range []string{"wpd", "wpd.logs", "wpd.logs.svc", "wpd" + domain} {
+					require.Equal(t, http.StatusOK, status(host, "", path), host+path)
+				}
+				require.Equal(t, http.StatusForbidden, status("other.test", "", path), path)
+			}
+			require.Equal(t, http.StatusOK, status("wpd", "https://app.test", "/v1/entries/a"), "the user's own origin")
+		})
+	}
 }

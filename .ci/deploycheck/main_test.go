@@ -1,7 +1,7 @@
-// Package deploycheck tests the Helm chart and the Compose file without Kubernetes or a
+// Package deploycheck tests the Helm chart and the Compose file without a kubelet or a
 // container engine. It decodes what helm and docker-compose render, and starts real processes
-// from that in namespaces of its own. It is a separate module, so that wpd does not depend
-// on the Kubernetes types. Run it with .ci/deploy.
+// from that in namespaces of its own. Upgrades run against Kubernetes' API server and controllers.
+// It is a separate module, so that wpd does not depend on the Kubernetes types. Run it with .ci/deploy.
 package deploycheck
 
 import (

@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -29,7 +28,7 @@ func TestStatelessObjects(t *testing.T) {
 	require.Zero(t, r.headless)
 	require.Zero(t, r.budget, "it would block the drain of a machine")
 	require.EqualValues(t, 1, *r.deployment.Spec.Replicas)
-	require.Equal(t, appsv1.RecreateDeploymentStrategyType, r.deployment.Spec.Strategy.Type)
+	require.Zero(t, r.deployment.Spec.Strategy.RollingUpdate.MaxSurge.IntValue(), "the superseded container would be restarted")
 	require.Equal(t, true, r.settings(t)["allow_missing_keys"])
 
 	pod, c := r.deployment.Spec.Template, r.podSpec().Containers[0]
@@ -194,7 +193,7 @@ func TestStatelessPodIsReplaced(t *testing.T) {
 	k.scrape()
 	load := startLoad(t, k.client("wpd"+domain+":7070"))
 
-	// An upgrade stops the pod before it starts the next.
+	// In an upgrade, the old pod usually stops before the next has started.
 	k.release = render(t, "wpd --is-upgrade", values, assignments)
 	k.pods[0].stop(k.grace())
 	k.route(k.create(0))
@@ -204,7 +203,7 @@ func TestStatelessPodIsReplaced(t *testing.T) {
 	k.route(k.create(0))
 	load.awaitProgress(t)
 
-	// After an eviction, the next pod starts while the old one may still run.
+	// After an eviction or in an upgrade, the next pod can start while the old one still runs.
 	old := k.pods[0]
 	k.create(0)
 	require.Equal(t, 10, old.awaitExit(), "the exit code of a superseded instance")

@@ -31,6 +31,20 @@
 {{- include "wpd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{/* The URLs of the Service. A node that needs no token serves HTTP only under names that it has been given. */}}
+{{- define "wpd.serviceOrigins" -}}
+{{- $name := include "wpd.name" . -}}
+{{- $qualified := printf "%s.%s" $name .Release.Namespace -}}
+{{- $origins := list -}}
+{{- range $host := list $name $qualified (print $qualified ".svc") (include "wpd.serviceHost" .) -}}
+{{- $origins = append $origins (printf "http://%s:7073" $host) -}}
+{{- if $.Values.tls.secret -}}
+{{- $origins = append $origins (printf "https://%s:7073" $host) -}}
+{{- end -}}
+{{- end -}}
+{{- join "," $origins -}}
+{{- end -}}
+
 {{/* The first three pods at a port; takes (list $ PORT). The list does not depend on replicas, so scaling restarts no pod. */}}
 {{- define "wpd.addresses" -}}
 {{- $root := first . -}}
@@ -91,7 +105,11 @@ gossip_key_file: /etc/wpd/keys/gossip.key
 {{- end }}
 root_token_file: /etc/wpd/keys/root.token
 {{- end }}
-{{- with .Values.config }}
+{{- $config := merge (dict) (.Values.config | default dict) }}
+{{- if and .Values.insecure $config.http_api }}
+{{- $_ := list $config.http_cors_origin (include "wpd.serviceOrigins" .) | compact | join "," | set $config "http_cors_origin" }}
+{{- end }}
+{{- with $config }}
 {{ toYaml . }}
 {{- end }}
 {{- end -}}

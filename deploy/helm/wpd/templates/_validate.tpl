@@ -84,6 +84,11 @@ This check fails before that. lookup finds nothing in "helm template".
 {{- if or (lt $replicas 3) (eq (mod $replicas 2) 0) -}}
 {{- fail (printf "replicas is %d; want an odd number, at least 3: fewer nodes tolerate no failure, and an even number tolerates no more failures than the odd one below it. For a single node, set stateless=true" $replicas) -}}
 {{- end -}}
+{{- /* Kubernetes stops the surplus pods at once, and they may be a majority of the voters. A removed node is not ready. */ -}}
+{{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "wpd.name" .) | dig "status" "readyReplicas" 0 | int -}}
+{{- if gt $ready $replicas -}}
+{{- fail (printf "replicas is %d, but %d nodes are ready: keep their number, or first remove the surplus nodes from the cluster; see \"Scale\" in docs/operations/kubernetes.md" $replicas $ready) -}}
+{{- end -}}
 {{- if hasKey (.Values.config | default dict) "allow_missing_keys" -}}
 {{- fail "config.allow_missing_keys is only for a stateless node; remove it" -}}
 {{- end -}}

@@ -22,10 +22,12 @@ metadata:
 spec:
   replicas: {{ $replicas }}
   {{- if $stateless }}
-  # A rolling update would restart the superseded container, which would take the bucket back.
   # Unlike a StatefulSet, a Deployment replaces the pod of a machine that does not answer.
+  # The old pod is deleted first: with a surge, its superseded container would be restarted and take the
+  # bucket back. Recreate would wait until all old pods are gone, and that of a dead machine never goes.
   strategy:
-    type: Recreate
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
   {{- else }}
   serviceName: {{ include "wpd.headless" . }}
   # A pod is ready only with a majority, so the first must not wait to be ready alone.
