@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,25 +51,60 @@ func (r *reading) enterCleaned(ctx context.Context, o ReadOptions) error {
 	return nil
 }
 
-// base checks a log's blocks against their directory, and says which of the log's own LSNs a
-// damaged base has lost. The check of the chains has reported the damage itself.
+// baseViewsMax bounds the newer views of the bucket in which one log's base is sought.
+const baseViewsMax = 10
+
+// base checks a log's base. If a collection overtakes that, it checks the base that the log has by then.
 func (v *verifier) base(ctx context.Context, l *Log) error {
+	v.nameBase(l)
+	view := v.Bucket
+	err := checkpoint.ErrStale // newer metadata would vouch for the older ones that l comes from
+	if v.meta.id == v.surveyed {
+		err = v.baseIn(ctx, view, l)
+	}
+	// The scrub of one chain opens no new view, because that reads all chains. Its next pass checks the base.
+	for views := 0; isStale(err) && v.opts.Chain == 0 && views < baseViewsMax; views++ {
+		if view, err = v.reopen(ctx, view); err != nil {
+			return err
+		}
+		if l = view.logByID(l.ID); l == nil || l.Base == nil {
+			return nil
+		}
+		v.nameBase(l)
+		err = v.baseIn(ctx, view, l)
+	}
+	switch {
+	case !isStale(err):
+		return err
+	case v.opts.Chain == 0 && v.r.OK():
+		return fmt.Errorf("collection overtook the check of log %s %d times; verify again after wpd gc pause: %w", l.Name, baseViewsMax, err)
+	}
+	v.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: "its base was collected or moved meanwhile, and was not compared with its directory"})
+	return nil
+}
+
+// nameBase reports the problems of a log's base under the log's name.
+func (v *verifier) nameBase(l *Log) {
 	v.r.giveToCleaned(func(base fragment.LogID) (fragment.LogID, string) {
 		if base != l.Base.Log {
 			return 0, ""
 		}
 		return l.ID, l.Name
 	})
-	lost, entries, err := v.baseOf(l).Check(ctx, l.ID)
+}
+
+// baseIn checks the blocks of a log of view against their directory, and says which of the log's own LSNs a damaged
+// base has lost. The check of the chains has reported the damage itself. Errors: checkpoint.ErrStale; the store's.
+func (v *verifier) baseIn(ctx context.Context, view *Bucket, l *Log) error {
+	lost, entries, err := view.baseOf(l).Check(ctx, l.ID)
 	if len(lost) > 0 || errors.Is(err, fragment.ErrCorrupt) {
-		err = cmp.Or(v.checkFresh(ctx), err)
+		err = cmp.Or(view.checkFresh(ctx), err)
 	}
 	switch _, keyless := errors.AsType[*keyError](err); {
 	case keyless, isNewer(err): // the check of the chains has reported that
 		return nil
 	case isStale(err):
-		v.r.note(Problem{Kind: NoteOpen, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, Detail: "its base was collected or moved meanwhile, and was not compared with its directory"})
-		return nil
+		return err
 	case errors.Is(err, fragment.ErrCorrupt):
 		v.problem(v.directoryProblem(l, err))
 		return nil

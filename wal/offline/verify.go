@@ -58,7 +58,7 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	}
 	v := &verifier{
 		Bucket: b, opts: o, logs: make(map[fragment.LogID]*logCheck), lacking: make(map[fragment.KeyID]error),
-		unaccepted: make(map[fragment.LogID]bool), boots: make(map[string]string), identity: b.clusterErr == nil,
+		unaccepted: make(map[fragment.LogID]bool), boots: make(map[string]string), identity: b.clusterErr == nil, surveyed: b.meta.id,
 		r: &Report{Bucket: o.URL, Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
 	}
 	if view, isCopy := store.(*backup.View); isCopy {
@@ -92,6 +92,7 @@ type verifier struct {
 	boots    map[string]string // nonces by key; empty for a record that is missing or damaged
 	identity bool              // the bucket has cluster.json or boot objects
 	progress Progress
+	surveyed checkpoint.ID // the metadata that the logs come from; meta is newer once a collection has overtaken the run
 
 	copyView  *backup.View // the store without read-ahead; nil unless the bucket is a backup copy
 	keptNeeds backup.KeptNeeds
