@@ -106,7 +106,9 @@ oldest one left, and unfinished backups that have been idle for an hour. Garbage
 then frees the space. This cannot be undone, so try it with --dry-run first.
 
 Before it removes a backup, expire reads a newer one in full. A damaged one does not count.
-After a failover it keeps all backups until a receiver has reached the successor.`,
+After a failover it keeps all backups until a receiver has reached the successor.
+After a pause of the backups or a jump of the clock, the window of --keep-for stands still
+until backups have been taken again for as long, and at most for TIME.`,
 		Example: `  wpd pg expire shop --keep 7
   wpd pg expire shop --keep-for 30d --dry-run`,
 	}

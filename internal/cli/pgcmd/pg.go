@@ -124,9 +124,13 @@ acknowledged it. It follows timeline switches and reconnects by itself. A second
 with the same NAME stands by until the slot is free. One with another NAME needs its own
 standby name: add application_name=other to --dsn.
 
+If the database is new in this wpd cluster, or the cluster was recovered or converted, a slot
+that the server has already may be that of another cluster. The receiver is then refused,
+unless it has its own slot and standby name, or --take-over.
+
 While no receiver runs, synchronous commits wait, and the slot keeps WAL on the server.
 The exit code is 4 for a server that is fenced, belongs to another database or has other
-WAL than is stored, and for a standby name that is taken. It is 7 for a gap in the WAL,
+WAL than is stored, and for a slot or standby name that is taken. It is 7 for a gap in the WAL,
 and 9 for a missing privilege.`,
 		Example: `  wpd pg receive shop --dsn 'host=db1 user=wpd'
   wpd pg receive shop --dsn 'host=db1,db2 user=wpd target_session_attrs=primary' --metrics-listen 127.0.0.1:7075`,
@@ -136,6 +140,7 @@ and 9 for a missing privilege.`,
 	dsn := addDSNFlag(cmd)
 	durability := logconfig.DurabilityFlag{Durability: wpd.DurabilityJournal}
 	f.StringVar(&cfg.Slot, "slot", "", "name of the replication slot (default: wpd_NAME)")
+	f.BoolVar(&cfg.TakeOver, "take-over", false, "use the slot and the standby name, although they may be another wpd cluster's")
 	f.Var(&durability, "durability", "of the WAL logs that the receiver creates: journal or bucket")
 	cmdline.CompleteValues(cmd, "durability", "journal", "bucket")
 	f.BoolVar(&cfg.AcceptGap, "accept-gap", false, "go on although the server has removed WAL that is not stored; take a new backup then")

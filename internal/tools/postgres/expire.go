@@ -15,6 +15,9 @@ import (
 // abandonedAfter is how long an unfinished backup must have been idle before Expire removes it.
 const abandonedAfter = time.Hour
 
+// pauseMin is the shortest time between backups that can count as a pause.
+const pauseMin = time.Hour
+
 // ExpireConfig says which backups Expire keeps. If both limits are set, it keeps what either asks for.
 type ExpireConfig struct {
 	Name     string        // of the database
@@ -106,7 +109,7 @@ func (e *expiry) oldestToKeep(ctx context.Context, c *catalog) (int, error) {
 		return 0, nil
 	}
 	left := e.Keep
-	since := time.Now().Add(-e.KeepFor)
+	since := windowEnd(c.backups, e.KeepFor, time.Now()).Add(-e.KeepFor)
 	for i, b := range slices.Backward(c.backups) {
 		if !c.newest().includes(b.Timeline, b.End) {
 			continue
@@ -135,6 +138,25 @@ func (e *expiry) oldestToKeep(ctx context.Context, c *catalog) (int, error) {
 		e.Logger.Warn("a backup does not count", "backup", b.ID, "reason", err)
 	}
 	return 0, nil
+}
+
+// windowEnd returns the time from which a window counts back. That is now, except after an unusual pause of the backups,
+// which is also what a jump of the clock looks like. The window then stays at the last backup before the pause, until
+// backups have been taken again for as long as the pause lasted, and at most for the window's length.
+func windowEnd(backups []Backup, window time.Duration, now time.Time) time.Time {
+	for i := 1; i < len(backups); i++ {
+		paused, resumed := backups[i].Finished, now
+		if i+1 < len(backups) {
+			resumed = backups[i+1].Finished
+		}
+		pause := resumed.Sub(paused)
+		usual := paused.Sub(backups[i-1].Finished)
+		unusual := pause > max(2*usual, window/10, pauseMin)
+		if unusual && now.Sub(resumed) < min(pause, window) {
+			return paused
+		}
+	}
+	return now
 }
 
 // holdsBadPages reports whether b restores pages with wrong checksums, which an older backup and the WAL may repair.

@@ -33,8 +33,10 @@ type ReceiveConfig struct {
 	Log wpd.LogConfig
 	// AcceptGap lets the receiver go on if, at its start, the server has removed WAL that is not stored.
 	AcceptGap bool
-	Logger    *slog.Logger
-	Metrics   *Metrics
+	// TakeOver lets the receiver use a slot and a standby name that may be those of another wpd cluster.
+	TakeOver bool
+	Logger   *slog.Logger
+	Metrics  *Metrics
 }
 
 type receiver struct {
@@ -46,6 +48,8 @@ type receiver struct {
 	warnedOfSlots     bool
 	standing          bool // it has said that it stands by
 	createdSlot       bool // since it last streamed
+	admitted          bool // it takes no other cluster's place. That stays so if its own cluster is recovered meanwhile
+	place             place
 	// removed is a position before which the last connection found no WAL on the server.
 	removed Position
 	// elsewhere is set once the active receiver was seen to write to another cluster.
@@ -144,6 +148,9 @@ func (r *receiver) connection(ctx context.Context) error {
 	if err := r.claimName(setup, s); errors.Is(err, errActive) {
 		return r.standBy(setup, s)
 	} else if err != nil {
+		return err
+	}
+	if err := r.admitPlace(setup, s, c, isNew); err != nil {
 		return err
 	}
 	if isNew {

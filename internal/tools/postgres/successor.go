@@ -18,6 +18,7 @@ type commitSettings struct {
 	Standby      string `json:"standby"` // the receiver's name
 	StandbyNames string `json:"synchronous_standby_names"`
 	Commit       string `json:"synchronous_commit"`
+	place
 }
 
 func settingsLog(name string) string { return name + "/settings" }

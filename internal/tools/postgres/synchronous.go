@@ -25,7 +25,7 @@ func (s *server) notSynchronous(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	s.commits = commitSettings{s.standbyName, settings[0], settings[1]}
+	s.commits = commitSettings{Standby: s.standbyName, StandbyNames: settings[0], Commit: settings[1]}
 	return whyNotSynchronous(s.standbyName, settings[0], settings[1]), nil
 }
 
@@ -87,6 +87,7 @@ func (r *receiver) watchSettings(ctx context.Context, s *server, c *catalog, why
 		} else {
 			r.Metrics.synchronous.Set(0)
 		}
+		s.commits.place = r.place
 		if s.commits != stored {
 			if err := c.storeCommitSettings(ctx, r.client, s.commits); err == nil {
 				stored = s.commits

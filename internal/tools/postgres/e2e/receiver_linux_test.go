@@ -320,6 +320,39 @@ func TestCommitsThatDoNotWait(t *testing.T) {
 	require.False(t, w.status("--dsn", s.dsn()).Server.Receiving)
 }
 
+const otherPlace = "may take the place of another cluster's"
+
+// The drill has all WAL that the original has confirmed.
+func TestReceiverOfADrill(t *testing.T) {
+	w, drill := newWorld(t), newWorld(t)
+	s, receiver := protected(w)
+	s.insert(1)
+	w.until("the settings are stored", func() bool {
+		return strings.Contains(w.wpd("log", "list"), "db/settings") && strings.Contains(w.wpd("read", "db/settings"), "origin")
+	})
+	receiver.stop()
+	copied := w.mkdir("copy")
+	w.wpd("backup", "--to", copied)
+	drill.wpd("cluster", "recover", "--from", copied, "--bucket", drill.bucket, "--data-dir", filepath.Join(drill.dir, "n1"), "--yes")
+	drill.startNodes(1)
+
+	late := w.start("psql", "-h", s.socket, "-c", "INSERT INTO t VALUES (2)")
+	s.becomes("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", "1")
+	drill.pg("receive", "--dsn", s.dsn()).fails(4, otherPlace)
+	drill.pg("receive", "--dsn", s.dsn(), "--slot", "drill").fails(4, otherPlace)
+	require.True(t, late.running())
+	receiver = s.receive()
+	require.Zero(t, late.wait())
+
+	// The original is given up. The flag is needed only once.
+	receiver.stop()
+	for i, flags := range [][]string{{"--take-over"}, nil} {
+		receiver = drill.pg("receive", append(flags, "--dsn", s.dsn())...)
+		s.insert(3 + i)
+		receiver.stop()
+	}
+}
+
 func TestReceiverOfAnotherCluster(t *testing.T) {
 	w, drill := newWorld(t), newWorld(t).startNodes(1)
 	s, receiver := protected(w)
@@ -332,8 +365,12 @@ func TestReceiverOfAnotherCluster(t *testing.T) {
 	foreign.stop()
 	require.NotContains(t, drill.wpd("log", "list"), "db/")
 
-	// A receiver that finds the slot free cannot know. The first cluster's status and receiver say what has happened.
-	drill.pg("receive", "--dsn", s.dsn())
+	drill.pg("receive", "--dsn", s.dsn()).fails(4, otherPlace)
+	require.NotContains(t, drill.wpd("log", "list"), "db/")
+	require.True(t, late.running())
+
+	// If it is told to take over, the first cluster's status and receiver say what has happened.
+	drill.pg("receive", "--dsn", s.dsn(), "--take-over")
 	require.Zero(t, late.wait())
 	s.insert(100)
 	status := w.status("--dsn", s.dsn()).Server
