@@ -100,7 +100,7 @@ func TestDamagedCopyLeadsOnWithoutItsCluster(t *testing.T) {
 		require.Contains(w, w.damaged(inCopy).Next.Text, "wpd cluster recover --from")
 		inCopy.Fails(exit.DataLoss, "backup", "list")
 		recovered := w.server.At("--bucket", filepath.Join(w.TempDir(), "new"))
-		require.Contains(w, recovered.Said("cluster", "recover", "--from", w.copy, "--data-dir", w.TempDir(), "--yes"), "checkpoint is lost")
+		require.Contains(w, recovered.Fails(exit.DataLoss, "cluster", "recover", "--from", w.copy, "--data-dir", w.TempDir(), "--yes"), "checkpoint is lost")
 		recovered.RequireNumbers("orders", 5)
 
 		records, err := filepath.Glob(filepath.Join(w.copy, "backup", "records", "*"))

@@ -33,9 +33,16 @@ func TestRecoveryWithoutMetadataTakesKeys(t *testing.T) {
 		recovery := w.At("--bucket", connect.FileURL(w.path("objects")), "--data-dir", w.config.DataDir, "--yes")
 		dryRun := []string{"cluster", "recover", "--dry-run"}
 
-		require.Contains(t, recovery.OK(dryRun...), "need --key-store")
+		// The log has lost its name, which is a conflict.
+		findings := func(at *clitest.World, args ...string) string {
+			code, stdout, stderr := at.Run(args...)
+			require.Equal(t, exit.DataLoss, code, stderr)
+			require.Contains(t, stderr, "not every log comes back as it was")
+			return stdout
+		}
+		require.Contains(t, findings(recovery, dryRun...), "need --key-store")
 		require.Contains(t, w.with(recovery, "keys", "other.key").Fails(exit.Conflict, "cluster", "recover"), "wrong master key")
-		require.NotContains(t, w.with(recovery, "keys", "old.key").OK("cluster", "recover"), "may hold the cleaned part")
+		require.NotContains(t, findings(w.with(recovery, "keys", "old.key"), "cluster", "recover"), "may hold the cleaned part")
 		require.NoError(t, w.start())
 		require.Equal(t, want, w.server.OK("read", "recovered-1"))
 	})

@@ -48,6 +48,7 @@ and asks for confirmation; --dry-run stops after the findings, and writes nothin
 
 If the metadata knows of entries that the bucket lacks, the command lists them and exits
 with 7, also with --dry-run. The recovery is still complete, and their LSNs are not reused.
+It also exits with 7 if it lists a conflict, or a log that has lost its state.
 
 Logs with durability journal may have entries that are only in the nodes' journals. Give
 the journal directories of other stopped nodes with --journal-dir: each chain needs two of
@@ -90,7 +91,7 @@ If --bucket is the bucket that was backed up, the command reads all of it, and c
 only what it has lost. Everything newer than the backup stays, and the data directory and
 journals are used as without --from.
 Without --from, a backup given as --bucket becomes the cluster's bucket, and is no backup
-any more. That is refused if it keeps a history.
+any more. That is refused if it has earlier runs, or was given a --keep.
 
 ` + recoverLong,
 		Example: `  wpd cluster recover --bucket s3://our-wal --data-dir /var/lib/wpd/node
@@ -254,10 +255,25 @@ func doubtError(r *cluster.RecoveryReport) error {
 	return exit.Advise(exit.WithCode(exit.DataLoss, err), "after the recovery, read these entries with Kafka's read_uncommitted, and append those again that were committed")
 }
 
-// lossError is the error for the entries that a report lists as lost; nil if there are none.
+// unlikeError is the error for the logs that a recovery does not bring back as they were; nil if there are none.
+func unlikeError(r *cluster.RecoveryReport) error {
+	var first string
+	switch {
+	case len(r.Conflicts) > 0:
+		first = r.Conflicts[0]
+	case len(r.StatesLost) > 0:
+		first = "log " + r.StatesLost[0] + " has lost its producers"
+	default:
+		return nil
+	}
+	err := errors.New("not every log comes back as it was: " + first)
+	return exit.Advise(exit.WithCode(exit.DataLoss, err), "the recovery goes through anyway, so run it only once; then start the node, and check the logs that the report names")
+}
+
+// lossError is the error for what a report lists as lost; nil if there is nothing.
 func lossError(r *cluster.RecoveryReport, advice string) error {
 	if len(r.Lost) == 0 {
-		return doubtError(r)
+		return cmp.Or(doubtError(r), unlikeError(r))
 	}
 	text := "data loss: the metadata know of more than the bucket holds: " + lostText(r.Lost[0])
 	if more := len(r.Lost) - 1; more > 0 {

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -129,8 +130,15 @@ func printCopied(w io.Writer, b *node.RecoveredBackup) {
 }
 
 func damageError(b *node.RecoveredBackup, advice string) error {
-	if b == nil || b.DamagedTotal == b.Replaced {
+	if b == nil {
 		return nil
+	}
+	if b.DamagedTotal == b.Replaced {
+		if !b.MetadataLost {
+			return nil
+		}
+		err := errors.New("data loss: the run's checkpoint is lost, so the cluster may lack its newest names, settings, trims and deletions")
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), "the recovery is complete, so do not run it again; start the node, and check its logs with wpd log list")
 	}
 	err := fmt.Errorf("data loss: damaged or missing objects in the backup: %d; the first is %s", b.DamagedTotal, b.Damaged[0])
 	return exit.Advise(exit.WithCode(exit.DataLoss, err), advice)

@@ -214,6 +214,9 @@ func shortfall(r *restore.Report) error {
 	case r.LostTotal > 0:
 		return exit.WithCode(exit.DataLoss, exit.Advise(fmt.Errorf("%s lacks what the backup has lost: %s", r.As, output.Plural(r.LostTotal, "range")),
 			"another run of the backup may have them: wpd backup list shows the runs"))
+	case len(r.ProducersLost) > 0:
+		return exit.WithCode(exit.DataLoss, exit.Advise(fmt.Errorf("the backup has lost the producers of %s", r.ProducersLost[0]),
+			"the entries are restored; resume each producer from what the log holds, because a retry would be stored twice"))
 	case len(r.Missing) > 0:
 		return exit.WithCode(exit.Conflict, exit.Advise(fmt.Errorf("%s was restored before, and lacks entries of the run", r.As),
 			"a restore never overwrites a log: restore the run again under another name with --as NEW"))

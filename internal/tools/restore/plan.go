@@ -48,7 +48,7 @@ func (r *restore) plan(ctx context.Context, run backup.RunInfo, existing *wpd.Lo
 	}
 	for p, l := range r.logs {
 		if l.ProducersLost {
-			r.Logger.Warn("the backup has lost the producers of a log, so resume them from what the restored log holds", "log", l.Name)
+			r.report.ProducersLost = append(r.report.ProducersLost, r.targetName(p))
 		}
 		if l.LostEnd != nil {
 			if err := r.lose(p, l.LostEnd); err != nil {

@@ -40,6 +40,8 @@ type Report struct {
 	// Lost has up to lossesMax of the ranges and snapshots that this call has skipped, and LostTotal counts all.
 	Lost      []Loss `json:"lost"`
 	LostTotal int    `json:"lost_total"`
+	// ProducersLost names the logs whose producers the backup has lost.
+	ProducersLost []string `json:"producers_lost,omitempty"`
 	// Missing has the ranges of the run that a log lacks in whole or in part, if another call has completed it.
 	Missing []Missing `json:"missing"`
 	// Notes are sentences on what the restored logs lack, or have in another form.
