@@ -131,6 +131,10 @@ type (
 // ErrBackupCopy means that a node was started on a bucket that holds a backup.
 var ErrBackupCopy = openerr.ErrBackupCopy
 
+// ErrBackupNotOneMoment means that a backup was committed with every acknowledged entry, but may not be point-in-time
+// consistent. See BackupReport.OneMoment.
+var ErrBackupNotOneMoment = errors.New("the backup is committed, but is not of one moment, so it may hold a consumer's commit without the results before it")
+
 // BackupSource is a node of the cluster to back up: a *Node, or an *Admin of package
 // rpc/client for one that is reached by gRPC.
 type BackupSource interface {
@@ -158,6 +162,8 @@ type BackupConfig struct {
 	Recheck bool
 	// Keep is how long the copy keeps each run, at least a second. It needs feature level 6. The copy remembers the
 	// period, and 0 leaves it unchanged. A shorter period deletes the older runs, and so does [BackupKeepNone].
+	// With 0, a new copy takes the period that was chosen for the target's earlier copy. Without one it keeps a week,
+	// and drops its oldest runs if the target is full.
 	// Package wal/offline lists and opens the runs.
 	Keep time.Duration
 	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. If
@@ -169,15 +175,15 @@ type BackupConfig struct {
 }
 
 // Backup makes a consistent, incremental, verified copy of a running cluster in another bucket. The
-// copy holds every entry that was acknowledged before the call; [OpenRecovery] opens it. If the report
-// has OneMoment, the copy also holds every write that was acknowledged before any write in the copy
-// began. The calling process does the copying, with its own credentials. The node supplies only the
-// metadata.
+// copy holds every entry that was acknowledged before the call; [OpenRecovery] opens it. The copy also
+// holds every write that was acknowledged before any write in the copy began. The calling process does the
+// copying, with its own credentials. The node supplies only the metadata.
 //
 // The report is not nil if the backup was committed, which is possible even if an error is returned. Errors:
-// *BackupDamageError; *BackupIncompleteError; offline.ErrBackupDamaged if the copy has lost earlier runs;
+// *BackupDamageError; *BackupIncompleteError; [ErrBackupNotOneMoment];
+// offline.ErrBackupDamaged if the copy has lost earlier runs;
 // syscall.ENOSPC or syscall.EDQUOT if the target stays full after the run has deleted what may go;
-// api.ErrInvalid for a bucket that is refused, such as an earlier target whose volume is not mounted;
+// api.ErrInvalid for a bucket that is refused, such as a target whose volume is not mounted;
 // *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
@@ -199,6 +205,9 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		source.Bucket = status.GetBucket()
 	}
 	if err := c.checkURLs(source); err != nil {
+		return nil, err
+	}
+	if err := c.checkNewDirectory(ctx, from); err != nil {
 		return nil, err
 	}
 	if source.Store == nil { // it is only read, and may be write-protected
@@ -224,12 +233,10 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	run.CountIntact = copies.CountIntact
 	run.Keep = c.Keep
 	run.Approve = c.Approve
-	run.AdmitEmpty = func(ctx context.Context, s *fsm.State) (time.Duration, error) {
-		return emptytarget.Run{
-			URL: run.URL, Keep: c.Keep, Logger: c.Logger,
-			Cluster: s.Cluster().ID.String(), Incarnation: s.Cluster().Incarnation, Targets: fsm.BackupTargets(s),
-		}.Admit(ctx)
-	}
+	run.DefaultKeep = backup.KeepDefault
+	empty := emptytarget.Run{URL: run.URL, Keep: c.Keep, Logger: c.Logger}
+	run.AdmitEmpty = func(ctx context.Context, s *fsm.State) (time.Duration, error) { return empty.WithState(s).Admit(ctx) }
+	run.AdmitOlder = func(s *fsm.State) error { return empty.WithState(s).CheckVolume() }
 	admin, lacks := adminservice.Adapt(from)
 	if !lacks.Pauses {
 		run.Pause = admin.PauseCommits
@@ -247,7 +254,24 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	if !lacks.Backups {
 		recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)
 	}
+	if report != nil && !report.OneMoment {
+		err = errors.Join(err, fmt.Errorf("%w: %s", ErrBackupNotOneMoment, report.OneMomentFailure))
+	}
 	return report, err
+}
+
+// checkNewDirectory refuses a missing directory on an unmounted volume, before it is made under the mount point.
+func (c BackupConfig) checkNewDirectory(ctx context.Context, from BackupSource) error {
+	if c.ToStore != nil || !isAbsentDirectory(c.To) {
+		return nil
+	}
+	status, err := from.Status(ctx)
+	if err != nil {
+		return err
+	}
+	silent := slog.New(slog.DiscardHandler) // the run gives the warnings
+	_, err = emptytarget.Run{URL: shownTarget(c.To), Logger: silent}.WithStatus(status).Admit(ctx)
+	return err
 }
 
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are

@@ -59,7 +59,7 @@ func PreviewBackup(ctx context.Context, c BackupConfig) (_ BackupPlan, err error
 		}
 		defer func() { err = errors.Join(err, target.Close()) }()
 	}
-	return backup.Preview(ctx, backup.Config{Target: checkedBucket{target}, Keep: c.Keep})
+	return backup.Preview(ctx, backup.Config{Target: checkedBucket{target}, Keep: c.Keep, DefaultKeep: backup.KeepDefault})
 }
 
 func isAbsentDirectory(rawURL string) bool {

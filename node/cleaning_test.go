@@ -448,7 +448,7 @@ func TestLostBaseInReportsAndBackups(t *testing.T) {
 	inCleaning(t, -1, func(c *cleaning) {
 		l, backup := c.create("l", api.LogConfig{Compaction: alwaysDue}), blobtest.NewMem()
 		backUp := func() error {
-			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
+			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{}), Keep: node.BackupKeepNone})
 			return err
 		}
 		for range 2 {

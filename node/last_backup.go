@@ -16,6 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -29,12 +31,17 @@ func recordGoodBackup(ctx context.Context, admin adminservice.Admin, r *BackupRe
 	if !good {
 		return
 	}
+	point, err := emptytarget.MountPoint(target)
+	if err != nil {
+		logger.Warn("the target's mount point is unknown, so a later run cannot notice that its volume is not mounted", "err", err)
+	}
+	last := fsm.LastBackup{
+		Time: fragment.Micros(r.Began.UnixMicro()), Target: shownTarget(target), Incarnation: r.Incarnation,
+		MountPoint: point, Keep: backup.ChosenKeep(r),
+	}
 	ctx, cancel := context.WithTimeout(ctx, recordBackupWait)
 	defer cancel()
-	err := admin.RecordBackup(ctx, &adminv1.RecordBackupRequest{
-		ClusterId: r.Cluster,
-		Backup:    &adminv1.LastBackup{TimeMicros: r.Began.UnixMicro(), Target: shownTarget(target), Incarnation: r.Incarnation},
-	})
+	err = admin.RecordBackup(ctx, &adminv1.RecordBackupRequest{ClusterId: r.Cluster, Backup: backupProto(last)})
 	if err != nil {
 		logger.Warn("the backup is committed, but the cluster could not record that, so its status and metrics do not show it", "err", err)
 	}
@@ -60,8 +67,16 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 		_, err := n.member.Propose(ctx, fsm.NewForgetBackupTarget(shownTarget(b.GetTarget())))
 		return refusal("forget the backup's target", err)
 	}
-	last := fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: knownSpelling(n.member, shownTarget(b.GetTarget())), Incarnation: b.GetIncarnation()}
-	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, fragment.Micros(time.Now().UnixMicro())))
+	last := emptytarget.LastBackupOf(b)
+	last.Target = knownSpelling(n.member, shownTarget(last.Target))
+	now := fragment.Micros(time.Now().UnixMicro())
+	n.member.View(func(s *fsm.State) {
+		if s.Proposable(fsm.NewRecordBackup(last, now)) != nil { // a lower feature level still takes the rest
+			last.MountPoint = ""
+			last.Keep = 0
+		}
+	})
+	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, now))
 	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
 		return fmt.Errorf("%w: record the backup: %v", api.ErrInvalid, err)
 	}
@@ -89,7 +104,10 @@ func (n *Node) lastBackup() (last *adminv1.LastBackup) {
 }
 
 func backupProto(b fsm.LastBackup) *adminv1.LastBackup {
-	return &adminv1.LastBackup{TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation}
+	return &adminv1.LastBackup{
+		TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation,
+		MountPoint: b.MountPoint, KeepMicros: b.Keep.Microseconds(),
+	}
 }
 
 func backupTargets(m *cluster.Member) (all []*adminv1.LastBackup) {

@@ -215,7 +215,7 @@ func TestStatelessBackup(t *testing.T) {
 			}
 			in.put(t, "starts", entry)
 			entries = append(entries, entry)
-			report, err := node.Backup(t.Context(), in.Node, node.BackupConfig{ToStore: copied.direct()})
+			report, err := node.Backup(t.Context(), in.Node, node.BackupConfig{ToStore: copied.direct(), Keep: node.BackupKeepNone})
 			require.NoError(t, err)
 			require.True(t, report.OneMoment, report.OneMomentFailure)
 			in.kill()

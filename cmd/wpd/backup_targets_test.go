@@ -76,13 +76,18 @@ func TestScriptMovesOrDeletesItsCopy(t *testing.T) {
 		rotate()
 		backUp("is now "+w.copy+".4", "only the last run", "--keep", "off")
 
-		// Neither an older copy nor one of another target passes for the deleted one.
+		// The cluster remembers the period of a copy that is deleted. Neither an older copy nor one of another target passes for it.
+		w.server.OK("backup", "--to", w.copy, "--keep", "14d")
 		time.Sleep(time.Second)
 		w.server.OK("backup", "--to", w.copy+"-weekly", "--keep", "90d")
 		require.NoError(w, os.Rename(w.copy+"-weekly", w.copy+"-weekly.1"))
 		w.server.OK("backup", "--to", w.copy+"-weekly")
 		require.NoError(w, os.Mkdir(w.copy+"-empty", 0o700))
 		require.NoError(w, os.RemoveAll(w.copy))
-		backUp("until you give --keep", "only the last run")
+		backUp("takes the earlier one's --keep", "14 days")
+
+		w.server.OK("backup", "--to", w.copy, "--keep", "off")
+		require.NoError(w, os.RemoveAll(w.copy))
+		backUp("starts a new copy", "7 days")
 	})
 }

@@ -23,7 +23,7 @@ func TestBackup(t *testing.T) {
 		after := base.NewEmbedded(restored)
 
 		w.AppendNumbers("orders", 1, 5)
-		require.Regexp(t, `orders +1 +5\n`, w.OK("backup", "--to", after.Bucket))
+		require.Regexp(t, `orders +1 +5\n`, w.OK("backup", "--to", after.Bucket, "--keep", "off"))
 		w.AppendNumbers("orders", 6, 10)
 		var r node.BackupReport
 		require.NoError(t, json.Unmarshal([]byte(w.OK("backup", "--to", after.Bucket, "-o", "json")), &r))

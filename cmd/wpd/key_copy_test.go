@@ -201,7 +201,7 @@ func TestRecoveryWithKeysFromBeforeNewDataKeys(t *testing.T) {
 		w.server.OK("log", "create", "plain")
 		w.server.AppendNumbers("orders", 1, 3)
 		w.server.OK("key", "backup", "--to", w.path("leaked"))
-		w.server.OK("backup", "--to", w.path("backup"))
+		w.server.OK("backup", "--to", w.path("backup"), "--keep", "off")
 		w.server.OK("key", "rotate", "--new-master-key-file", w.path("new.key"), "--new-data-keys")
 		w.server.AppendNumbers("orders", 4, 2)
 		w.server.OK("backup", "--to", w.path("backup"))

@@ -175,6 +175,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 	taken := c.begin(fromBackup)
 	report, err := node.Backup(ctx, n, node.BackupConfig{
 		ToStore: blobstore.New(c.target, blobstore.Options{}), Progress: func(node.BackupProgress) { stop() },
+		Keep: node.BackupKeepNone, // the copy is recovered in place
 	})
 	if errs.Has[*node.BackupDamageError](err) {
 		c.w.Errorf("a backup reports damage, and there is none: %v", err)
@@ -186,7 +187,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 		taken.Backup = report
 		c.keep(taken, c.target)
 	}
-	if errs.Has[*node.BackupIncompleteError](err) && report != nil {
+	if report != nil && (errs.Has[*node.BackupIncompleteError](err) || !report.OneMoment) {
 		c.w.logf("the backup is incomplete: %v", err)
 		return nil
 	}

@@ -32,16 +32,16 @@ wpd cluster recover, wpd read --bucket and wpd verify --bucket open it.
 
 The copy is of one moment: with each write, it holds all that was acknowledged before that
 one began. Acknowledgements pause for a few round trips between the nodes for that. If a node
-cannot take part, the command still makes the copy, and warns (one_moment with -o json).
+cannot take part, the command still makes the copy, and exits with 6.
 
 The target must be empty, or hold an earlier backup of this cluster. Then only new
-objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
-interrupted run leaves the previous backup whole, and the next run resumes it. An empty
-target that the cluster was backed up to gets a new copy, with a warning. It is refused only
-if /etc/fstab lists its volume, and that is not mounted.
+objects are copied. An interrupted run leaves the previous backup whole, and the next run
+resumes it. An empty target that the cluster was backed up to gets a new copy, with a warning.
+A directory whose volume is not mounted is refused.
 
-With --keep, the copy keeps each run of that period instead, and the runs share what is
-unchanged. The copy remembers the period, so a run without the flag goes by it. wpd backup
+A new copy keeps each run for a week, and drops its oldest runs if the target is full.
+The runs share what is unchanged. --keep chooses a period, which a full target does not
+shorten. The copy remembers it, and the next new copy at that target takes it too. wpd backup
 list shows the runs, and --at chooses one in the commands that open a copy. A shorter period,
 or --keep off, deletes old runs: a terminal asks first, and --dry-run says how many.
 
@@ -51,7 +51,7 @@ before it stores it, and reads it back afterwards. The exit code is 7 if the clu
 lost objects or entries; the backup then holds everything else, and deletes nothing until
 that loss is repaired or accepted.
 It is also 7, once, if the copy has lost an earlier run; the new run is whole then.
-It is 8 if the target is full, even without the runs that have expired.
+It is 8 if the target is full, even without the runs that may go.
 It is 6 if logs with durability journal may lack their newest entries, because no writer
 uploaded them; the backup then holds everything else, and the command names those logs.`,
 		Example: `  wpd backup --to s3://our-wal-backup
@@ -65,7 +65,7 @@ uploaded them; the backup then holds everything else, and the command names thos
 	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
 	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
 	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "read the whole copy, and replace what is damaged or missing (default: look for missing objects once a week)")
-	cmd.Flags().String("keep", "", "keep each run for this `PERIOD`, such as 30d, or off for only the last (default: as the copy remembers)")
+	cmd.Flags().String("keep", "", "keep each run for this `PERIOD`, such as 30d, or off for only the last (default: as the copy remembers; 7d for a new one)")
 	cmd.Flags().Bool("dry-run", false, "only say how many runs of the copy this one would delete")
 	cmdline.AddYesFlag(cmd)
 	cmd.AddCommand(newListCommand(), newForgetCommand())
@@ -111,6 +111,9 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	say.Clear()
 	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
 		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
+	}
+	if errors.Is(err, node.ErrBackupNotOneMoment) {
+		err = exit.Advise(exit.WithCode(exit.Unknown, err), "run it again once wpd status shows that all nodes answer and upload")
 	}
 	if errs.Has[*node.BackupIncompleteError](err) {
 		err = exit.AdviseIncomplete(cmd, err)

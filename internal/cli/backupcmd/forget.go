@@ -23,6 +23,7 @@ func newForgetCommand() *cobra.Command {
 		Short: "Stop reporting the age of the backups to a target",
 		Long: `Remove a target that gets no more backups from wpd status and the metrics, so that its
 alert ends. The copy stays as it is, and another backup to it adds the target again.
+The cluster also forgets the target's mount point and period.
 Once the last target is forgotten, no alert says that backups are missing.
 
 Give the target as wpd status shows it, or as wpd backup got it. The exit code is 3 if the

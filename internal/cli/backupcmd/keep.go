@@ -13,8 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -138,7 +136,7 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 		if err != nil {
 			return err
 		}
-		if p.Keep == 0 && keep > 0 {
+		if p.KeptBefore == 0 && keep > 0 {
 			p.Keep = keep
 		}
 	} else if p.Runs == 0 {
@@ -165,14 +163,7 @@ func admitEmpty(ctx context.Context, server connect.Target, c node.BackupConfig)
 	if err != nil {
 		return 0, err
 	}
-	var all []fsm.LastBackup
-	for _, b := range status.GetBackupTargets() {
-		all = append(all, fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: b.GetTarget(), Incarnation: b.GetIncarnation()})
-	}
-	return emptytarget.Run{
-		URL: blobstore.Redact(c.To), Keep: c.Keep, Logger: c.Logger,
-		Cluster: status.GetClusterId(), Incarnation: status.GetIncarnation(), Targets: all,
-	}.Admit(ctx)
+	return emptytarget.Run{URL: blobstore.Redact(c.To), Keep: c.Keep, Logger: c.Logger}.WithStatus(status).Admit(ctx)
 }
 
 // historyText says what the copy holds after a run.

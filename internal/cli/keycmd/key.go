@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/node"
@@ -85,7 +86,8 @@ A log is erased only when no copy has its key. A run to an earlier copy deletes 
 that were erased since, and the master keys that a rotation has removed. It deletes
 nothing else, and no master key from the key store that the cluster uses. The exit code
 is 6 if some keys are damaged and were left out. With a server's address, it is also 6 if
-the copy lacks a key that the cluster needs.`,
+the copy lacks a key that the cluster needs, or if the server cannot say which those are.
+A directory is refused if /etc/fstab or a backup beside it shows that its volume is not mounted.`,
 		Example: `  wpd key backup --key-store s3://our-wal-keys --master-key-file master.key --to /mnt/backup/keys`,
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return backUpKeys(cmd, to) },
@@ -119,16 +121,31 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	}
 	// The server is asked first, because the copy rightly lacks a key that is created later.
 	var use keysInUse
-	unchecked := errors.New("no server was named; add --addr")
-	if fromServer || t.NamesServer(cmd) {
-		unchecked = withKeysInUse(cmd, e, func(_ context.Context, _ *keystore.Store, u keysInUse) error { use = u; return nil })
+	var unchecked error
+	volume := emptytarget.Run{URL: to, Logger: output.Warnings(cmd.ErrOrStderr())}
+	namesServer := fromServer || t.NamesServer(cmd)
+	if namesServer {
+		unchecked = withKeysInUse(cmd, e, func(ctx context.Context, _ *keystore.Store, u keysInUse) error {
+			use = u
+			status, err := u.admin.Status(ctx)
+			volume = volume.WithStatus(status)
+			return err
+		})
+	}
+	if err := volume.CheckVolume(); err != nil {
+		return err
 	}
 	if err := copyKeys(cmd, e, to); err != nil {
 		return err
 	}
-	if unchecked != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the copy was not compared with the keys that the cluster needs: %v\n", unchecked)
+	const uncompared = "the copy was not compared with the keys that the cluster needs"
+	if !namesServer {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s: no server was named; add --addr\n", uncompared)
 		return nil
+	}
+	if unchecked != nil {
+		err := fmt.Errorf("the key store is copied, but %s: %w", uncompared, unchecked)
+		return exit.Advise(exit.WithCode(exit.Unknown, err), "run it again once the server answers; without a server's address, the command only copies")
 	}
 	e.KeyStore = to
 	return withKeyStore(cmd.Context(), e, use.checkCopy)

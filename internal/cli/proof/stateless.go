@@ -2,9 +2,11 @@ package proof
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/node"
 )
@@ -107,6 +109,9 @@ func awaitSuperseded(ctx context.Context, old *process) error {
 func (t *statelessTest) backUp(ctx context.Context, l *load) error {
 	return persist(ctx, func() error {
 		_, err := node.Backup(ctx, l.admin, node.BackupConfig{From: t.url(partStateless), To: t.url(partBackup)})
+		if errors.Is(err, node.ErrBackupNotOneMoment) { // an upload was slow
+			return fmt.Errorf("%w: %w", wpd.ErrUnavailable, err)
+		}
 		return err
 	})
 }

@@ -38,7 +38,7 @@ import (
 const (
 	// snapshotsMax is how often a backup starts over because collection has overtaken it.
 	snapshotsMax = 100
-	// writersWait ends the attempts to get a better snapshot, each of which may wait long for a stalled writer.
+	// writersWait ends the attempts to get a better snapshot after the second. Each may wait long for a stalled writer.
 	writersWait = 12 * time.Second
 	// storeLate is from how long on Config.storeWait shows that the store had an outage.
 	storeLate = time.Second
@@ -81,6 +81,10 @@ type Config struct {
 	CountIntact func(ctx context.Context, store segment.Store, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
+	// DefaultKeep is the period of a new copy if Keep is 0, and the cluster's feature level allows a history.
+	DefaultKeep time.Duration
+	// AdmitOlder is called before a copy is changed that lacks the run which the cluster has recorded for it. It may be nil.
+	AdmitOlder func(*fsm.State) error
 	// AdmitEmpty is called before an empty target is changed, and returns the Keep to use. It may be nil.
 	AdmitEmpty func(context.Context, *fsm.State) (keep time.Duration, _ error)
 	// Approve is called before anything is changed if Keep shortens or ends the rule. If it returns an error, the run
@@ -95,6 +99,8 @@ type Config struct {
 	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 	// storeWait is how long it last took to find those in the bucket. That waits for the end of an outage.
 	storeWait time.Duration
+
+	firstKeep time.Duration // DefaultKeep if the run begins the copy, and otherwise 0
 
 	summaryBytesMax int // for tests; 0: the size of an object
 
@@ -124,30 +130,35 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	return report, c.describeFull(ctx, err)
 }
 
-// runWithRoom makes a run. If the target is full, it deletes what may go, and makes another.
+// runWithRoom makes a run. While the target is full, it deletes what may go, and makes another. That is first what has
+// expired. Under the default period, the oldest runs follow. Their number doubles, because each attempt waits for space.
 func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
 	report, err := c.runOnce(ctx)
-	full, ok := errors.AsType[*FullError](err)
-	if !ok || report != nil {
-		return report, err
+	total := freed{more: true}
+	for drop := 0; report == nil; drop = max(2*drop, 1) {
+		full, ok := errors.AsType[*FullError](err)
+		if !ok {
+			return nil, err
+		}
+		if !total.more {
+			return nil, &FullError{Err: full.Err, Damaged: total.damaged}
+		}
+		f, failure := c.makeRoom(ctx, drop)
+		if failure != nil {
+			return nil, errors.Join(full, fmt.Errorf("delete old runs: %w", failure))
+		}
+		total.add(f.Result)
+		total.runs += f.runs
+		total.damaged = f.damaged
+		total.more = f.more
+		if f.Objects+f.runs > 0 {
+			c.Logger.Warn("the target is full, so the run has deleted before its commit", "runs", f.runs, "objects", f.Objects, "bytes", f.Bytes)
+			report, err = c.runOnce(ctx)
+		}
 	}
-	freed, err := c.makeRoom(ctx)
-	if err != nil {
-		return nil, errors.Join(full, fmt.Errorf("delete old runs: %w", err))
-	}
-	if freed.Objects+freed.runs == 0 {
-		return nil, &FullError{Err: full.Err, Damaged: freed.damaged}
-	}
-	c.Logger.Warn("the target is full, so the run has deleted before its commit", "runs", freed.runs, "objects", freed.Objects, "bytes", freed.Bytes)
-	report, err = c.runOnce(ctx)
-	if full, ok := errors.AsType[*FullError](err); ok && report == nil {
-		return nil, &FullError{Err: full.Err, Damaged: freed.damaged}
-	}
-	if report != nil {
-		report.ExpiredRuns += freed.runs
-		report.DeletedObjects += freed.Objects
-		report.DeletedBytes += freed.Bytes
-	}
+	report.ExpiredRuns += total.runs
+	report.DeletedObjects += total.Objects
+	report.DeletedBytes += total.Bytes
 	return report, err
 }
 
@@ -179,7 +190,13 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err := checkNoRollback(last, copied, state); err != nil {
 		return nil, err
 	}
-	c.warnIfBehind(last, copied, state)
+	if err := c.admitIfBehind(last, copied, state); err != nil {
+		return nil, err
+	}
+	c.firstKeep = 0
+	if last.n == 0 && state.Require(levelHistory) == nil {
+		c.firstKeep = c.DefaultKeep
+	}
 	if last.n == 0 && c.AdmitEmpty != nil {
 		if c.Keep, err = c.AdmitEmpty(ctx, state); err != nil {
 			return nil, err
@@ -209,9 +226,6 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	p.fill(report)
-	if !report.OneMoment {
-		c.Logger.Warn("the backup is not of one moment: it may hold a consumer's commit without the results before it", "reason", report.OneMomentFailure)
-	}
 	var incomplete error
 	if len(report.Incomplete) > 0 {
 		incomplete = &IncompleteError{Logs: report.Incomplete}
@@ -257,7 +271,7 @@ func (c *Config) state(ctx context.Context) (*fsm.State, error) {
 			hadOutage = true
 			began = time.Now()
 			attempts = 0
-		case attempts == UploadAttempts || time.Since(began) >= writersWait:
+		case attempts == UploadAttempts, attempts > 1 && time.Since(began) >= writersWait:
 			return s, nil
 		}
 		c.asOf = c.now()

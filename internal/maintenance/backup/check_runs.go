@@ -32,7 +32,7 @@ type RunCheck struct {
 // objects once, so its work follows the size of the copy. It returns how many runs the copy has; 0 if it has no
 // history, or if the view is pinned.
 func (v *View) CheckOlderRuns(ctx context.Context, out RunCheck) (runs int, err error) {
-	if v.pinned || !v.record.Load().keepsHistory() {
+	if r := v.record.Load(); v.pinned || !r.isCopy() || r.History == nil {
 		return 0, nil
 	}
 	var newest *record

@@ -47,14 +47,16 @@ type History struct {
 	Damage string
 }
 
-// KeepsHistory reports whether a bucket is a backup copy that keeps more than its newest run.
+// KeepsHistory reports whether a bucket is a backup copy that has earlier runs, or was told to keep them.
 func KeepsHistory(ctx context.Context, store segment.Store) (bool, error) {
 	r, err := newestRecord(ctx, store)
 	return r.keepsHistory(), err
 }
 
 // keepsHistory is KeepsHistory. r may be nil.
-func (r *record) keepsHistory() bool { return r.isCopy() && r.History != nil }
+func (r *record) keepsHistory() bool {
+	return r.isCopy() && r.History != nil && (!r.History.Default || r.History.Runs > 1)
+}
 
 // withRuns calls f with a copy's record and runs. It does so again if a backup has let runs expire meanwhile.
 func withRuns(ctx context.Context, store segment.Store, f func(*record, []runKey) error) error {

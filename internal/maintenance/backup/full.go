@@ -110,6 +110,7 @@ type freed struct {
 	collect.Result
 	runs    uint64
 	damaged string // see FullError.Damaged
+	more    bool   // the copy has the default period, and more old runs than were to be dropped
 }
 
 func (f *freed) add(r collect.Result) {
@@ -117,8 +118,9 @@ func (f *freed) add(r collect.Result) {
 	f.Bytes += r.Bytes
 }
 
-// makeRoom deletes what a run would delete after its commit, except for the last run. It needs no free space.
-func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
+// makeRoom deletes what a run would delete after its commit, except for the last run. Under the default period, it
+// deletes at least the drop oldest runs. It needs no free space.
+func (c *Config) makeRoom(ctx context.Context, drop int) (f freed, err error) {
 	last, err := usableRecord(ctx, c.Target)
 	if err != nil || !last.isCopy() {
 		return f, err
@@ -148,7 +150,7 @@ func (c *Config) makeRoom(ctx context.Context) (f freed, err error) {
 	if last.Backup == nil {
 		return f, nil
 	}
-	return f, c.deleteOldRuns(ctx, last, now, &f)
+	return f, c.deleteOldRuns(ctx, last, now, drop, &f)
 }
 
 // findLeftovers returns what runs have stored without a commit, and the cluster no longer needs.
@@ -197,6 +199,7 @@ func (c *Config) deleteLeftovers(ctx context.Context, last *record, now *fsm.Sta
 			switch {
 			case err == nil:
 				last = next
+				c.record = next.n
 				c.fenced = true
 			case !errs.Has[*FullError](err):
 				return nil, adviseRecheck(err, f)
@@ -264,8 +267,8 @@ func (l leftovers) List(ctx context.Context, prefix, after string) iter.Seq2[str
 	}
 }
 
-// deleteOldRuns deletes the runs that have expired, and all that only earlier runs needed.
-func (c *Config) deleteOldRuns(ctx context.Context, last *record, now *fsm.State, f *freed) error {
+// deleteOldRuns deletes the runs that have expired, and all that only earlier runs needed. See makeRoom for drop.
+func (c *Config) deleteOldRuns(ctx context.Context, last *record, now *fsm.State, drop int, f *freed) error {
 	var runs []runKey
 	for k, err := range last.keptRuns(ctx, c.Target) {
 		if err != nil {
@@ -273,13 +276,18 @@ func (c *Config) deleteOldRuns(ctx context.Context, last *record, now *fsm.State
 		}
 		runs = append(runs, k)
 	}
-	plan, err := c.prune(ctx, last, &runFacts{Number: last.n + 1, Time: c.timeAfter(last.Backup)}, false)
+	plan, err := c.prune(ctx, c.lengthened(last), &runFacts{Number: last.n + 1, Time: c.timeAfter(last.Backup)}, false)
 	if err != nil {
 		return err
 	}
 	expired := len(runs) - 1
 	if plan.keepsPrevious {
 		expired = max(slices.IndexFunc(runs, func(k runKey) bool { return k.number == plan.oldest.number }), 0)
+	}
+	if c.defaultAfter(last.History) {
+		older := len(runs) - 1
+		expired = max(expired, min(drop, older))
+		f.more = drop < older
 	}
 	expired, point, err := c.lastWholeRun(ctx, last, runs[:expired+1], now, f)
 	if err != nil || point == nil {
@@ -363,6 +371,10 @@ func (c *Config) commitExpiry(ctx context.Context, last *record, runs []runKey, 
 	h.Oldest = runs[expired].number
 	h.Runs = uint64(len(runs) - expired)
 	h.Lost = last.lost
-	_, err := last.append(ctx, c.Target, stateCopying, last.Backup, &h)
-	return err
+	next, err := last.append(ctx, c.Target, stateCopying, last.Backup, &h)
+	if err != nil {
+		return err
+	}
+	c.record = next.n
+	return nil
 }

@@ -21,6 +21,8 @@ const (
 	KeepNone time.Duration = -1
 	// KeepUnknown is the period of a history that has lost its own with its records. No run expires in it.
 	KeepUnknown = 100*365*24*time.Hour + time.Millisecond
+	// KeepDefault is the period of a new copy for which none is chosen.
+	KeepDefault = 7 * 24 * time.Hour
 	// KeepMin is the shortest period of a history.
 	KeepMin = time.Second
 	// levelHistory is the feature level from which copies can have a history.
@@ -37,6 +39,8 @@ type history struct {
 	Runs       uint64 `json:"runs"`   // how many are kept, with the record's own
 	GapMillis  int64  `json:"gap_ms"` // from the run before the last to the last; negative if the clock went back
 	Hold       *hold  `json:"hold,omitempty"`
+	// Default says that nobody has chosen the period. The oldest runs then go if a new one has no place otherwise.
+	Default bool `json:"default,omitempty"`
 	// Lost is set from when a run begins after a lost record until one commits.
 	Lost *lostRecord `json:"lost,omitempty"`
 }
@@ -48,7 +52,7 @@ type hold struct {
 	Until time.Time `json:"until"`
 }
 
-// recordVersion returns the version of a record with the history. h may be nil, here and in the next two methods.
+// recordVersion returns the version of a record with the history. h may be nil, here and in the next three methods.
 func (h *history) recordVersion() int {
 	if h == nil {
 		return recordVersion
@@ -62,6 +66,8 @@ func (h *history) keep() time.Duration {
 	}
 	return time.Duration(h.KeepMillis) * time.Millisecond
 }
+
+func (h *history) isDefault() bool { return h != nil && h.Default }
 
 func (h *history) heldUntil() time.Time {
 	if h == nil || h.Hold == nil {
@@ -99,7 +105,12 @@ func (c *Config) now() time.Time {
 
 // keepAfter returns the period of a history after the run; 0 if there is none then. h may be nil.
 func (c *Config) keepAfter(h *history) time.Duration {
-	return max(cmp.Or(c.Keep, h.keep()), 0).Truncate(time.Millisecond)
+	return max(cmp.Or(c.Keep, h.keep(), c.firstKeep), 0).Truncate(time.Millisecond)
+}
+
+// defaultAfter returns history.Default after the run. h may be nil.
+func (c *Config) defaultAfter(h *history) bool {
+	return c.Keep == 0 && (h.isDefault() || c.firstKeep > 0)
 }
 
 func (c *Config) checkKeep() error {
@@ -142,6 +153,7 @@ func (c *Config) lengthened(last *record) *record {
 		h = history{Oldest: r.Backup.Run.Number, Runs: 1}
 	}
 	h.KeepMillis = keep.Milliseconds()
+	h.Default = c.defaultAfter(last.History)
 	r.History = &h
 	return &r
 }
@@ -171,6 +183,7 @@ func Preview(ctx context.Context, c Config) (Plan, error) {
 		return Plan{}, err
 	case last == nil:
 		last = &record{}
+		c.firstKeep = c.DefaultKeep
 		err = c.checkNoKeys(ctx)
 	case !last.isCopy():
 		err = ErrNotCopy
@@ -239,7 +252,7 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 		p.Expired = p.Runs
 		return p, nil
 	}
-	p.history = &history{KeepMillis: p.Keep.Milliseconds(), Oldest: run.Number, Runs: 1}
+	p.history = &history{KeepMillis: p.Keep.Milliseconds(), Oldest: run.Number, Runs: 1, Default: c.defaultAfter(r.History)}
 	if r.Backup == nil {
 		return p, nil
 	}
@@ -255,6 +268,11 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 	// An old run may hold the only intact copy of damaged entries.
 	sparesAll := damaged && p.Keep == p.KeptBefore && p.Runs < RunsMax
 
+	var surplus uint64 // how many runs go, whatever their age
+	if p.history.Default && p.Runs >= RunsMax {
+		surplus = p.Runs + 1 - RunsMax
+	}
+
 	var listed, tooOld uint64
 	for k, err := range r.keptRuns(ctx, c.Target) {
 		if err != nil {
@@ -265,14 +283,15 @@ func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bo
 			p.keepsPrevious = true
 		}
 		listed++
-		if k.time.After(run.Time) && k.time.After(previous) {
+		isSurplus := listed <= surplus
+		if !isSurplus && k.time.After(run.Time) && k.time.After(previous) {
 			continue // its clock was ahead, so it goes with the run after it
 		}
-		if run.Time.Sub(k.time) <= p.Keep {
+		if !isSurplus && run.Time.Sub(k.time) <= p.Keep {
 			break
 		}
 		tooOld = listed
-		if asOf.Sub(k.time) > p.Keep && !sparesAll {
+		if isSurplus || asOf.Sub(k.time) > p.Keep && !sparesAll {
 			p.Expired = listed
 			p.oldest = runKey{}
 			p.keepsPrevious = false

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -41,19 +42,24 @@ func RecordedTime(b fsm.LastBackup) time.Time {
 	return time.UnixMicro(int64(b.Time)).UTC().Truncate(time.Millisecond)
 }
 
-// warnIfBehind warns of a copy that lacks the backup which the cluster has recorded for it. copied are the
-// metadata of last, and may be nil.
-func (c *Config) warnIfBehind(last *record, copied, now *fsm.State) {
+// admitIfBehind asks AdmitOlder about a copy that lacks the backup which the cluster has recorded for it, and warns
+// of it. copied are the metadata of last, and may be nil.
+func (c *Config) admitIfBehind(last *record, copied, now *fsm.State) error {
 	known, ok := c.remembered(now)
 	if !ok {
-		return
+		return nil
 	}
 	at := RecordedTime(known)
 	if last.lost != nil || copied == nil || last.Backup.Run == nil || !last.Backup.Run.Time.Before(at) {
-		return
+		return nil
 	}
 	if before, _ := c.remembered(copied); before == known { // the last run came later, by a clock that is behind
-		return
+		return nil
+	}
+	if c.AdmitOlder != nil {
+		if err := c.AdmitOlder(now); err != nil {
+			return err
+		}
 	}
 	warning := fmt.Sprintf("the target's last run is of %s, but the cluster was backed up to it at %s: the copy has gone back in time",
 		last.Backup.Run.Time.Format(TimeLayout), at.Format(TimeLayout))
@@ -61,6 +67,7 @@ func (c *Config) warnIfBehind(last *record, copied, now *fsm.State) {
 		warning += ", unless another machine has its own copy under the same path"
 	}
 	c.Logger.Warn(warning)
+	return nil
 }
 
 // LastRun says whose a copy is, and when it was last written.
@@ -68,7 +75,7 @@ type LastRun struct {
 	Cluster     string
 	Incarnation uint64
 	Time        time.Time
-	Keep        time.Duration // the copy's period; 0: it keeps only this run
+	Keep        time.Duration // the period that was chosen for the copy, or 0
 }
 
 // ReadLastRun reads only the newest record of a copy. Errors: ErrNotCopy, ErrUnfinished, ErrDamaged; the store's.
@@ -77,7 +84,20 @@ func ReadLastRun(ctx context.Context, store segment.Store) (LastRun, error) {
 	if err != nil {
 		return LastRun{}, err
 	}
-	return LastRun{Cluster: r.Cluster, Incarnation: r.Incarnation, Time: r.info().Time, Keep: r.History.keep()}, nil
+	return LastRun{Cluster: r.Cluster, Incarnation: r.Incarnation, Time: r.info().Time, Keep: chosenKeep(r.History.keep(), r.History.isDefault())}, nil
+}
+
+// ChosenKeep returns the period that was chosen for the copy of a run, or 0.
+func ChosenKeep(r *Report) time.Duration {
+	millis := time.Duration(math.Round(r.KeepSeconds * 1000))
+	return chosenKeep(millis*time.Millisecond, r.KeepIsDefault)
+}
+
+func chosenKeep(keep time.Duration, isDefault bool) time.Duration {
+	if isDefault || keep == KeepUnknown {
+		return 0
+	}
+	return keep
 }
 
 // OlderThan returns the time of a copy's last good run if the copy lacks the one that a cluster has recorded, for

@@ -192,7 +192,7 @@ func (v *View) TakeOver(ctx context.Context, store collect.Store) error {
 	}
 	if err == nil && r.isCopy() && r.State == stateCopying {
 		if r, err = r.append(ctx, store, stateCopying, r.Backup, nil); err == nil {
-			err = deleteWhere(ctx, store, "", r.uncommitted)
+			err = deleteWhere(ctx, store, "", func(key string) bool { return r.uncommitted(key) || strings.HasPrefix(key, runsPrefix) })
 		}
 	}
 	if err == nil && r.isCopy() {

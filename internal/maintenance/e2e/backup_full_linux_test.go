@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"net/url"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -10,6 +11,37 @@ import (
 
 	"github.com/wpd-io/wpd/node"
 )
+
+func TestBackupRefusesAnUnmountedVolume(t *testing.T) {
+	disk := diskOf(t, 2<<20) // for its namespace
+	if disk == "" {
+		return
+	}
+	volume, point := filepath.Join(disk, "volume"), filepath.Join(t.TempDir(), "mount point")
+	require.NoError(t, os.Mkdir(volume, 0o700))
+	require.NoError(t, os.Mkdir(point, 0o700))
+	w := newBackupWorld(t)
+	w.append("a", 1)
+	backUp := func(dir string) error {
+		_, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{To: (&url.URL{Scheme: "file", Path: filepath.Join(point, dir)}).String()})
+		return err
+	}
+	require.NoError(t, backUp("older")) // this copy is under the mount point
+
+	require.NoError(t, syscall.Mount(volume, point, "", syscall.MS_BIND, ""))
+	require.NoError(t, backUp("older"))
+	require.NoError(t, backUp("copy"))
+	require.NoError(t, os.Rename(filepath.Join(point, "copy"), filepath.Join(point, "copy.1")))
+	require.NoError(t, backUp("copy"))
+	require.NoError(t, os.RemoveAll(filepath.Join(point, "copy")))
+	require.NoError(t, backUp("copy"))
+
+	require.NoError(t, syscall.Unmount(point, 0))
+	for _, dir := range []string{"copy", "older", "new"} {
+		require.ErrorContains(t, backUp(dir), point+", which is not mounted", dir)
+	}
+	require.NoDirExists(t, filepath.Join(point, "copy"))
+}
 
 func TestBackupMakesRoomOnAFullDisk(t *testing.T) {
 	const size = 2 << 20

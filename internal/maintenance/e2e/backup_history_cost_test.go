@@ -118,3 +118,58 @@ func TestRunDoesNotFollowTheHistory(t *testing.T) {
 	t.Logf("reads and listed keys with 10 runs: %d; with 30: %d", short, long)
 	require.LessOrEqual(t, long, short+5)
 }
+
+// requestCounter returns a store that counts its requests.
+func requestCounter(mem *blobtest.Mem, count *atomic.Int64) *blobtest.Faults {
+	store := blobtest.NewFaults(mem)
+	store.Hook(func(context.Context, blobtest.Op) error {
+		count.Add(1)
+		return nil
+	})
+	return store
+}
+
+// The same cluster is backed up daily for two weeks, with the default history and without one.
+func TestCostOfTheDefaultHistory(t *testing.T) {
+	for name, c := range map[string]struct {
+		trims     bool
+		mostBytes float64
+	}{
+		"a growing log":          {false, 2.5},
+		"a log that keeps a day": {true, 6},
+	} {
+		inHistoryWorld(t, func(w *historyWorld) {
+			writer := must(w.log("a").Writer(w.Context()))
+			random, data := rand.NewChaCha8([32]byte{}), make([]byte, 16<<10)
+			with, without := w.target, blobtest.NewMem()
+			var requestsWith, requestsWithout atomic.Int64
+			run := func(target *blobtest.Mem, count *atomic.Int64, keep time.Duration) {
+				c := w.keeping(keep)
+				c.DefaultKeep = backup.KeepDefault
+				c.Source = open(requestCounter(w.source, count))
+				c.Target = open(requestCounter(target, count))
+				must(backup.Run(w.Context(), c))
+			}
+			const days = 14
+			for range days {
+				if c.trims {
+					require.NoError(w, w.log("a").Trim(w.Context(), must(w.log("a").Tail(w.Context()))))
+				}
+				w.collect()
+				for range 8 {
+					_, _ = random.Read(data) // it never fails
+					must(writer.Append(w.Context(), data))
+				}
+				w.clock = w.clock.Add(day)
+				run(with, &requestsWith, 0)
+				run(without, &requestsWithout, backup.KeepNone)
+			}
+			require.NoError(w, writer.Close())
+			require.Len(w, w.times(), 8)
+			t.Logf("%s: %d bytes and %d requests a run; without a history %d and %d",
+				name, bytesIn(with), requestsWith.Load()/days, bytesIn(without), requestsWithout.Load()/days)
+			require.LessOrEqual(w, float64(bytesIn(with)), c.mostBytes*float64(bytesIn(without)), name)
+			require.LessOrEqual(w, float64(requestsWith.Load()), 1.2*float64(requestsWithout.Load()), name)
+		})
+	}
+}

@@ -79,7 +79,7 @@ func (w *momentWorld) trim(name string) {
 }
 
 func (w *momentWorld) backUp(from node.BackupSource) *node.BackupReport {
-	return must(node.Backup(w.Context(), from, node.BackupConfig{ToStore: blobstore.New(w.target, blobstore.Options{})}))
+	return must(node.Backup(w.Context(), from, node.BackupConfig{ToStore: open(w.target), Keep: node.BackupKeepNone}))
 }
 
 // during repeats the steps for as long as f runs.
@@ -190,7 +190,8 @@ func TestBackupSaysThatAWriterWasNotReached(t *testing.T) {
 	inMomentWorld(t, 3, func(w *momentWorld) {
 		asked, far := w.Node((w.Leader()+1)%3), w.Node((w.Leader()+2)%3)
 		w.CutPort(testcluster.Stalled, asked.Name, far.Addr())
-		r := w.backUp(asked.Node())
+		r, err := node.Backup(w.Context(), asked.Node(), node.BackupConfig{ToStore: open(w.target)})
+		require.ErrorIs(w, err, node.ErrBackupNotOneMoment)
 		require.False(w, r.OneMoment)
 		require.Contains(w, r.OneMomentFailure, "node "+far.Name)
 	})

@@ -44,7 +44,7 @@ func TestBackupRestores(t *testing.T) {
 		w := newBackupWorld(t)
 		require.NoError(t, w.home.Config.Jobs.Hold(t.Context()))
 		w.history()
-		r, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: open(w.target)})
+		r, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: open(w.target), Keep: node.BackupKeepNone})
 		require.NoError(t, err)
 		require.Equal(t, []backup.Range{{Log: "a", First: 5, End: 23}, {Log: "b", First: 1, End: 23}, {Log: "empty", First: 1, End: 1}}, r.Logs)
 		requireRestores(t, w.target, r.Logs)

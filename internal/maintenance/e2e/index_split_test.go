@@ -19,7 +19,7 @@ func cutOften(c *node.Config) { c.Log.CutFragments = 4 }
 
 func (w *indexWorld) backup(to *blobtest.Mem) {
 	w.Helper()
-	_, err := node.Backup(w.Context(), w.Node(w.Up()[0]).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{})})
+	_, err := node.Backup(w.Context(), w.Node(w.Up()[0]).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{}), Keep: node.BackupKeepNone})
 	require.NoError(w, err)
 }
 

@@ -56,19 +56,46 @@ func TestOnlyAnUnmountedVolumeIsRefused(t *testing.T) {
 func checkAdmission(t *testing.T, r Run, unmounted bool) {
 	var said strings.Builder
 	r.Logger = slog.New(slog.NewTextHandler(&said, nil))
-	_, err := r.Admit(t.Context())
-	require.NoError(t, err, "the first backup to %s", r.URL)
-	firstWarning := said.String()
+	_, errFirst := r.Admit(t.Context())
+	require.Empty(t, said.String())
 
 	r.Targets = []fsm.LastBackup{{Time: 1, Target: r.URL, Incarnation: 1}}
-	_, err = r.Admit(t.Context())
-	if unmounted {
-		require.Contains(t, firstWarning, "is not mounted", r.URL)
-		require.ErrorIs(t, err, api.ErrInvalid)
+	_, errLater := r.Admit(t.Context())
+	for _, err := range []error{errFirst, errLater} {
+		if !unmounted {
+			require.NoError(t, err, r.URL)
+			require.Contains(t, said.String(), "starts a new copy")
+			continue
+		}
+		require.ErrorIs(t, err, api.ErrInvalid, r.URL)
 		require.ErrorContains(t, err, "is not mounted")
-		return
 	}
-	require.Empty(t, firstWarning)
-	require.NoError(t, err)
-	require.Contains(t, said.String(), "starts a new copy")
+}
+
+func TestRememberedMountPoint(t *testing.T) {
+	dir := t.TempDir()
+	last := fsm.LastBackup{Time: 1, Target: "file://" + dir + "/disk/monday", Incarnation: 1, MountPoint: dir + "/disk"}
+	for name, c := range map[string]struct {
+		target, mounted string
+		incarnation     uint64
+		refused         bool
+	}{
+		"unmounted":               {"/disk/monday", "/", 1, true},
+		"unmounted below a mount": {"/disk/monday", dir, 1, true},
+		"a new directory":         {"/disk/tuesday", "/", 1, true},
+		"after a recovery":        {"/disk/monday", "/", 2, true},
+		"mounted":                 {"/disk/monday", dir + "/disk", 1, false},
+		"another volume":          {"/other/monday", "/", 1, false},
+		"another machine's":       {"/disk/user/copy", "/", 1, false},
+	} {
+		_, err := Run{
+			URL: "file://" + dir + c.target, Logger: slog.New(slog.DiscardHandler), Incarnation: c.incarnation, Targets: []fsm.LastBackup{last},
+			root: fstest.MapFS{presentMounts: {Data: []byte("/dev/a " + c.mounted + " ext4")}},
+		}.Admit(t.Context())
+		if c.refused {
+			require.ErrorIs(t, err, api.ErrInvalid, name)
+		} else {
+			require.NoError(t, err, name)
+		}
+	}
 }

@@ -2,11 +2,15 @@ package emptytarget
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"os"
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 )
 
@@ -18,34 +22,43 @@ const (
 
 var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// unmountedAbove returns a configured mount point that contains dir, if nothing is mounted there or between the two.
-// It returns "" on a system that lacks one of the tables.
-func unmountedAbove(root fs.FS, dir string) (string, error) {
-	configured, errConfigured := mountPoints(root, configuredMounts)
-	present, errPresent := mountPoints(root, presentMounts)
-	switch err := errors.Join(errConfigured, errPresent); {
-	case errors.Is(err, fs.ErrNotExist):
+// MountPoint returns fsm.LastBackup.MountPoint for a target. It is empty unless that is a directory, and this system
+// has a table of its mounts.
+func MountPoint(url string) (point string, _ error) {
+	dir := bucketurl.Dir(url)
+	if dir == "" {
 		return "", nil
-	case err != nil:
-		return "", err
 	}
 	dir = resolveLinks(dir)
-	for _, point := range configured {
-		if slices.Contains(present, point) { // it is not touched, because an unrelated network mount may hang
-			continue
-		}
-		resolved := resolveLinks(point)
-		between := func(mounted string) bool { return contains(resolved, mounted) && contains(mounted, dir) }
-		if contains(resolved, dir) && !slices.ContainsFunc(present, between) {
-			return point, nil
+	present, err := mountPoints(os.DirFS("/"), presentMounts)
+	for _, mounted := range present {
+		if contains(mounted, dir) && len(mounted) > len(point) {
+			point = mounted
 		}
 	}
-	return "", nil
+	if len(point) > fsm.BackupTargetBytesMax || !utf8.ValidString(point) {
+		return "", fmt.Errorf("the mount point %.100q is not UTF-8 of at most %d bytes", point, fsm.BackupTargetBytesMax)
+	}
+	return point, err
 }
 
-// mountPoints returns the mount points of a table. It leaves out "/", which a chroot does not list.
+// isUnmounted reports whether a mount point contains dir, and nothing is mounted there or between the two.
+// The links in dir must be resolved.
+func isUnmounted(point, dir string, present []string) bool {
+	if slices.Contains(present, point) { // it is not touched, because an unrelated network mount may hang
+		return false
+	}
+	point = resolveLinks(point)
+	between := func(mounted string) bool { return contains(point, mounted) && contains(mounted, dir) }
+	return contains(point, dir) && !slices.ContainsFunc(present, between)
+}
+
+// mountPoints returns the mount points of a table; none if the system lacks it.
 func mountPoints(root fs.FS, table string) (points []string, _ error) {
 	text, err := fs.ReadFile(root, table)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +68,7 @@ func mountPoints(root fs.FS, table string) (points []string, _ error) {
 			continue
 		}
 		point := path.Clean(unescapeMountPoint.Replace(fields[1]))
-		if path.IsAbs(point) && point != "/" { // swap has "none"
+		if path.IsAbs(point) { // swap has "none"
 			points = append(points, point)
 		}
 	}
@@ -67,5 +80,6 @@ func resolveLinks(dir string) string {
 	return path.Clean(strings.TrimPrefix(bucketurl.Place(fileURL(dir)), "file://"))
 }
 
-// contains compares only the names.
-func contains(dir, name string) bool { return strings.HasPrefix(name+"/", dir+"/") }
+// contains compares only the names. It is false for "/", which is never unmounted although a chroot does not list it,
+// and for "".
+func contains(dir, name string) bool { return len(dir) > 1 && strings.HasPrefix(name+"/", dir+"/") }

@@ -29,8 +29,8 @@ type renamedCopy struct {
 	backup.LastRun
 }
 
-// findRenamed looks beside dir for the copy with the run that the cluster has recorded at a time. Only the copy stores
-// its period. dir is empty for a cloud's bucket, which cannot be renamed.
+// findRenamed looks beside dir for the copy with the run that the cluster has recorded at a time.
+// dir is empty for a cloud's bucket, which cannot be renamed.
 func (r Run) findRenamed(ctx context.Context, dir string, recorded time.Time) (best renamedCopy, found bool) {
 	if dir == "" {
 		return best, false

@@ -29,7 +29,10 @@ const (
 	// pauseMax bounds a pause. It is well below the time after which a journal counts as stalled.
 	pauseMax = time.Second
 	// uploadWait is how long the writers get to store the fragments before the ends. They have resumed by then.
-	uploadWait = 4 * time.Second
+	// It outlasts the queue of a link that a bulk load has filled.
+	uploadWait = 30 * time.Second
+	// uploadWaitInTransactions replaces it in a cluster with transactions. Their commits wait meanwhile, in a pause that expires.
+	uploadWaitInTransactions = 4 * time.Second
 	// levelPauses is the feature level that a node's binary knows if it can pause. The cluster's may be lower.
 	levelPauses = 6
 )
@@ -82,7 +85,13 @@ func (c Cluster) Take(ctx context.Context, until time.Time) (Moment, error) {
 func (c Cluster) attempt(ctx context.Context) (Moment, error) {
 	p := pause{Cluster: c, id: rand.Uint64()}
 	var err error
-	c.Meta.View(func(s *fsm.State) { p.writers, err = pausableWriters(s) })
+	wait := uploadWait
+	c.Meta.View(func(s *fsm.State) {
+		p.writers, err = pausableWriters(s)
+		if s.UsesTransactions() {
+			wait = uploadWaitInTransactions
+		}
+	})
 	if err != nil {
 		return Moment{}, err
 	}
@@ -96,7 +105,7 @@ func (c Cluster) attempt(ctx context.Context) (Moment, error) {
 		_, _ = p.atAll(ctx, peerv1.PauseStep_PAUSE_STEP_CANCEL, pauseMax) // a pause that this misses expires
 		return Moment{}, err
 	}
-	last, err := p.atAll(ctx, peerv1.PauseStep_PAUSE_STEP_FINISH, uploadWait)
+	last, err := p.atAll(ctx, peerv1.PauseStep_PAUSE_STEP_FINISH, wait)
 	return Moment{Metadata: metadata, LastFragments: last}, err
 }
 
