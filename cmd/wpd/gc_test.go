@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -168,6 +169,33 @@ func TestGCNeedsUpgrade(t *testing.T) {
 		w.OK("cluster", "upgrade")
 		for _, args := range commands {
 			w.OK(args...)
+		}
+	})
+}
+
+func TestIncompleteFiguresFail(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		dir := t.TempDir()
+		w := base.Serve(node.Config{Bucket: connect.FileURL(dir), Stateless: true, Jobs: jobs.Held()})
+		w.OK("log", "create", "a")
+		for i := range 5 {
+			w.AppendNumbers("a", i+1, 1)
+		}
+		w.OK("gc", "run", "--wait")
+		lost := 0
+		for path := range filesIn(t, dir) {
+			if strings.HasPrefix(path, "packs/") && strings.Contains(path, "index") {
+				require.NoError(t, os.Remove(filepath.Join(dir, path)))
+				lost++
+			}
+		}
+		require.NotZero(t, lost)
+
+		for figures, args := range map[string][]string{"(total)": {"du"}, "a cycle would delete": {"gc", "run", "--dry-run"}} {
+			code, stdout, stderr := w.Run(args...)
+			require.Equal(t, exit.Unexpected, code, stderr)
+			require.Contains(t, stdout, figures)
+			require.Contains(t, stderr, "neither copy of a compacted index")
 		}
 	})
 }

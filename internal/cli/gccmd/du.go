@@ -104,9 +104,11 @@ that a cycle would delete.`,
 		if err != nil {
 			return err
 		}
-		warnSkipped(cmd, u.Skipped)
 		r := duOf(u, p)
-		return output.Result(cmd, r, r.print)
+		if err := output.Result(cmd, r, r.print); err != nil {
+			return err
+		}
+		return checkComplete(u.Skipped)
 	})
 }
 

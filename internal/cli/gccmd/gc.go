@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -199,9 +201,11 @@ func objectsText(objects, bytes uint64) string {
 	return output.Plural(int(objects), "object") + ", " + output.Size(int64(bytes))
 }
 
-// warnSkipped tells on stderr what a survey left out.
-func warnSkipped(cmd *cobra.Command, skipped []string) {
-	for _, s := range skipped {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: left out: "+s)
+// checkComplete returns an error that names what a survey has left out, if anything.
+func checkComplete(skipped []string) error {
+	if len(skipped) == 0 {
+		return nil
 	}
+	incomplete := fmt.Errorf("the figures are incomplete, because they leave out: %s", strings.Join(skipped, "; "))
+	return exit.Advise(incomplete, "wpd status shows nodes that do not answer, and wpd verify damaged objects")
 }

@@ -198,9 +198,8 @@ func planGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cyc
 	if err != nil {
 		return err
 	}
-	warnSkipped(cmd, p.Skipped)
 	v := Plan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, items}
-	return output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
+	err = output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
 		if v.PurgedItems > 0 {
 			if _, err := fmt.Fprintf(w, "a cycle would purge %s of the trash\n", itemsText(v.PurgedItems)); err != nil {
 				return err
@@ -210,4 +209,8 @@ func planGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cyc
 			objectsText(v.Objects, v.Bytes), output.Size(int64(v.CopiedBytes)), output.Size(int64(v.FreedBytes)))
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	return checkComplete(p.Skipped)
 }
