@@ -236,3 +236,13 @@ func TestTrashNeedsItsLevel(t *testing.T) {
 	s.do(fsm.NewSetFeature(5, 6))
 	require.Zero(t, s.TrashWindow(), "an upgrade leaves it off")
 }
+
+func TestRestartKeepsAWindowThatChangedMeanwhile(t *testing.T) {
+	s := snapshotted{fsm.New(), t}
+	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
+	s.do(fsm.NewSetTrashWindow(100))
+	restart := s.NewRestartTrashWindow(50)
+	s.do(fsm.NewSetTrashWindow(300))
+	s.do(restart)
+	require.EqualValues(t, 50+300, s.TrashExpiry(&fsm.TrashItem{}))
+}
