@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -22,9 +23,14 @@ func (n *Node) openCursors() {
 		Meta: n.member, History: n.router.History, Logs: n.router, AtWriter: n.router.CursorsAtWriter, Restore: n.positions.RestoreCursors,
 		HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
+	expiryTime := func() (at fragment.Micros) {
+		n.member.View(func(m *fsm.State) { at = engine.Of(n.logs).Trash.Gaps().ExpiryTime(m) })
+		return at
+	}
 	n.groups = groups.New(n.draining, groups.Config{
 		Meta: n.member, History: n.router.History, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
-		Settings: n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+		ExpiryTime: expiryTime,
+		Settings:   n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.positions.Groups = n.groups
 	n.positions.Cursors = n.cursors

@@ -15,6 +15,10 @@ import (
 // removes groups. It proposes nothing if no group has changed.
 func (s *Service) Maintain(ctx context.Context, all bool) error {
 	var failed []error
+	at := now()
+	if s.cfg.ExpiryTime != nil {
+		at = s.cfg.ExpiryTime()
+	}
 	for i, sh := range s.shards.Choose(all) {
 		due := false
 		// The call counts as a write, so that its round keeps the offsets of new items of the trash.
@@ -22,12 +26,12 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 			s.shards.Drop(t) // otherwise an idle shard keeps the offsets in deleted topics
 			for _, g := range t.groups {
 				// Members need a coordinator to time out, even if no client asks for one.
-				due = due || len(g.generation.Members) > 0 || s.expiry(g.used, g.list()) <= now() || len(s.expired(g, nil)) > 0
+				due = due || len(g.generation.Members) > 0 || s.expiredWhole(g, at) || len(s.expired(g, nil, at)) > 0
 			}
 			return t.Base(), nil
 		})
 		if err == nil && due {
-			err = s.expire(ctx, i)
+			err = s.expire(ctx, i, at)
 		}
 		if errors.Is(err, errNotCoordinator) {
 			err = nil
@@ -39,7 +43,7 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	return errors.Join(failed...)
 }
 
-func (s *Service) expire(ctx context.Context, shard int) error {
+func (s *Service) expire(ctx context.Context, shard int, at fragment.Micros) error {
 	c, err := s.coordinator(ctx, shard)
 	if err != nil {
 		return err
@@ -50,12 +54,12 @@ func (s *Service) expire(ctx context.Context, shard int) error {
 		counts := map[string]int{}
 		for name, g := range t.groups {
 			live := c.active[name]
-			if live == nil && s.expiry(g.used, g.list()) <= now() {
+			if live == nil && s.expiredWhole(g, at) {
 				counts[name] = len(g.offsets)
 				t.remove(name)
 				continue
 			}
-			for _, log := range s.expired(g, live) {
+			for _, log := range s.expired(g, live, at) {
 				counts[name]++
 				t.setOffset(name, log, Offset{})
 			}
@@ -87,8 +91,17 @@ func (s *Service) expiry(used fragment.Micros, offsets []Offset) (last fragment.
 	return cmp.Or(last, used+fragment.Micros(min(s.cfg.Retention, unusedRetention).Microseconds()))
 }
 
+// expiredWhole reports whether a group without members has expired at a time. One without offsets has nothing to
+// lose, so it goes by the clock.
+func (s *Service) expiredWhole(g *stored, at fragment.Micros) bool {
+	if len(g.offsets) == 0 {
+		at = now()
+	}
+	return s.expiry(g.used, g.list()) <= at
+}
+
 // expired returns the logs in which a group's offsets have expired. live is nil unless it is active.
-func (s *Service) expired(g *stored, live *group) (logs []fragment.LogID) {
+func (s *Service) expired(g *stored, live *group, at fragment.Micros) (logs []fragment.LogID) {
 	var reads map[string]bool
 	if live != nil {
 		var sure bool
@@ -96,7 +109,6 @@ func (s *Service) expired(g *stored, live *group) (logs []fragment.LogID) {
 			return nil
 		}
 	}
-	at := now()
 	old := filter(g.list(), func(o Offset) bool {
 		if live != nil {
 			return s.offsetExpiry(o, o.Time) <= at

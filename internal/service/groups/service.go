@@ -36,6 +36,8 @@ type Config struct {
 	// repeatable f is called again after a take-over.
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, Remote) error) error
 	Node     string // this node's name
+	// ExpiryTime returns the time by which offsets expire; nil: now. It is earlier while the clock is in doubt.
+	ExpiryTime func() fragment.Micros
 	// Journal gives journal durability to the shards that this node creates or coordinates.
 	Journal bool
 	// HideNames keeps the names of groups and topics out of the metrics.

@@ -146,10 +146,14 @@ func TestEmptyGroupsExpire(t *testing.T) {
 		require.ElementsMatch(w, []string{"idle", "repeats", "abandoned"}, w.listed("Empty"))
 		require.NoError(w, repeats.at(0).commit(1))
 
-		w.pass(2 * time.Hour)
+		const afterLongStop = 24*time.Hour + time.Minute // until then no offset expires
+		w.pass(afterLongStop)
 		w.gc()
 		require.ElementsMatch(w, []string{"repeats", "abandoned"}, w.listed())
 		w.pass(groups.RetentionDefault)
+		w.gc()
+		require.ElementsMatch(w, []string{"repeats", "abandoned"}, w.listed(), "their consumers could not come while the node was stopped")
+		w.pass(afterLongStop)
 		w.gc()
 		require.Empty(w, w.listed())
 		require.Empty(w, idle.at(0).committed())

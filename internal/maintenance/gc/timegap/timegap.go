@@ -45,6 +45,7 @@ type Watch struct {
 	lastMono, lastWall time.Time // of the last look
 	looked             bool
 	noticed            time.Time // zero: no gap yet
+	began              time.Time // the last time known before that gap; zero: none is
 }
 
 // NewWatch returns the Watch of a node that starts now.
@@ -65,7 +66,12 @@ func (w *Watch) Look(m *fsm.State) Gap {
 	jump := now.Sub(w.lastWall) - mono.Sub(w.lastMono)
 	paused := !w.looked && w.started.Sub(LastCollection(m, now)) > pauseMax && w.started.Sub(restarted) > pauseMax
 	misdated := restarted.Sub(now) > jumpMin // it would put off all purges until that time
-	if jump.Abs() > jumpMin || paused || misdated {
+	switch {
+	case paused:
+		w.began, w.noticed = LastCollection(m, now), now
+	case jump.Abs() > jumpMin:
+		w.began, w.noticed = w.lastWall, now
+	case misdated:
 		w.noticed = now
 	}
 	w.lastMono, w.lastWall = mono, now
@@ -85,6 +91,18 @@ func (w *Watch) Look(m *fsm.State) Gap {
 		// A gap within a restarted window does not extend it, or a series of gaps would keep an item for ever.
 		Unrecorded: misdated || w.noticed.Sub(restarted) > window,
 	}
+}
+
+// ExpiryTime returns the time by which things expire that the trash cannot keep. That is now, unless a gap is recent.
+// Then it is the start of the gap, so that a program that runs rarely still lets them expire, or 0 if that is unknown.
+func (w *Watch) ExpiryTime(m *fsm.State) fragment.Micros {
+	now := fragment.Micros(w.wall().UnixMicro())
+	if !w.Look(m).Recent {
+		return now
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return min(fragment.Micros(max(w.began.UnixMicro(), 0)), now)
 }
 
 // windowStart returns when the window of the trash last began anew, or the Unix epoch.

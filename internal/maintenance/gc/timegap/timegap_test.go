@@ -94,3 +94,17 @@ func TestNoGapWhileTheTrashIsOff(t *testing.T) {
 	w.offset = year
 	w.requireNoGap(newWatch(w.wall))
 }
+
+func TestExpiryTimeStaysBeforeARecentGap(t *testing.T) {
+	w := newWorld(t)
+	expiryTime := func(watch *Watch) time.Time { return time.UnixMicro(int64(watch.ExpiryTime(w.state))) }
+	stopped := w.wall()
+	w.offset = year
+	watch := newWatch(w.wall)
+	w.requireGap(watch)
+	require.WithinDuration(t, stopped, expiryTime(watch), time.Minute)
+	require.Zero(t, newWatch(w.wall).ExpiryTime(w.state), "it does not know when the gap began")
+
+	w.offset += aftermath + time.Minute
+	require.WithinDuration(t, w.wall(), expiryTime(newWatch(w.wall)), time.Minute)
+}
