@@ -39,7 +39,7 @@ func (n *Node) openCursors() {
 		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Checkpoint: n.checkpointForTransactions, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
-	n.router.SetTransactions(n.txns.Settle)
+	n.router.SetTransactions(n.txns.Settle, n.txns.OpenIDs)
 	forTrash := trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, HasGroups: n.positions.HasGroups, AbortDeleted: n.txns.AbortDeleted}
 	n.router.SetTrash(forTrash, n.txns.PauseCommits)
 	n.closers = append(n.closers, func(context.Context) error {

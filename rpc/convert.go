@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logsettings"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -126,18 +127,29 @@ func ProducerFrom(m *logv1.Producer) api.ProducerInfo {
 	}
 }
 
+// LevelTo leaves nothing to the node's default.
 func LevelTo(l api.Level) *logv1.Level {
-	if l == (api.Level{}) {
-		return nil
+	return &logv1.Level{
+		AtLeastLsn: uint64(l.AtLeast), Linearizable: l.Linearizable, MaxLagMicros: durationTo(l.MaxLag), Uploaded: l.Uploaded,
+		Incarnation: l.Incarnation, Stable: l.Stable, AllowStale: !l.Linearizable, ByDefault: l.ByDefault,
 	}
-	return &logv1.Level{AtLeastLsn: uint64(l.AtLeast), Linearizable: l.Linearizable, MaxLagMicros: durationTo(l.MaxLag), Uploaded: l.Uploaded, Incarnation: l.Incarnation, Stable: l.Stable}
 }
 
+// LevelFrom adds the default level, unless m asks for another.
 func LevelFrom(m *logv1.Level) api.Level {
-	return api.Level{
+	return levelFrom(m, false)
+}
+
+// levelFrom is LevelFrom for a read. One that follows gets every entry in the end, and so needs no default.
+func levelFrom(m *logv1.Level, follow bool) api.Level {
+	l := api.Level{
 		AtLeast: fragment.LSN(m.GetAtLeastLsn()), Linearizable: m.GetLinearizable(), MaxLag: DurationFrom(m.GetMaxLagMicros()), Uploaded: m.GetUploaded(),
-		Incarnation: m.GetIncarnation(), Stable: m.GetStable(),
+		Incarnation: m.GetIncarnation(), Stable: m.GetStable(), ByDefault: m.GetByDefault(),
 	}
+	if follow || m.GetAllowStale() {
+		return l
+	}
+	return readopts.OrDefault(l)
 }
 
 // termFrom returns the term of an answer. A node of an earlier release sends it only within the generation.
@@ -221,7 +233,7 @@ func ReadFrom(m *logv1.ReadRequest) (api.ReadRequest, error) {
 			return api.ReadRequest{
 				Log: fragment.LogID(m.GetLogId()), From: f.a, Value: m.GetValue(), Time: fragment.Micros(m.GetTimeMicros()),
 				To: fragment.LSN(m.GetToLsn()), Until: fragment.Micros(m.GetUntilMicros()),
-				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: LevelFrom(m.GetLevel()), KafkaBatches: m.GetKafkaBatches(), Sparse: m.GetSparse(),
+				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelFrom(m.GetLevel(), m.GetFollow()), KafkaBatches: m.GetKafkaBatches(), Sparse: m.GetSparse(),
 				Uncommitted: m.GetUncommitted(),
 			}, nil
 		}

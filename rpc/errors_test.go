@@ -259,10 +259,14 @@ func TestConvert(t *testing.T) {
 	opened := api.Opened{DeepPipeline: true, ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term64: 1<<64 - 1}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
-	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true, Incarnation: 2, Stable: true}
+	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true, Incarnation: 2, Stable: true, ByDefault: true}
 	filled(t, level)
 	require.Equal(t, level, LevelFrom(LevelTo(level)))
-	require.Nil(t, LevelTo(api.Level{}))
+	require.Zero(t, LevelFrom(LevelTo(api.Level{})))
+	require.Equal(t, api.Level{Linearizable: true, ByDefault: true}, LevelFrom(nil))
+	follower, err := ReadFrom(&logv1.ReadRequest{Follow: true})
+	require.NoError(t, err)
+	require.Zero(t, follower.Level)
 	require.NotZero(t, LevelFrom(LevelTo(api.Level{MaxLag: 1})).MaxLag, "a tiny bound is a bound")
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
 		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, KafkaBatches: true, Sparse: true, Uncommitted: true}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -25,14 +27,86 @@ const afterInternal = "%"
 
 // List implements api.Service.
 func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	if limit <= 0 {
-		limit = 1000
-	}
 	called := time.Now()
 	if err := s.meta.Refresh(ctx); err != nil {
 		return nil, err
 	}
-	var page []*fsm.Log
+	return describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
+}
+
+// lister implements the listings of engine.Calls.
+type lister struct{ s *Service }
+
+func (l lister) listCurrent(ctx context.Context, prefix, after string, limit int) (_ []api.LogInfo, final bool, _ error) {
+	s := l.s
+	if s.cfg.ReadOnly { // it cannot ask a writer, and has a bound on its lag instead
+		page, err := s.List(ctx, prefix, after, limit)
+		return page, true, err
+	}
+	called := time.Now()
+	unconfirmed := s.meta.Confirm(ctx)
+	page, err := describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
+	if err != nil || unconfirmed == nil {
+		return page, false, err
+	}
+	if len(page) == 0 {
+		return nil, true, readopts.OfferStale(unconfirmed)
+	}
+	for i := range page {
+		page[i].TailUnconfirmed = true
+	}
+	return page, true, nil
+}
+
+func (l lister) listWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
+	page := slices.DeleteFunc(pageOfLogs(l.s, r.Prefix, r.After, r.Limit), func(m *fsm.Log) bool { return m.Name > r.UpTo })
+	slices.SortFunc(page, byPlaceInIndexes)
+	all := make([]api.LogInfo, len(page))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(infosAtOnce)
+	for i, m := range page {
+		g.Go(func() error {
+			err := l.s.meta.RetryStale(ctx, func() (err error) {
+				all[i], err = l.writtenRow(ctx, m.ID)
+				return err
+			})
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil // deleted meanwhile
+			}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return foundByName(all), nil
+}
+
+// writtenRow returns the zero value unless this node writes the log. Like listedInfo, it leaves an idle log alone.
+func (l lister) writtenRow(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
+	s := l.s
+	at, err := s.chains.Locate(id)
+	if err != nil || at.Mine == nil {
+		return api.LogInfo{}, err
+	}
+	row := api.LogInfo{Name: at.Log.Name, ID: id, First: at.Log.Start(), Epoch: at.Chain.Epoch}
+	found := false
+	if s.logs.known(id) == nil {
+		row.Tail, found, err = s.reads.IdleTail(ctx, at)
+	}
+	if err == nil && !found {
+		row.Tail, err = s.Tail(ctx, id, api.Level{})
+	}
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	return row, nil
+}
+
+func pageOfLogs(s *Service, prefix, after string, limit int) (page []*fsm.Log) {
+	if limit <= 0 {
+		limit = 1000
+	}
 	s.meta.View(func(st *fsm.State) {
 		for m := range st.LogsFrom(prefix, max(after, afterInternal)) {
 			if len(page) == limit {
@@ -41,6 +115,11 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 			page = append(page, m)
 		}
 	})
+	return page
+}
+
+// describePage leaves out the logs that are deleted meanwhile. The age of the tails counts from called.
+func describePage(ctx context.Context, s *Service, page []*fsm.Log, called time.Time) ([]api.LogInfo, error) {
 	slices.SortFunc(page, byPlaceInIndexes)
 	s.reads.PrepareListing(ctx, page)
 	all := make([]api.LogInfo, len(page))
@@ -57,9 +136,14 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	return foundByName(all), nil
+}
+
+// foundByName sorts descriptions, and drops the zero values.
+func foundByName(all []api.LogInfo) []api.LogInfo {
 	all = slices.DeleteFunc(all, func(x api.LogInfo) bool { return x.ID == 0 })
 	slices.SortFunc(all, func(a, b api.LogInfo) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
+	return all
 }
 
 // byPlaceInIndexes is the order in which a page reads each block of its logs' last indexes once, however small the cache is.

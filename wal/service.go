@@ -120,7 +120,8 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.handle = engine.NewHandle(engine.Calls{
 		Imports: importer{s}, Snapshots: s.snapshots(), Streams: streamWriter{s}, Topics: s.topics, Trash: trashCallsOf(s),
 		CachedSlice: s.cache.Peek, WatchGrowth: s.logs.growth.watch, ReadPrefix: s.reads.ReadPrefix, Checker: participant{s},
-		UploadChain: s.chains.Upload,
+		UploadChain: s.chains.Upload, ListCurrent: lister{s}.listCurrent, ListWritten: lister{s}.listWritten,
+		SetTransactionIDs: s.reads.SetTransactionIDs,
 	})
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil && !cfg.ReadOnly {

@@ -65,15 +65,29 @@ func (s *Service) learn(id fragment.LogID, m *logv1.Log) {
 
 // Info implements api.Service.
 func (s *Service) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: uint64(log)}}
+	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: uint64(log)}, AllowStale: true}
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.GetLog)
 	return s.logOf(a.GetLog(), err)
 }
 
 // List implements api.Service.
 func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	q := &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit)}
+	return s.list(ctx, &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit), AllowStale: true})
+}
+
+// ListConfirmed implements logservice.Reads.
+func (s calls) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+	return s.list(ctx, &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit), MarkUnconfirmed: true})
+}
+
+// ListWritten implements logservice.Reads.
+func (s calls) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
+	return s.list(ctx, &logv1.ListLogsRequest{Prefix: r.Prefix, After: r.After, Limit: pageOf(r.Limit), WrittenUpTo: r.UpTo})
+}
+
+func (s *Service) list(ctx context.Context, q *logv1.ListLogsRequest) ([]api.LogInfo, error) {
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.ListLogs)
+	after := q.GetAfter()
 	var all []api.LogInfo
 	for _, m := range a.GetLogs() {
 		l, err := s.logOf(m, nil)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -95,9 +96,9 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 			}
 			return &logv1.GetLogResponse{Log: m}, nil
 		}
-		info, err = l.logs().Info(ctx, id)
+		info, err = l.describe(ctx, id, r)
 	case *logv1.GetLogRequest_Id:
-		info, err = l.logs().Info(ctx, fragment.LogID(by.Id))
+		info, err = l.describe(ctx, fragment.LogID(by.Id), r)
 	default:
 		err = fmt.Errorf("%w: neither a name nor an id of a log", api.ErrInvalid)
 	}
@@ -107,8 +108,37 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 	return &logv1.GetLogResponse{Log: l.logTo(ctx, info)}, nil
 }
 
+// describe returns the description that r asks for.
+func (l *logService) describe(ctx context.Context, log fragment.LogID, r *logv1.GetLogRequest) (api.LogInfo, error) {
+	if r.GetAllowStale() || r.GetIdOnly() {
+		return l.logs().Info(ctx, log)
+	}
+	info, err := logservice.Describe(ctx, l.logs(), log)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	return info, logservice.CheckConfirmed(info)
+}
+
+// list returns the page that r asks for.
+func (l *logService) list(ctx context.Context, r *logv1.ListLogsRequest) ([]api.LogInfo, error) {
+	caller, limit := auth.From(ctx), page(r.GetLimit())
+	if upTo := r.GetWrittenUpTo(); upTo != "" {
+		all, err := l.logs().ListWritten(ctx, logservice.Written{Prefix: r.GetPrefix(), After: r.GetAfter(), UpTo: upTo, Limit: limit})
+		return slices.DeleteFunc(all, func(info api.LogInfo) bool { return !caller.Sees(info.Name) }), err
+	}
+	if r.GetAllowStale() {
+		return caller.List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), limit)
+	}
+	all, err := caller.List(ctx, logservice.Confirming(l.logs()), r.GetPrefix(), r.GetAfter(), limit)
+	if err != nil || r.GetMarkUnconfirmed() {
+		return all, err
+	}
+	return all, logservice.CheckConfirmed(all...)
+}
+
 func (l *logService) ListLogs(ctx context.Context, r *logv1.ListLogsRequest) (*logv1.ListLogsResponse, error) {
-	all, err := auth.From(ctx).List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), page(r.GetLimit()))
+	all, err := l.list(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -185,7 +185,7 @@ func (x *reading) fetch() error {
 	x.buffer.Free()
 	c, err := x.src.Next(x.next)
 	x.buffer = c.Buffer
-	x.rest, x.r.Level = c, txn.Resumed(x.r.Level, c.Tail)
+	x.rest, x.r.Level = c, txn.Resumed(x.r, c.Tail)
 	if c.OpenTransaction {
 		reportEarlyEnd(x.stream, rpc.MetadataOpenTransaction)
 	}
@@ -205,7 +205,7 @@ func (x *reading) open(at fragment.LSN, left uint64) error {
 	r := x.r
 	r.From, r.Value = api.FromLSN, uint64(at)
 	r.Time = 0
-	r.Level = txn.Resumed(r.Level, 0)
+	r.Level = txn.Resumed(r, 0)
 	if r.Limit != 0 {
 		r.Limit = left
 	}

@@ -181,6 +181,14 @@ func (a *adaptedLogs) TailAge(ctx context.Context, log fragment.LogID, l api.Lev
 	return tail, 0, err
 }
 
+func (a *adaptedLogs) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+	return a.List(ctx, prefix, after, limit)
+}
+
+func (a *adaptedLogs) ListWritten(ctx context.Context, r Written) ([]api.LogInfo, error) {
+	return a.List(ctx, r.Prefix, r.After, r.Limit)
+}
+
 func (a *adaptedLogs) TrimLog(ctx context.Context, r Trim) error {
 	return a.Trim(options{keep: r.Keep}.into(ctx), r.Log, r.Before)
 }

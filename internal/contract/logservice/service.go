@@ -100,6 +100,18 @@ type Reads interface {
 
 	// TailAge is Tail, and how old the answer may be.
 	TailAge(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error)
+	// ListConfirmed is List with all that was acknowledged before the call. It asks the leader, and once each node that
+	// writes a log of the page. It sets TailUnconfirmed where that fails. An empty page without the leader is an error.
+	ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
+	// ListWritten answers another node's ListConfirmed. A row needs only Name, ID, First, Tail and Epoch.
+	ListWritten(ctx context.Context, r Written) ([]api.LogInfo, error)
+}
+
+// Written selects the logs of a page that one node writes.
+type Written struct {
+	Prefix, After string
+	UpTo          string // the page's last name
+	Limit         int
 }
 
 // Retention is the holds, and the trims that the trash does not keep.

@@ -29,6 +29,14 @@ func OrDefault(l api.Level) api.Level {
 	return l
 }
 
+// MayEndBelowTail reports whether a read at the default level has an end of its own, which may need no confirmation.
+func MayEndBelowTail(r api.ReadRequest) bool {
+	confirms := r.Level.ByDefault && r.Level.Linearizable && !r.Follow
+	startsByTail := r.From == api.FromTail || r.From == api.FromLast
+	bounded := r.To != 0 || r.Limit != 0 || r.Until != 0
+	return confirms && bounded && !startsByTail
+}
+
 // OfferStale names the way to ask for less, if err may come from a confirmation that has failed.
 func OfferStale(err error) error {
 	if !errors.Is(err, api.ErrUnavailable) || errs.Has[*api.BusyError](err) {

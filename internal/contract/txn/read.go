@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -29,9 +30,14 @@ func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ err
 
 // Resumed returns the level with which a read is opened again, so that it waits for the same transactions.
 // tail is that of its first chunk.
-func Resumed(l api.Level, tail fragment.LSN) api.Level {
-	if l.Linearizable && tail > 0 {
-		return api.Level{AtLeast: tail - 1}
+func Resumed(r api.ReadRequest, tail fragment.LSN) api.Level {
+	l := r.Level
+	confirmed := l.Linearizable && tail > 0 && !readopts.MayEndBelowTail(r)
+	if confirmed {
+		return api.Level{AtLeast: tail - 1, ByDefault: l.ByDefault}
 	}
-	return api.Level{AtLeast: l.AtLeast, Linearizable: l.Linearizable}
+	return api.Level{AtLeast: l.AtLeast, Linearizable: l.Linearizable, ByDefault: l.ByDefault}
 }
+
+// OpenIDs returns the ids of a log's open transactions, as far as they can be found out and the caller may see them.
+type OpenIDs func(ctx context.Context, log fragment.LogID) []string

@@ -19,8 +19,13 @@ func TestCountPassesOverLosses(t *testing.T) {
 }
 
 func TestResumedReadWaitsForTheSameTransactions(t *testing.T) {
-	linearizable := api.Level{Linearizable: true}
+	linearizable := api.ReadRequest{Level: api.Level{Linearizable: true}}
 	require.Equal(t, api.Level{AtLeast: 8}, Resumed(linearizable, 9))
-	require.Equal(t, linearizable, Resumed(linearizable, 0), "no chunk has arrived")
-	require.Equal(t, api.Level{AtLeast: 3}, Resumed(api.Level{AtLeast: 3}, 9))
+	require.Equal(t, linearizable.Level, Resumed(linearizable, 0), "no chunk has arrived")
+	require.Equal(t, api.Level{AtLeast: 3}, Resumed(api.ReadRequest{Level: api.Level{AtLeast: 3}}, 9))
+
+	byDefault := api.ReadRequest{Level: api.Level{Linearizable: true, ByDefault: true}}
+	require.Equal(t, api.Level{AtLeast: 8, ByDefault: true}, Resumed(byDefault, 9))
+	byDefault.Limit = 100
+	require.Equal(t, byDefault.Level, Resumed(byDefault, 9), "that tail may be unconfirmed")
 }

@@ -121,7 +121,7 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 		r := s.request
 		r.From, r.Value = api.FromLSN, uint64(s.at)
 		r.Time = 0
-		r.Level = txn.Resumed(r.Level, 0)
+		r.Level = txn.Resumed(r, 0)
 		r.Limit = min(r.Limit, s.left)
 		source, err := s.logs.Read(ctx, r)
 		if err != nil {
@@ -131,7 +131,7 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 	}
 	s.dropChunk() // do not keep it while waiting
 	s.chunk, err = s.source.Next(ctx)
-	s.request.Level = txn.Resumed(s.request.Level, s.chunk.Tail)
+	s.request.Level = txn.Resumed(s.request, s.chunk.Tail)
 	return err
 }
 

@@ -60,11 +60,7 @@ func (s *Router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, err
 
 // List implements api.Service.
 func (s *Router) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) {
-		page, err := l.List(ctx, prefix, after, limit)
-		s.markUnconfirmedTails(ctx, page)
-		return page, err
-	})
+	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) { return l.List(ctx, prefix, after, limit) })
 }
 
 // Configure implements api.Service.

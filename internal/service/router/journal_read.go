@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -59,10 +60,14 @@ func (s *Router) WantsJournalsByName(name string) (journal bool) {
 
 // askWriter calls f with the node at addr. False: this node must serve the call.
 func askWriter[T any](ctx context.Context, s *Router, addr string, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
+	return askWriterWithin(ctx, s, addr, writerTimeout, f)
+}
+
+func askWriterWithin[T any](ctx context.Context, s *Router, addr string, timeout time.Duration, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
 	if addr == "" || rpc.Forwarded(ctx) {
 		return v, false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, writerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	writer, err := s.remotes.at(ctx, addr)
 	if err == nil {
@@ -75,11 +80,11 @@ func askWriter[T any](ctx context.Context, s *Router, addr string, f func(contex
 // description. A writer may be too slow to describe the log, which reads indexes, and still
 // tell its tail at once. Sizes and extents stay those of the bucket.
 func (s *Router) addWritersTail(ctx context.Context, info *api.LogInfo) {
-	source, ok := s.tailSourceOf(ctx, info)
+	addr, ok := s.tailSourceOf(ctx, info)
 	if !ok {
 		return
 	}
-	tail, done, err := s.askTail(ctx, source.addr, info.ID)
+	tail, done, err := s.askTail(ctx, addr, info.ID)
 	info.TailUnconfirmed = !done
 	if !done || err != nil || tail <= info.Tail {
 		return // without the writer, the bucket's tail is the answer
@@ -136,7 +141,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 			st.drop()
 			st.src, st.uploaded = part, part
 			st.planner = logservice.PlannerOf(part.Stream)
-			endsAtTail := st.r.Level.Linearizable && !st.r.Follow
+			endsAtTail := st.r.Level.Linearizable && !st.r.Follow && !readopts.MayEndBelowTail(st.r)
 			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
 			if endsAtTail && asksForMore && !part.compacted {
@@ -250,6 +255,8 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			if err := retries.RemoteRead.Sleep(ctx, try); err != nil {
 				return c, err
 			}
+		case st.addr != "" && errs.Has[*readopts.OpenTransactionError](err):
+			return c, st.s.nameTransactions(ctx, err)
 		case errs.Has[*api.ElsewhereError](err):
 			st.mark()
 			_, _ = st.openRemote(ctx) // if that fails, the entries come here after their upload

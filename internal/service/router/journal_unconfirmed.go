@@ -2,7 +2,6 @@ package router
 
 import (
 	"context"
-	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -15,26 +14,19 @@ import (
 // Without a journal log's writer, a node answers from the bucket, which may lack acknowledged entries for as long as the
 // fault lasts. The functions here find the answers that must say so.
 
-// tailSource is another node that knows the tails of journal logs.
-type tailSource struct {
-	addr string
-	// sealing says that the logs' chain is no longer open. If the node has restarted, it knows their tails only after the seal.
-	sealing bool
-}
-
-// tailSourceOf returns the node to ask for the tail of a described log. False: the description is the best there is.
-func (s *Router) tailSourceOf(ctx context.Context, info *api.LogInfo) (source tailSource, ok bool) {
+// tailSourceOf returns the address of the node to ask for the tail of a described log. False: the description is the best there is.
+func (s *Router) tailSourceOf(ctx context.Context, info *api.LogInfo) (addr string, ok bool) {
 	if s.single() || rpc.Forwarded(ctx) {
-		return tailSource{}, false
+		return "", false
 	}
 	s.meta.View(func(m *fsm.State) {
 		c, found := describedChain(m, info)
 		ok = found && c.Kind == fsm.KindJournal && c.Node != s.meta.Identity()
 		if ok {
-			source = tailSource{addr: addressIn(m, c.Node), sealing: c.State != fsm.ChainOpen}
+			addr = addressIn(m, c.Node)
 		}
 	})
-	return source, ok
+	return addr, ok
 }
 
 // describedChain returns the chain whose writer can confirm a description. A takeover may have begun or ended since the
@@ -59,30 +51,9 @@ func (s *Router) askTail(ctx context.Context, addr string, log fragment.LogID) (
 	})
 }
 
-// markUnconfirmedTails marks the logs of a listing whose writer does not answer. It asks each writer about one log only,
-// so the tails stay those of the bucket.
-func (s *Router) markUnconfirmedTails(ctx context.Context, page []api.LogInfo) {
-	logsAt := make(map[tailSource][]*api.LogInfo)
-	for i := range page {
-		if source, ok := s.tailSourceOf(ctx, &page[i]); ok {
-			logsAt[source] = append(logsAt[source], &page[i])
-		}
-	}
-	var asking sync.WaitGroup
-	for source, logs := range logsAt {
-		asking.Go(func() {
-			_, answered, _ := s.askTail(ctx, source.addr, logs[0].ID) // an error about that one log is an answer too
-			for _, info := range logs {
-				info.TailUnconfirmed = !answered
-			}
-		})
-	}
-	asking.Wait()
-}
-
 // endsWithoutWriter reports whether a source at this node has ended where the log's writer might have gone on.
 func (st *routedStream) endsWithoutWriter(ctx context.Context) bool {
-	levelChecked := st.r.Level.Linearizable || st.r.Level.MaxLag != 0
+	levelChecked := st.r.Level.Linearizable || st.r.Level.ByDefault || st.r.Level.MaxLag != 0
 	complete := st.r.To != 0 && st.Position() >= st.r.To
 	if st.askedChain == 0 || levelChecked || complete {
 		return false

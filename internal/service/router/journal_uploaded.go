@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -68,6 +69,9 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 		return nil, true, nil // the writer serves the read, or says what is wrong with it
 	}
 	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now(), compacted: compacted, skips: skips, end: end}
+	if readopts.MayEndBelowTail(r) { // the writer confirms the read if that gets to the tail
+		r.Level = api.Level{}
+	}
 	if done, err := p.ask(ctx, r.Level); !done || err != nil {
 		return nil, done, err
 	}
@@ -79,7 +83,8 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 	}
 	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
-	if r.Level.Linearizable && s.meta.Confirm(ctx) != nil { // this node must know of all trims
+	// This node must know of all trims. The default promises only entries, and takes no second confirmation.
+	if r.Level.Linearizable && !r.Level.ByDefault && s.meta.Confirm(ctx) != nil {
 		return nil, true, nil
 	}
 	r.Follow = false

@@ -118,6 +118,7 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.incarnation = history.Current()
 	s.topics.own = engine.Of(logs).Topics
 	logs.SetSettle(s.txns.settle)
+	engine.Of(logs).SetTransactionIDs(s.openTransactions)
 	logs.SetTrashNode(s.trash.node)
 	s.topics.start(func() { close(s.started) })
 }

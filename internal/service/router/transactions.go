@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
+	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -23,6 +26,7 @@ const transactCallsMax = 96
 // transacting is the router's state for transactions.
 type transacting struct {
 	settle func(context.Context, fragment.LogID) error
+	ids    txn.OpenIDs
 	calls  [4]chan struct{} // by depthOf
 }
 
@@ -40,11 +44,28 @@ func depthOf(q *peerv1.TransactRequest) int {
 }
 
 // SetTransactions must be called before Start. settle returns when a log has the markers of all decided transactions.
-func (s *Router) SetTransactions(settle func(context.Context, fragment.LogID) error) {
+func (s *Router) SetTransactions(settle func(context.Context, fragment.LogID) error, ids txn.OpenIDs) {
 	s.txns.settle = settle
+	s.txns.ids = ids
 	for i := range s.txns.calls {
 		s.txns.calls[i] = make(chan struct{}, transactCallsMax)
 	}
+}
+
+// openTransactions implements txn.OpenIDs. Only the node that a caller has come to knows which ids it may see.
+func (s *Router) openTransactions(ctx context.Context, log fragment.LogID) []string {
+	if s.txns.ids == nil || rpc.Forwarded(ctx) {
+		return nil
+	}
+	return s.txns.ids(ctx, log)
+}
+
+// nameTransactions adds the ids to another node's *readopts.OpenTransactionError.
+func (s *Router) nameTransactions(ctx context.Context, err error) error {
+	if open, ok := errors.AsType[*readopts.OpenTransactionError](err); ok {
+		open.Transactions = strings.Join(s.openTransactions(ctx, open.LogID), ", ")
+	}
+	return err
 }
 
 // Participant implements transactions.Router.

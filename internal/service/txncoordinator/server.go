@@ -217,6 +217,28 @@ func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactions
 	return page, nil
 }
 
+// The ids in the error of a read are few, and must not delay it for long.
+const (
+	openIDsMax  = 5
+	openIDsWait = 2 * time.Second
+)
+
+// OpenIDs implements txn.OpenIDs. It returns the oldest transactions first.
+func (s *Service) OpenIDs(ctx context.Context, log fragment.LogID) (ids []string) {
+	ctx, cancel := context.WithTimeout(ctx, openIDsWait)
+	defer cancel()
+	page, err := (&Server{s: s}).ListTransactions(ctx, &logv1.ListTransactionsRequest{Open: true, LogId: uint64(log)})
+	if err != nil {
+		return nil // the read's error names the command that lists them
+	}
+	open := page.GetTransactions()
+	slices.SortFunc(open, func(a, b *logv1.Transaction) int { return cmp.Compare(a.GetBeganMicros(), b.GetBeganMicros()) })
+	for _, t := range open[:min(len(open), openIDsMax)] {
+		ids = append(ids, t.GetId())
+	}
+	return ids
+}
+
 // GetTransaction implements logv1.TransactionServiceServer.
 func (v *Server) GetTransaction(ctx context.Context, r *logv1.GetTransactionRequest) (*logv1.GetTransactionResponse, error) {
 	t, err := v.s.Show(ctx, auth.From(ctx), r.GetId())

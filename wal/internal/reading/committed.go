@@ -113,9 +113,9 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	}
 	end := max(l.Stable(m, tail), promised(r.Level, tail))
 	lsn, lacks, err := visibility.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
+		level := api.Level{AtLeast: to - 1, ByDefault: r.Level.ByDefault}
 		st, err := s.Read(ctx, l, api.ReadRequest{
-			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true,
-			Memory: r.Memory,
+			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: level, KafkaBatches: true, Sparse: true, Memory: r.Memory,
 		}, false)
 		if err != nil {
 			return 0, 0, err
@@ -135,7 +135,10 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	st.have = nil
 	if st.next < st.promised {
-		return st.s.awaitPromised(ctx, st.l, first, st.r.Level.MaxLag)
+		return st.s.awaitPromised(ctx, st.l, first, st.r, &st.waited)
+	}
+	if st.unconfirmed {
+		return st.confirm(ctx)
 	}
 	if st.onlySkips() || st.l.transient {
 		st.ended = true

@@ -27,6 +27,12 @@ func (s *Service) DescribeIdle(ctx context.Context, id fragment.LogID, infoOf fu
 	return info, true, err
 }
 
+// IdleTail is DescribeIdle for the tail alone.
+func (s *Service) IdleTail(ctx context.Context, st chains.Location) (_ fragment.LSN, ok bool, _ error) {
+	state, ok, err := s.idleState(ctx, st)
+	return max(state.End, st.Log.First), ok, err
+}
+
 // idleState returns a log's durable end and whether it is closed, as current as Load would make them.
 func (s *Service) idleState(ctx context.Context, st chains.Location) (_ fragment.LogState, ok bool, _ error) {
 	if sum, ok := s.summed(st.Last); ok && sum.last && sum.end >= st.Last.End {

@@ -7,12 +7,16 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Tail waits until the view of the log is as fresh as level asks. It returns the tail for the read, and an
 // upper bound for that tail's age.
 func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+	if level.ByDefault && s.meta.ReadOnly { // it keeps its bound on the lag instead
+		level.Linearizable = false
+	}
 	if level.Stable {
 		return s.stableTail(ctx, l, level)
 	}
@@ -27,6 +31,9 @@ func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragm
 	}
 	if err == nil && level.Linearizable {
 		tail, err = s.Linear(ctx, l)
+		if level.ByDefault {
+			err = readopts.OfferStale(err)
+		}
 	}
 	// A call that has got what it asks for does not wait for a further upload, nor for a seal.
 	satisfied := level.Linearizable || level.AtLeast != 0 && level.MaxLag == 0

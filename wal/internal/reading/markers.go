@@ -18,26 +18,31 @@ import (
 // readOnlyMarkerWait is how long a read-only instance waits for a marker that a read's level needs.
 const readOnlyMarkerWait = 5 * time.Second
 
-// awaitPromised waits until the transaction at an LSN has ended, and the tail is past its marker.
-func (s *Service) awaitPromised(ctx context.Context, l *Log, first fragment.LSN, lagMax time.Duration) error {
-	waiting := ctx
-	if s.meta.ReadOnly { // it cannot end the transaction, and no writer may be running
-		var cancel context.CancelFunc
-		waiting, cancel = context.WithTimeout(ctx, readOnlyMarkerWait)
-		defer cancel()
+// awaitMarkerOrWriter is awaitTransactionEnd, but gives up at a read-only instance. That cannot end the transaction, and
+// no writer may be running.
+func (s *Service) awaitMarkerOrWriter(ctx context.Context, l *Log, first fragment.LSN, lagMax time.Duration) error {
+	if !s.meta.ReadOnly {
+		return s.awaitTransactionEnd(ctx, l, first, lagMax)
 	}
-	var version fragment.LSN // of the first state in which it has ended
-	err := s.awaitTail(waiting, l, lagMax, func(durable fragment.LSN) bool {
-		if state := l.Txns(); version == 0 && !visibility.Undecided(state, first) {
-			version = state.Version
-		}
-		return version != 0 && durable >= version
-	})
+	waiting, cancel := context.WithTimeout(ctx, readOnlyMarkerWait)
+	defer cancel()
+	err := s.awaitTransactionEnd(waiting, l, first, lagMax)
 	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: log %q has an open transaction at LSN %d, which may be acknowledged already; only the writer can end it, and has not within %v",
 			api.ErrUnavailable, l.name, first, readOnlyMarkerWait)
 	}
 	return err
+}
+
+// awaitTransactionEnd waits until the transaction at an LSN has ended, and the tail is past its marker.
+func (s *Service) awaitTransactionEnd(ctx context.Context, l *Log, first fragment.LSN, lagMax time.Duration) error {
+	var version fragment.LSN // of the first state in which it has ended
+	return s.awaitTail(ctx, l, lagMax, func(durable fragment.LSN) bool {
+		if state := l.Txns(); version == 0 && !visibility.Undecided(state, first) {
+			version = state.Version
+		}
+		return version != 0 && durable >= version
+	})
 }
 
 // awaitEarlier makes a linearizable read to the end of an exclusive log wait for the open transactions before its start,
@@ -48,11 +53,12 @@ func (s *Service) awaitEarlier(ctx context.Context, l *Log, m *fsm.Log, r api.Re
 	if !exclusive || !readsToEnd || !r.Level.Linearizable || r.Uncommitted {
 		return nil
 	}
+	var waited time.Duration
 	for _, o := range l.Txns().AllOpen() {
 		if o.First >= start {
 			break
 		}
-		if err := s.awaitPromised(ctx, l, o.First, r.Level.MaxLag); err != nil {
+		if err := s.awaitPromised(ctx, l, o.First, r, &waited); err != nil {
 			return err
 		}
 	}

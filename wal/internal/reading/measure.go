@@ -45,7 +45,7 @@ func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, in
 		info.Fallback = m.Journaled() && st.Chain.Kind != fsm.KindJournal
 	}
 	if !s.meta.ReadOnly { // a read-only instance has compared the bucket with the journals
-		info.TailUnconfirmed = l.home() == nil && s.lacksJournalWriter(st)
+		info.TailUnconfirmed = l.home() == nil && s.lacksWriter(st)
 	}
 	info.Tail = l.tailBy(m)
 	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()

@@ -53,15 +53,16 @@ type Service struct {
 	Batches, Bytes, Losses atomic.Uint64 // given, and reported, to readers
 	BrokenFeeds, Walks     atomic.Uint64 // of chains that other nodes write
 
-	cfg     Config
-	meta    *metadata.Client
-	tasks   *tasks.Group
-	chains  *chains.Set
-	reader  *segment.Reader
-	sweep   *sweep
-	follows follows
-	grown   signal                     // of any chain
-	settle  atomic.Pointer[txn.Settle] // nil until the node has started
+	cfg            Config
+	meta           *metadata.Client
+	tasks          *tasks.Group
+	chains         *chains.Set
+	reader         *segment.Reader
+	sweep          *sweep
+	follows        follows
+	grown          signal // of any chain
+	transactionIDs atomic.Pointer[txn.OpenIDs]
+	settle         atomic.Pointer[txn.Settle] // nil until the node has started
 
 	summaries summaries
 

@@ -37,6 +37,9 @@ type stream struct {
 
 	counted fragment.LSN // the end of the last batch that the metrics include
 
+	unconfirmed bool // see putsOffConfirmation
+
+	waited    time.Duration         // for open transactions
 	promised  fragment.LSN          // before it, the stream waits for open transactions
 	held      bool                  // an open transaction has ended the stream
 	scout     *stream               // see findMarker
@@ -62,15 +65,20 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	if !r.KafkaBatches {
 		r.Memory = r.Memory.Holding() // see expander
 	}
-	start, tail, err := s.startOf(ctx, l, r)
-	if errs.Has[*api.BeyondTailError](err) && ctx.Err() == nil {
-		// The client may have seen this LSN at another node, and this node may lag.
-		if err = s.Reach(ctx, l, fragment.LSN(r.Value)); err == nil {
-			start, tail, err = s.startOf(ctx, l, r)
-		}
+	var start, tail fragment.LSN
+	var unconfirmed bool
+	var err error
+	if s.putsOffConfirmation(r) {
+		start, tail, unconfirmed, err = s.startUnconfirmed(ctx, l, r)
+	}
+	if err == nil && !unconfirmed {
+		start, tail, err = s.startOrReach(ctx, l, r)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if unconfirmed {
+		r.Level.Linearizable = false
 	}
 	m, err := s.meta.Log(l.id)
 	if err == nil {
@@ -88,6 +96,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		r.To = tail // this node may know entries that the writer has not acknowledged yet
 	}
 	st := &stream{s: s, l: l, r: r, next: start, left: r.Limit, redirects: redirects, askedTo: askedTo, promised: promised(r.Level, tail)}
+	st.unconfirmed = unconfirmed
 	st.markersDue = askedTo != 0 && !r.Uncommitted && l.hasLaterMarkers(tail)
 	if r.Limit == 0 {
 		st.left = 1<<64 - 1
@@ -105,6 +114,18 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		l.Release()
 	})
 	return inKnownCodecs(st, l.id, r), nil
+}
+
+// startOrReach is startOf for a client that may have seen its LSN at another node, while this node lags.
+func (s *Service) startOrReach(ctx context.Context, l *Log, r api.ReadRequest) (start, tail fragment.LSN, err error) {
+	start, tail, err = s.startOf(ctx, l, r)
+	if !errs.Has[*api.BeyondTailError](err) || ctx.Err() != nil {
+		return start, tail, err
+	}
+	if err := s.Reach(ctx, l, fragment.LSN(r.Value)); err != nil {
+		return 0, 0, err
+	}
+	return s.startOf(ctx, l, r)
 }
 
 // startOf returns the LSN at which a read starts, and the tail that the read sees.
@@ -223,6 +244,10 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 			return moved != nil
 		})
 		if err = cmp.Or(err, moved); err != nil {
+			return 0, 0, err
+		}
+	case st.unconfirmed && !s.meta.ReadOnly: // there, refresh takes its place
+		if err := st.confirm(ctx); err != nil {
 			return 0, 0, err
 		}
 	default: // it may have moved to another node

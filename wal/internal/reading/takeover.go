@@ -30,8 +30,12 @@ func (s *Service) AwaitsSeal(l *Log) (fragment.Epoch, bool) {
 
 // lacksJournalWriter reports whether a log is on a journal chain that no node writes.
 func (s *Service) lacksJournalWriter(st chains.Location) bool {
-	hasWriter := st.Mine != nil || s.chains.Elsewhere(st) != nil
-	return st.Chain != nil && st.Chain.Kind == fsm.KindJournal && !hasWriter
+	return s.lacksWriter(st) && st.Chain.Kind == fsm.KindJournal
+}
+
+// lacksWriter reports whether a log is on an unsealed chain that no node writes.
+func (s *Service) lacksWriter(st chains.Location) bool {
+	return st.Chain != nil && st.Mine == nil && s.chains.Elsewhere(st) == nil
 }
 
 // awaitTakeover returns when the tail of a loaded log includes what a former writer has left in journals.

@@ -28,6 +28,13 @@ type Calls struct {
 	Checker   txn.Checker
 	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have.
 	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error)
+	// ListCurrent is api.Service.List by metadata that the leader has confirmed. Without the leader it sets TailUnconfirmed
+	// on all logs, and fails for an empty page. final says that no writer is to be asked.
+	ListCurrent func(ctx context.Context, prefix, after string, limit int) (page []api.LogInfo, final bool, _ error)
+	// ListWritten is that of logservice.Reads.
+	ListWritten func(ctx context.Context, r logservice.Written) ([]api.LogInfo, error)
+	// SetTransactionIDs lets a read name the open transactions that end it.
+	SetTransactionIDs func(txn.OpenIDs)
 	// UploadChain serves prefixread.Uploader for a chain of this node.
 	UploadChain func(ctx context.Context, e fragment.Epoch) error
 	// CachedSlice is segment.Cache.Peek of the node's cache.
