@@ -113,15 +113,39 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	return newLog(c, name, id), nil
 }
 
-// Logs lists the logs whose names start with prefix, ordered by name. It ends after an error, such
-// as ErrUnavailable while the object store does not answer. A log that is created or deleted
-// during the listing may or may not appear.
+// Logs lists the logs whose names start with prefix, ordered by name, with all that was acknowledged
+// before the call. It ends after an error, such as ErrUnavailable while the object store does not
+// answer. If a writer node or the leader does not answer, the logs concerned have TailUnconfirmed,
+// and ErrUnavailable follows the last log. A log that is created or deleted during the listing may or
+// may not appear.
 func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
+	return func(yield func(LogInfo, error) bool) {
+		var unconfirmed error
+		for info, err := range c.listLogs(ctx, prefix, c.service.ListConfirmed) {
+			if !yield(info, err) || err != nil {
+				return
+			}
+			if unconfirmed == nil {
+				unconfirmed = logservice.CheckConfirmed(info)
+			}
+		}
+		if unconfirmed != nil {
+			yield(LogInfo{}, unconfirmed)
+		}
+	}
+}
+
+// KnownLogs is Logs with what the node knows, as AllowStale is for a read. It may lack new logs and entries.
+func (c *Client) KnownLogs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
+	return c.listLogs(ctx, prefix, c.service.List)
+}
+
+func (c *Client) listLogs(ctx context.Context, prefix string, list func(context.Context, string, string, int) ([]LogInfo, error)) iter.Seq2[LogInfo, error] {
 	return pages(func(after string) ([]LogInfo, error) {
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		return c.service.List(ctx, prefix, after, 0)
+		return list(ctx, prefix, after, 0)
 	}, func(info LogInfo) string { return info.Name })
 }
 
@@ -236,7 +260,7 @@ func (c *Client) openExisting(ctx context.Context, name string, config LogConfig
 		return nil, err
 	}
 	if config.Encrypt {
-		info, err := log.Info(ctx)
+		info, err := log.knownInfo(ctx)
 		if err != nil {
 			return nil, err
 		}

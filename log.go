@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -34,9 +35,18 @@ func (l *Log) Name() string { return l.name }
 // buckets apart, see CheckOrigin.
 func (l *Log) ID() LogID { return l.id }
 
-// Info describes the log as it is now. The log's size comes from the object store. Errors:
+// Info describes the log as it is now. If neither its writer nor a successor confirms the tail within
+// 2 s, it sets TailUnconfirmed, where Tail would fail. The log's size comes from the object store. Errors:
 // ErrDeleted; ErrUnavailable while the store does not answer.
 func (l *Log) Info(ctx context.Context) (LogInfo, error) {
+	if err := l.client.check(); err != nil {
+		return LogInfo{}, err
+	}
+	return logservice.Describe(ctx, l.client.service, l.id)
+}
+
+// knownInfo is Info for a caller that needs no current tail.
+func (l *Log) knownInfo(ctx context.Context) (LogInfo, error) {
 	if err := l.client.check(); err != nil {
 		return LogInfo{}, err
 	}
@@ -48,7 +58,7 @@ func (l *Log) Info(ctx context.Context) (LogInfo, error) {
 // it was opened with. Errors: ErrInvalid, *LevelError (a retention limit), ErrDeleted.
 func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 	for {
-		info, err := l.Info(ctx)
+		info, err := l.knownInfo(ctx)
 		if err != nil {
 			return err
 		}
@@ -61,8 +71,8 @@ func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 }
 
 // Tail returns the durable tail: the LSN after the last durable entry, or 1 for a log that never
-// had one. It accepts only the freshness options: AtLeast, Linearizable and MaxLag. Errors:
-// ErrInvalid (another option), ErrUnavailable (older than MaxLag), ErrDeleted.
+// had one. It accepts only the freshness options: AllowStale, AtLeast, Linearizable and MaxLag. Errors:
+// ErrInvalid (another option), ErrUnavailable (not confirmed, or older than MaxLag), ErrDeleted.
 func (l *Log) Tail(ctx context.Context, opts ...ReadOption) (LSN, error) {
 	return l.tail(ctx, false, opts)
 }
@@ -77,11 +87,11 @@ func (l *Log) tail(ctx context.Context, stable bool, opts []ReadOption) (LSN, er
 	if err := l.client.check(); err != nil {
 		return 0, err
 	}
-	o := makeOptions(opts)
-	level := o.Request.Level
-	if o != (readopts.Options{Request: api.ReadRequest{Level: level}}) {
-		return 0, fmt.Errorf("%w: Tail takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
+	o := makeReadOptions(opts)
+	if !onlyFreshness(o) {
+		return 0, fmt.Errorf("%w: Tail takes only AllowStale, AtLeast, Linearizable and MaxLag", ErrInvalid)
 	}
+	level := o.Request.Level
 	level.Stable = stable
 	return l.awaitTail(ctx, level)
 }
@@ -150,14 +160,14 @@ func (l *Log) ReleaseExclusive(ctx context.Context) error {
 }
 
 // Reader opens a reader at a position; Close it when done. Without Follow it
-// ends at the durable tail, or at an open transaction (see Strict). Errors: *TrimmedError,
-// *BeyondTailError, ErrInvalid (position or option), ErrUnavailable (older
-// than MaxLag), ErrDeleted.
+// ends after all entries that were acknowledged before the call (see AllowStale). Errors: *TrimmedError,
+// *BeyondTailError, *OpenTransactionError, ErrInvalid (position or option), ErrUnavailable (not
+// confirmed, or older than MaxLag), ErrDeleted.
 func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Reader, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	o := makeOptions(opts)
+	o := makeReadOptions(opts)
 	catchUp, err := newCatchUp(ctx, l, o)
 	if err != nil {
 		return nil, err
@@ -301,15 +311,14 @@ func (s *logReads) noteValueError(lsn LSN, err error) {
 // it, or it belongs to a transaction's marker, to an aborted transaction, or to a chunk of a large value.
 var ErrNoEntry = errors.New("no entry")
 
-// Get returns the entry at an LSN, in its own memory. It accepts only the freshness options: AtLeast, Linearizable
-// and MaxLag. Errors: *TrimmedError; *BeyondTailError (the log has not reached the LSN); ErrNoEntry;
-// *OpenTransactionError (AtLeast(lsn) waits for the transaction instead); *DataLossError; *LargeValueError
+// Get returns the entry at an LSN, in its own memory. It accepts only the options
+// of Tail. Errors: *TrimmedError; *BeyondTailError (the log has not reached the LSN); ErrNoEntry;
+// *OpenTransactionError; *DataLossError; *LargeValueError
 // (OpenValue reads those too); ErrInvalid (LSN 0, or another option); ErrUnavailable; ErrDeleted.
 func (l *Log) Get(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, error) {
 	o := makeOptions(opts)
-	level := o.Request.Level
-	if o != (readopts.Options{Request: api.ReadRequest{Level: level}}) {
-		return Entry{}, fmt.Errorf("%w: Get takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
+	if !onlyFreshness(o) {
+		return Entry{}, fmt.Errorf("%w: Get takes only AllowStale, AtLeast, Linearizable and MaxLag", ErrInvalid)
 	}
 	return l.getEntry(ctx, lsn, o)
 }
@@ -321,7 +330,7 @@ func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.Options) (En
 		return e, err
 	}
 	// The LSN is at this node's tail, but the node may lag. A read beyond its tail makes it catch up.
-	r, err := l.Reader(ctx, From(lsn+1), To(lsn+1))
+	r, err := l.Reader(ctx, From(lsn+1), To(lsn+1), AllowStale())
 	if err == nil {
 		err = r.Close()
 	}

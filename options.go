@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
@@ -145,6 +146,21 @@ func Follow() ReadOption { return func(o *readopts.Options) { o.Request.Follow =
 // read your own writes. 0 means not to wait.
 func AtLeast(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.Level.AtLeast = lsn } }
 
+// AllowStale accepts what the node knows, which may lack acknowledged entries. The read needs no
+// confirmation, and ends with a warning before an open transaction.
+//
+// Without it, a read or a tail has every entry that was acknowledged before the call, or fails. That
+// default is Linearizable with three differences. A read that ends below the tail that the node knows
+// needs no confirmation. A read fails with an *OpenTransactionError after it has waited 20 s for open
+// transactions. And a read-only instance may lack the entries of the last second. Follow, AtLeast and
+// MaxLag replace the default.
+func AllowStale() ReadOption {
+	return func(o *readopts.Options) {
+		o.AllowStale = true
+		o.Request.Level.Linearizable = false
+	}
+}
+
 // Linearizable makes a read see every entry that was acknowledged to any client before the call,
 // and a later linearizable call never sees less. The log's writer must confirm the tail. If it is
 // unreachable and not replaced within some seconds, the call fails with ErrUnavailable. Without
@@ -152,13 +168,30 @@ func AtLeast(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.
 // then, it waits for them, and its Position moves past their markers, unless a later entry comes
 // first.
 func Linearizable() ReadOption {
-	return func(o *readopts.Options) { o.Request.Level.Linearizable = true }
+	return func(o *readopts.Options) {
+		o.AllowStale = false
+		o.Request.Level.Linearizable = true
+	}
 }
 
 // MaxLag refuses answers that may be older than d, with ErrUnavailable. 0
 // means any age.
 func MaxLag(d time.Duration) ReadOption {
 	return func(o *readopts.Options) { o.Request.Level.MaxLag = d }
+}
+
+// makeReadOptions adds the default level. A follower gets every entry in the end, and so needs none.
+func makeReadOptions(opts []ReadOption) readopts.Options {
+	o := makeOptions(opts)
+	if !o.AllowStale && !o.Request.Follow {
+		o.Request.Level = readopts.OrDefault(o.Request.Level)
+	}
+	return o
+}
+
+// onlyFreshness reports whether the options say nothing but how fresh the answer must be.
+func onlyFreshness(o readopts.Options) bool {
+	return o == readopts.Options{Request: api.ReadRequest{Level: o.Request.Level}, AllowStale: o.AllowStale}
 }
 
 func makeOptions[O any, F ~func(*O)](opts []F) O {

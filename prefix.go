@@ -16,6 +16,8 @@ const (
 type PrefixOptions struct {
 	From   string // PrefixEarliest, PrefixTail, or a position of an earlier read of the same prefix; empty: PrefixEarliest
 	Follow bool   // wait for new entries and new logs after the page that has CaughtUp
+	// AllowStale ends a read without Follow before the open transactions. Otherwise it waits for them, as Log.Reader does.
+	AllowStale bool
 	// AllowIncomplete goes on where a read would fail with a *MissedDeletionsError: see PrefixPage.MissedDeletions.
 	AllowIncomplete bool
 }
@@ -35,7 +37,7 @@ type PrefixPage struct {
 	// number of logs.
 	Position string
 	// CaughtUp is set in one page of a reader. The reader has then returned all entries that were acknowledged when it
-	// was opened, except for those from the start of a transaction that is still open.
+	// was opened. With Follow or AllowStale, it lacks those from the start of a transaction that is still open.
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
 	// A table that was built from such a log may keep deleted keys, and must be built anew. It needs AllowIncomplete.
@@ -79,7 +81,7 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	stream, err := c.service.ReadPrefix(ctx, prefixread.Request{Prefix: prefix, From: o.From, Follow: o.Follow, AllowIncomplete: o.AllowIncomplete})
+	stream, err := c.service.ReadPrefix(ctx, prefixread.Request{Prefix: prefix, From: o.From, Follow: o.Follow, AllowStale: o.AllowStale, AllowIncomplete: o.AllowIncomplete})
 	if err != nil {
 		return nil, c.explain(err)
 	}

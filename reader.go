@@ -415,10 +415,10 @@ func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
 func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }
 
 // OnCaughtUp calls f once, when the reader has returned all entries that the log had when the reader was opened.
-// With Follow, this lets a replica replay a log, start serving, and keep following in one loop. With Linearizable,
-// those entries include all that were acknowledged before. The reader then waits for transactions that were open,
-// and moves past their markers. Otherwise it has caught up at the first open transaction, unless AtLeast asks for
-// more.
+// With Follow, this lets a replica replay a log, start serving, and keep following in one loop. Those entries
+// include all that were acknowledged before, so the reader waits for transactions that were open. With Linearizable,
+// it also moves past their markers. With AllowStale, MaxLag or AtLeast, it has caught up at the first open
+// transaction, unless AtLeast asks for more.
 //
 // Next and NextBatch call f before they return or wait for a further entry, so the caller has processed the earlier
 // ones. f gets the reader's Position. It is also called if there is nothing to return, as in an empty log, but not
@@ -442,6 +442,15 @@ func newCatchUp(ctx context.Context, l *Log, o readopts.Options) (catchUp, error
 	}
 	c := catchUp{notify: *o.OnCaughtUp}
 	level := o.Request.Level
+	if !o.AllowStale {
+		level = readopts.OrDefault(level) // also for a follower
+	}
+	if level.ByDefault {
+		tail, err := l.awaitTail(ctx, level)
+		c.tail = tail
+		c.afterMarkers = tail
+		return c, err
+	}
 	c.tail = level.AtLeast + 1
 	if level.Linearizable {
 		var err error

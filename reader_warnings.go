@@ -11,20 +11,28 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// OpenTransactionError says that a read has ended before the log's tail, because a transaction is
-// still open there. Later entries may be acknowledged already. A read with Linearizable or Follow
-// waits instead. With AllowIncomplete it is a warning.
-type OpenTransactionError struct {
-	LSN LSN // where the read has ended
-}
-
-func (e *OpenTransactionError) Error() string {
-	return fmt.Sprintf("the read ends at LSN %d, before an open transaction; a read that is linearizable or follows gets the later entries", e.LSN)
-}
+// OpenTransactionError says that a read has stopped before the log's tail, because a transaction is
+// still open there. Later entries may be acknowledged already. By default, it comes after a wait of
+// 20 s. With AllowStale or AtLeast it comes at once, as a warning unless the read has Strict.
+//
+// Its definition:
+//
+//	type OpenTransactionError struct {
+//		LSN LSN // where the read has stopped
+//
+//		// These are set only if the read has waited for the transaction.
+//		Log   string // the log's name
+//		LogID LogID
+//		// Transactions has the ids of the transactions, separated by commas, as far as the caller may see them.
+//		Transactions string
+//	}
+//
+//	func (e *OpenTransactionError) Error() string
+type OpenTransactionError = readopts.OpenTransactionError
 
 // UnconfirmedTailError says that a read has ended at the last uploaded entry of a journal log, because the log's
-// writer did not answer. Later entries may be acknowledged already. A read with Linearizable or MaxLag
-// fails instead, and one with Follow waits. With AllowIncomplete it is a warning.
+// writer did not answer. Later entries may be acknowledged already. Only a read with AllowStale or
+// AtLeast gets it, as a warning unless it has Strict. Any other fails with ErrUnavailable, or waits if it follows.
 type UnconfirmedTailError struct {
 	LSN LSN // where the read has ended
 }
@@ -49,12 +57,14 @@ func (e *UnconfirmedTailError) Error() string {
 type MissedDeletionsError = readopts.MissedDeletionsError
 
 // Strict ends a read with an *OpenTransactionError, an *UnconfirmedTailError, a *MissedDeletionsError or a
-// *ReplacedValuesError if it lacks entries. The reader's position stays before those. It is the default.
+// *ReplacedValuesError if it lacks entries. The reader's position stays before those. It is the default,
+// except that AllowStale and AtLeast accept the first two.
 func Strict() ReadOption {
 	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = true, false }
 }
 
 // AllowIncomplete turns the errors of Strict into warnings. It is for a reader that builds no state from the log.
+// It does not shorten the wait for open transactions, or accept its failure: AllowStale does.
 func AllowIncomplete() ReadOption {
 	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = false, true }
 }
@@ -162,7 +172,9 @@ func (w *warner) end(at LSN, atTransaction, tailUnconfirmed bool) error {
 // warn passes a warning on, or returns it if the read is strict.
 func (w *warner) warn(kind warningKind, warning error) error {
 	wrongState := w.options.Restore != nil && kind == replacedValues
-	if !w.options.AllowIncomplete || wrongState {
+	endsEarly := kind == openTransaction || kind == unconfirmedTail
+	accepted := w.options.AllowIncomplete || endsEarly && w.options.AcceptsEarlyEnd()
+	if !accepted || wrongState {
 		return warning
 	}
 	if f := w.options.OnWarning; f != nil && *f != nil {

@@ -92,7 +92,7 @@ func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
 	paused := make(map[LogID]string)
 	var listed uint64
-	for info, err := range c.Logs(ctx, "") {
+	for info, err := range c.KnownLogs(ctx, "") {
 		if err != nil {
 			return nil, err
 		}

@@ -61,7 +61,7 @@ func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 }
 
 func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
-	o := readopts.Options{LargeValues: true}
+	o := readopts.Options{LargeValues: true, AllowStale: true} // getEntry catches up if the node lacks the LSN
 	e, err := l.getEntry(ctx, lsn, o)
 	if errs.Has[*OpenTransactionError](err) {
 		o.Request.Level.AtLeast = lsn // waits for the transaction
@@ -260,7 +260,7 @@ func openCountingValues(ctx context.Context, l *Log, p Position, o readopts.Opti
 
 // scanLast is a largevalue.Scan. It passes over losses, which the read that follows reports.
 func (l *Log) scanLast(ctx context.Context, n uint64, level api.Level, visit func(LSN, []Header)) error {
-	r, err := l.storedReader(ctx, Last(n), Limit(n), func(o *readopts.Options) { o.Request.Level = level })
+	r, err := l.storedReader(ctx, Last(n), Limit(n), AllowStale(), func(o *readopts.Options) { o.Request.Level = level })
 	if err != nil {
 		return err
 	}

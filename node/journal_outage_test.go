@@ -111,14 +111,14 @@ func TestSecuredNodeBridgesOutageOfMainBucket(t *testing.T) {
 	}
 }
 
-func TestOnlyPlainReadsGoOnWithoutMainBucket(t *testing.T) {
+func TestOnlyStaleReadsGoOnWithoutMainBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.in.put(t, "fast", "1")
 		log := openLog(t, s.in.Client(), "fast")
 		defer s.in.pause()()
-		require.NoError(t, errOf(log.Tail(t.Context())))
-		_, err := log.Tail(t.Context(), wpd.Linearizable())
+		require.NoError(t, errOf(log.Tail(t.Context(), wpd.AllowStale())))
+		_, err := log.Tail(t.Context())
 		require.ErrorIs(t, err, wpd.ErrUnavailable)
 		require.ErrorContains(t, err, "main bucket")
 	})

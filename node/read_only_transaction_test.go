@@ -35,12 +35,12 @@ func TestReadOnlyAtAnInterruptedAtomicAppend(t *testing.T) {
 		require.NoError(t, err)
 		caughtUp := make(chan wpd.LSN, 1)
 		notify := wpd.OnCaughtUp(func(next wpd.LSN) { caughtUp <- next })
-		followLog(t, reader.Client(), "a", notify).expect(t, "committed")
+		followLog(t, reader.Client(), "a", notify, wpd.AllowStale()).expect(t, "committed")
 		select {
 		case next := <-caughtUp:
 			require.EqualValues(t, 3, next)
 		case <-ctx.Done():
-			require.FailNow(t, "a plain follower has not caught up")
+			require.FailNow(t, "a follower with AllowStale has not caught up")
 		}
 
 		var r *wpd.Reader
@@ -53,9 +53,14 @@ func TestReadOnlyAtAnInterruptedAtomicAppend(t *testing.T) {
 			require.ErrorContains(t, err, "open transaction at LSN 3")
 		}
 		require.Empty(t, caughtUp)
+		byDefault, err := replica.Reader(ctx, wpd.From(3))
+		require.NoError(t, err)
+		defer byDefault.Close()
+		_, err = byDefault.Next(t.Context())
+		require.Equal(t, &wpd.OpenTransactionError{LSN: 3, Log: "a", LogID: replica.ID()}, err)
 
 		require.Equal(t, []string{"committed"}, b.writer().get(t, "a"))
-		_, err = r.Next(ctx)
+		_, err = r.Next(t.Context())
 		require.Equal(t, io.EOF, err, "the call can be repeated")
 		require.EqualValues(t, 5, r.Position())
 	})

@@ -23,7 +23,7 @@ func TestJournalPlainReadFailsWithoutTheSeal(t *testing.T) {
 		for _, log := range []*wpd.Log{x.at(1), x.at(2), x.log} {
 			var last wpd.LSN
 			var failure error
-			for e, err := range log.Read(x.soon(), wpd.Earliest) {
+			for e, err := range log.Read(x.soon(), wpd.Earliest, wpd.AllowStale()) {
 				last = max(last, e.LSN)
 				failure = err
 			}

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"errors"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -31,8 +32,9 @@ func (x *journaled) assertUnconfirmed(node int, want bool) {
 	info, err := x.at(node).Info(x.soon())
 	assert.NoError(x, err)
 	marks := []bool{info.TailUnconfirmed}
-	for info, err := range x.Node(node).Client().Logs(x.soon(), "") {
-		assert.NoError(x, err)
+	rows, err := x.listed(node)
+	assert.Equal(x, want, errors.Is(err, wpd.ErrUnavailable), "at node %d: %v", node, err)
+	for _, info := range rows {
 		marks = append(marks, info.TailUnconfirmed)
 	}
 	assert.Equal(x, []bool{want, want}, marks, "at node %d", node)
@@ -53,10 +55,12 @@ func TestJournalWarnsWithoutWriter(t *testing.T) {
 
 				short := &wpd.UnconfirmedTailError{LSN: 3}
 				for _, from := range []wpd.Position{wpd.Earliest, wpd.Last(1), wpd.Tail} {
-					require.Equal(x, short, x.strictEnd(log, from))
+					require.Equal(x, short, x.strictEnd(log, from, wpd.AllowStale()))
+					require.ErrorIs(x, x.strictEnd(log, from), wpd.ErrUnavailable)
 				}
 				for _, beyond := range []wpd.ReadOption{wpd.To(4), wpd.Limit(3), wpd.Until(time.Now()), wpd.CountOnly()} {
-					require.Equal(x, short, x.strictEnd(log, wpd.Earliest, beyond))
+					require.Equal(x, short, x.strictEnd(log, wpd.Earliest, beyond, wpd.AllowStale()))
+					require.ErrorIs(x, x.strictEnd(log, wpd.Earliest, beyond), wpd.ErrUnavailable)
 				}
 				for _, within := range []wpd.ReadOption{wpd.To(3), wpd.Limit(2), wpd.Until(afterFirst)} {
 					require.NoError(x, x.strictEnd(log, wpd.Earliest, within))
@@ -112,8 +116,8 @@ func TestJournalListingOutlastsTakeover(t *testing.T) {
 				slowIndex.Release()
 				listing.Wait()
 				require.Len(x, page, 2)
-				require.EqualValues(x, 1, page[0].Tail)
-				require.True(x, page[0].TailUnconfirmed)
+				require.EqualValues(x, 4, page[0].Tail)
+				require.False(x, page[0].TailUnconfirmed)
 			})
 		})
 	}

@@ -122,7 +122,7 @@ func TestNoNodeRefusesIfAllDisksHang(t *testing.T) {
 		hung.Wait()
 		for range 20 {
 			time.Sleep(leaseTTL / 6)
-			_, err := x.log.Tail(x.soon())
+			_, err := x.log.Tail(x.soon(), wpd.AllowStale())
 			require.NoError(x, err)
 		}
 	})

@@ -46,11 +46,11 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "a", Value: []byte("aborted")}).FirstErr()))
 	w.OK(multi("two")...)
 	files := t.TempDir()
-	for _, args := range [][]string{{"read", "a", "--strict=false"}, {"read", "a", "--cursor", "once", "--strict=false"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
+	for _, args := range [][]string{{"read", "a", "--linearizable=false"}, {"read", "a", "--cursor", "once", "--linearizable=false"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
 		require.Contains(t, w.Said(args...), "LSN 3, before an open transaction")
 	}
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"topic", "read", "a"}} {
-		code, _, said := w.Run(args...)
+		code, _, said := w.Run(append(args, "--linearizable=false", "--strict")...)
 		require.Equal(t, exit.Conflict, code, said)
 	}
 	require.Regexp(t, `\nx +Ongoing .*\n$`, w.OK("transaction", "list", "--log", "a"))

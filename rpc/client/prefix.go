@@ -143,7 +143,7 @@ func (st *prefixStream) openAt(ctx context.Context, n *node) error {
 // begin sends the request, and returns the position at which the call starts.
 func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, string, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, prefixread.MetadataValueHeaders, "1")
-	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, Strict: new(!st.r.AllowIncomplete)}
+	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, AllowStale: st.r.AllowStale, Strict: new(!st.r.AllowIncomplete)}
 	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
 		return nil, "", err

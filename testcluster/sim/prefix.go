@@ -186,7 +186,7 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	}
 	c.inBucket = c.audit.knownEnds(c.prefix, c.mayWrite)
 	c.previous = make(map[wpd.LogID]wpd.LSN)
-	stream, err := logservice.Of(c.client).ReadPrefix(ctx, prefixread.Request{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true})
+	stream, err := logservice.Of(c.client).ReadPrefix(ctx, prefixread.Request{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
 	if err != nil {
 		return err
 	}

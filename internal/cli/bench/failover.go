@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -243,7 +244,7 @@ func (b *failoverBenchmark) arrange(ctx context.Context, c *devcluster.Cluster, 
 		if err != nil {
 			return 0, err
 		}
-		info, err := log.Info(ctx)
+		info, err := logservice.KnownInfo(ctx, log)
 		if err != nil {
 			return 0, err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // scaleBenchmark appends to a cluster and to a single node in turns.
@@ -152,7 +153,7 @@ func (s *scaleSide) end(ctx context.Context) error {
 func writersOf(ctx context.Context, logs []*wpd.Log) (int, error) {
 	nodes := map[string]bool{}
 	for _, l := range logs {
-		info, err := l.Info(ctx)
+		info, err := logservice.KnownInfo(ctx, l)
 		if err != nil {
 			return 0, err
 		}

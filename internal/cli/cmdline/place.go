@@ -101,3 +101,6 @@ func (p Place) Position() wpd.Position {
 	}
 	return wpd.Earliest
 }
+
+// LinearizableUsage is the help of --linearizable for a command that shows tails.
+const LinearizableUsage = "fail, after the output, if a tail is not confirmed; --linearizable=false accepts what the node knows"

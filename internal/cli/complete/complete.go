@@ -61,7 +61,7 @@ func Trash(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.Sh
 // logNames asks a server for names that start with prefix.
 func logNames(cmd *cobra.Command, prefix string) []string {
 	return askServer(cmd, func(ctx context.Context, c *wpd.Client) (names []string) {
-		for info, err := range c.Logs(ctx, prefix) {
+		for info, err := range c.KnownLogs(ctx, prefix) {
 			if err != nil || len(names) == completeMax {
 				break
 			}

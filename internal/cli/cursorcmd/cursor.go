@@ -113,7 +113,7 @@ func listCursors(ctx context.Context, c *wpd.Client, logs []string) (all []curso
 		all, err = cursorsOf(ctx, c, logs[0])
 		return all, nil, err
 	}
-	for info, err := range c.Logs(ctx, "") {
+	for info, err := range c.KnownLogs(ctx, "") {
 		if err != nil {
 			return nil, nil, err
 		}

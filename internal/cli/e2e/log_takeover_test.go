@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,13 +68,15 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		c.Await("the sealer's first create", func() bool { return held[0].Hits()+held[1].Hits() > 0 })
 
 		code, stdout, stderr := cli.Run("log", "show", "journal", "-o", "json")
-		require.Zero(t, code, stderr)
+		require.Equal(t, exit.Unavailable, code, stderr)
 		require.Contains(t, stdout, `"first_lsn":1,"tail_lsn":1,`, "the node's tail is stale")
 		require.Contains(t, stderr, "log journal may have acknowledged entries beyond the tail shown")
 
-		code, _, stderr = cli.Run("log", "list")
-		require.Zero(t, code, stderr)
-		require.Contains(t, stderr, "no writer confirms it: journal, unread;")
+		code, stdout, stderr = cli.Run("log", "list")
+		require.Equal(t, exit.Unavailable, code, stderr)
+		require.Regexp(t, `journal +\d+ +1 +1\+ `, stdout)
+		require.Regexp(t, `plain +\d+ +1 +101 `, stdout)
+		require.Contains(t, stderr, "log journal may have acknowledged entries beyond the tail shown")
 
 		code, stdout, stderr = cli.Run("cursor", "list")
 		require.Equal(t, exit.Unknown, code, stderr)
@@ -127,25 +130,29 @@ func TestCommandsWithoutJournalWriter(t *testing.T) {
 		require.NoError(t, errorOf(w.Append(ctx, []byte("journaled"))))
 		require.NoError(t, w.Close())
 
-		commands := []string{"read a --strict=false", "read a --count --strict=false", "topic read a --strict=false", "log list", "log list -o json", "log show a", "topic show a"}
-		stderrOf := func(command string) string {
-			code, _, stderr := cli.Run(strings.Fields(command)...)
-			require.Zero(t, code, "%s: %s", command, stderr)
-			return stderr
-		}
-		for _, command := range commands {
-			require.NotContains(t, stderrOf(command), "warning", command)
+		reads := []string{"read a", "read a --count", "read a --from -1", "topic read a"}
+		shows := []string{"log list", "log list -o json", "log show a", "topic show a"}
+		for _, command := range slices.Concat(reads, shows) {
+			require.NotContains(t, cli.Said(strings.Fields(command)...), "warning", command)
 		}
 		require.Contains(t, cli.OK("topic", "read", "a"), "journaled")
+		require.Contains(t, cli.OK("log", "list", "-o", "json"), `"tail_lsn":3`)
 
 		c.Kill(0, 2)
-		require.NotContains(t, cli.OK("read", "a", "--strict=false"), "journaled")
-		for _, command := range commands {
-			require.Regexp(t, "warning: .* acknowledged", stderrOf(command), command)
+		for _, command := range slices.Concat(reads, shows) {
+			args := strings.Fields(command)
+			code, stdout, stderr := cli.Run(args...)
+			require.Equal(t, exit.Unavailable, code, "%s: %s", command, stderr)
+			require.Contains(t, stderr, "--linearizable=false", command)
+			require.Equal(t, slices.Contains(shows, command), stdout != "", "%s: %s", command, stdout)
+			require.NotContains(t, cli.OK(append(args, "--linearizable=false")...), "journaled", command)
 		}
-		require.Contains(t, cli.OK("log", "list", "-o", "json"), `"tail_unconfirmed":true`)
-		cli.Fails(exit.Conflict, "read", "a")
-		cli.Fails(exit.Conflict, "topic", "read", "a")
+		for _, command := range reads {
+			args := append(strings.Fields(command), "--linearizable=false")
+			require.Regexp(t, "warning: .* acknowledged", cli.Said(args...), command)
+			cli.Fails(exit.Conflict, append(args, "--strict")...)
+		}
+		require.Equal(t, "uploaded\n", cli.OK("read", "a", "--to", "2"))
 	})
 }
 

@@ -94,7 +94,7 @@ func TestReadDoesNotEndBeforeLostJournals(t *testing.T) {
 					"topic read t":                "",
 					"topic read t --to 3":         "",
 				} {
-					code, stdout, stderr := w.Run(strings.Fields(command)...)
+					code, stdout, stderr := w.Run(strings.Fields(command + " --linearizable=false")...)
 					wantCode := exit.Unavailable
 					if want != "" {
 						wantCode = exit.Unknown // done in part
@@ -103,15 +103,17 @@ func TestReadDoesNotEndBeforeLostJournals(t *testing.T) {
 					assert.Equal(t, want, stdout, command)
 					assert.Regexp(t, advice, stderr, command)
 				}
+				require.Regexp(t, advice, w.Fails(exit.Unavailable, "read", "a"))
 				require.Equal(t, "1\n2\n", w.OK("read", "a", "--to", "3"))
 				require.Equal(t, "1\n2\n", w.OK("read", "a", "--limit", "2"))
 				require.Equal(t, "1\n2\n", w.OK("topic", "read", "t", "--to", "2"))
 				w.RequireNumbers("b", 3)
-				w.OK("log", "show", "a")
-				w.OK("log", "list")
-				shown, _, warning := w.Run("topic", "show", "t")
-				require.Zero(t, shown, warning)
-				require.Contains(t, warning, "may have acknowledged entries beyond the end shown")
+				for _, command := range []string{"log show a", "log list", "topic show t"} {
+					code, stdout, stderr := w.Run(strings.Fields(command)...)
+					require.Equal(t, exit.Unavailable, code, stderr)
+					require.NotEmpty(t, stdout, command)
+					require.Contains(t, stderr, "may have acknowledged entries beyond the tail shown")
+				}
 
 				for _, client := range []*wpd.Client{w.Client(), w.Node.Client()} {
 					log, err := client.Log(t.Context(), "a")

@@ -73,6 +73,7 @@ var otherRows = []string{
 	"--follow --limit 3",
 	"--follow --where json.m==1 --count --timeout 5s",
 	"--linearizable",
+	"--linearizable=false",
 	"--max-lag 1s",
 	"--cursor limited --limit 1",
 	"--cursor limited --where json.m==1",

@@ -65,8 +65,8 @@ func TestTopicTail(t *testing.T) {
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("aborted")).FirstErr())
 	w.AppendLines("0", "c")
-	require.Equal(t, "a\nb\n", w.OK(clitest.TopicReadArgs("--strict=false")...))
-	require.Contains(t, w.Said(clitest.TopicReadArgs("--strict=false")...), "open transaction holds back the read of partition 0 at offset 2 of 4")
+	require.Equal(t, "a\nb\n", w.OK(clitest.TopicReadArgs("--linearizable=false")...))
+	require.Contains(t, w.Said(clitest.TopicReadArgs("--linearizable=false")...), "open transaction holds back the read of partition 0 at offset 2 of 4")
 
 	waiting := w.Go(clitest.TopicReadArgs("--linearizable")...)
 	require.Eventually(t, func() bool { return strings.Contains(waiting.Said(), "open transaction") }, time.Minute, 10*time.Millisecond)

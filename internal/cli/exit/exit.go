@@ -180,7 +180,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.FencedError], Conflict, "a newer writer has the log; open the writer again to take over"},
 	{errs.Has[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
 	{errs.Has[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
-	{errs.Has[*wpd.OpenTransactionError], Conflict, "--linearizable waits for the transaction; wpd transaction list --open shows it"},
+	{errs.Has[*wpd.OpenTransactionError], Conflict, "wpd transaction list --open shows the transaction; --linearizable waits without a limit"},
 	{errs.Has[*wpd.UnconfirmedTailError], Conflict, "wpd status says why; --follow waits for the entries"},
 	{errs.Has[*wpd.MissedDeletionsError], Conflict, "--from earliest reads the whole table; --strict=false goes on"},
 	{errs.Has[*wpd.StaleError], Conflict, "try again"},

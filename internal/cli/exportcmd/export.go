@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -195,7 +196,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	if strings.HasSuffix(name, fsm.PartitionName("", 0)) { // the log may have the topic's plain name
-		info, err := log.Info(ctx)
+		info, err := logservice.KnownInfo(ctx, log)
 		if err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ func isPaused(info wpd.LogInfo) bool {
 
 // logsNamed describes one log, or all partitions of a topic.
 func logsNamed(ctx context.Context, c *wpd.Client, name string) (logs []wpd.LogInfo, _ error) {
-	for info, err := range c.Logs(ctx, name) {
+	for info, err := range c.KnownLogs(ctx, name) {
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func warnOfUnfinishedImports(ctx context.Context, cmd *cobra.Command, c *wpd.Cli
 		return
 	}
 	named := make(map[string]bool)
-	for info, err := range c.Logs(ctx, "") {
+	for info, err := range c.KnownLogs(ctx, "") {
 		if err != nil {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot tell whether retention stays paused for an unfinished restore:", err)
 			return

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -73,7 +74,7 @@ func tellExisting(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name s
 	if err != nil {
 		return err
 	}
-	info, err := log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, log)
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func trimLog(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.
 		return err
 	}
 	defer preview.SayUndo()
-	after, err := log.Info(ctx)
+	after, err := logservice.KnownInfo(ctx, log)
 	if err != nil {
 		return fmt.Errorf("log %s is trimmed, but where it begins now is unknown: %w", info.Name, err)
 	}
@@ -143,14 +143,13 @@ func trimLimit(info wpd.LogInfo) *wpd.HeldError {
 	return logconfig.LowestHold(info)
 }
 
-// currentInfo is Log.Info with a tail that covers every acknowledged entry. Info alone gives the
-// tail that one node knows, which lags while a log is taken over. So this waits for the take-over.
+// currentInfo is Log.Info, but waits for a takeover, and fails where that would set TailUnconfirmed.
 func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
 	tail, err := log.Tail(ctx, wpd.Linearizable())
 	if err != nil {
 		return wpd.LogInfo{}, err
 	}
-	info, err := log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, log)
 	info.Tail = max(info.Tail, tail)
 	info.TailUnconfirmed = false
 	return info, err

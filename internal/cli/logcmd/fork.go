@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func newLogForkCommand() *cobra.Command {
@@ -62,7 +63,7 @@ where flags say otherwise. -o json prints the new log.`,
 			if o.At, err = at.LSNIn(ctx, source); err != nil {
 				return err
 			}
-			info, infoErr := source.Info(ctx)
+			info, infoErr := logservice.KnownInfo(ctx, source)
 			if flags.Given(cmd) {
 				if infoErr != nil {
 					return infoErr
@@ -103,7 +104,7 @@ where flags say otherwise. -o json prints the new log.`,
 
 // noteMovedForkPoint says if a fork begins after the markers that its snapshot needs, and not where it was asked to.
 func noteMovedForkPoint(ctx context.Context, cmd *cobra.Command, fork *wpd.Log, asked wpd.LSN) {
-	switch info, err := fork.Info(ctx); {
+	switch info, err := logservice.KnownInfo(ctx, fork); {
 	case err != nil:
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot tell where the fork begins:", err)
 	case info.Fork.At != asked:
@@ -154,7 +155,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	case log.ID() == f.SourceID:
 		return sourceExists
 	}
-	successor, err := log.Info(ctx)
+	successor, err := logservice.KnownInfo(ctx, log)
 	if err == nil && successor.Fork.SourceID == f.SourceID {
 		return sourceRestored
 	}

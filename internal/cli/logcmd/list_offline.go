@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -73,7 +72,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 				incomplete = append(incomplete, cmp.Or(l.Name, l.Ref()))
 			}
 			if !output.WantsObjects(cmd) {
-				rows = append(rows, offlineLogRow(info, len(lost) > 0 || l.MayBeIncomplete))
+				rows = append(rows, logRow(info, "-", len(lost) > 0 || l.MayBeIncomplete))
 				uncleaned = uncleaned || hasUncleaned(info)
 				continue
 			}
@@ -94,16 +93,6 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 }
 
 // offlineLogRow marks the tail and the number of entries with + if they are only lower bounds.
-func offlineLogRow(info wpd.LogInfo, endUnknown bool) []string {
-	const tail, entries = 3, 4
-	row := logRow(info, "-")
-	if endUnknown {
-		row[tail] += "+"
-		row[entries] += "+"
-	}
-	return row
-}
-
 // reportLost returns an error if lost objects hide the end of a listed log, and otherwise warns of them.
 func reportLost(cmd *cobra.Command, objects, unknownEnds []string) error {
 	if len(unknownEnds) > 0 {

@@ -53,7 +53,7 @@ rest. This command does neither, so it asks. Without a terminal it then requires
 
 // confirmMirrored asks before a mirror's copy is promoted without a look at its source.
 func confirmMirrored(ctx context.Context, cmd *cobra.Command, log *wpd.Log, topic string) error {
-	info, err := log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, log)
 	if err != nil || !info.Importing || !importing.IsMirrored(info.ImportSource) {
 		return err
 	}

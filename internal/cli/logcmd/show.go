@@ -3,8 +3,10 @@ package logcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strconv"
 	"time"
@@ -20,11 +22,12 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func newLogListCommand() *cobra.Command {
+	var linearizable bool
 	cmd := &cobra.Command{
 		Use:     "list [PREFIX]",
 		Aliases: []string{"ls"},
@@ -32,6 +35,7 @@ func newLogListCommand() *cobra.Command {
 		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
 each log is one line, with the same fields as wpd log show. ENTRIES includes transaction
 markers, aborted entries, chunks of large values and the LSNs that an import has skipped.
+A tail that its writer node does not confirm is marked with +, and the command then fails.
 
 With --bucket and without --data-dir, the command reads the bucket directly and needs no
 node. It knows deletions, trims and settings as of the bucket's newest checkpoint, which
@@ -50,9 +54,15 @@ of a log, its tail is marked with +. The command then names the objects, and exi
 			if bucket := connect.OfflineURL(cmd); bucket != "" {
 				return listLogsOffline(cmd, bucket, prefix)
 			}
-			return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return listLogs(ctx, cmd, c, prefix) })
+			return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
+				if !linearizable {
+					return listLogs(cmd, c.KnownLogs(ctx, prefix))
+				}
+				return listLogs(cmd, c.Logs(ctx, prefix))
+			})
 		},
 	}
+	cmd.Flags().BoolVar(&linearizable, "linearizable", true, cmdline.LinearizableUsage)
 	connect.AddFlags(cmd)
 	connect.AddBucketAtFlag(cmd)
 	return cmd
@@ -61,18 +71,17 @@ of a log, its tail is marked with +. The command then names the objects, and exi
 // rowsAtOnce is how many rows of a listing are kept before they are printed.
 const rowsAtOnce = 10_000
 
-func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string) error {
+// listLogs also prints the rows that have come before an error.
+func listLogs(cmd *cobra.Command, logs iter.Seq2[wpd.LogInfo, error]) error {
 	table := newLogTable(cmd)
 	var rows [][]string
 	uncleaned := false
-	var unconfirmed []string
-	defer func() { warnOfUnconfirmedTails(cmd, unconfirmed) }()
-	for info, err := range c.Logs(ctx, prefix) {
+	for info, err := range logs {
+		if err != nil && len(rows) > 0 {
+			return errors.Join(err, printLogRows(cmd, table, rows, uncleaned))
+		}
 		if err != nil {
 			return err
-		}
-		if info.TailUnconfirmed {
-			unconfirmed = append(unconfirmed, info.Name)
 		}
 		if output.WantsObjects(cmd) {
 			if err := output.Object(cmd, jsonlines.LogOf(info)); err != nil {
@@ -80,7 +89,7 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 			}
 			continue
 		}
-		rows = append(rows, logRow(info, output.Size(int64(info.Bytes))))
+		rows = append(rows, logRow(info, output.Size(int64(info.Bytes)), info.TailUnconfirmed))
 		uncleaned = uncleaned || hasUncleaned(info)
 		if len(rows) == rowsAtOnce {
 			if err := table.Print(rows); err != nil {
@@ -92,19 +101,17 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 	return printLogRows(cmd, table, rows, uncleaned)
 }
 
-func warnOfUnconfirmedTails(cmd *cobra.Command, logs []string) {
-	if len(logs) > 0 {
-		cmd.PrintErrf("warning: these logs may have acknowledged entries beyond the tail shown, because no writer confirms it: %s; wpd status says why\n", firstFew(logs))
-	}
-}
-
 // hasUncleaned reports whether a log has LSNs beyond its cleaned part. Those count as entries, whatever they hold.
 func hasUncleaned(info wpd.LogInfo) bool { return info.Tail > max(info.First, info.Cleaning.To) }
 
-func logRow(info wpd.LogInfo, size string) []string {
+func logRow(info wpd.LogInfo, size string, endUnknown bool) []string {
+	more := ""
+	if endUnknown {
+		more = "+"
+	}
 	return []string{
-		info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
-		output.Count(jsonlines.EntryCount(info)), size, logconfig.MarkImporting(output.Moment(info.Created), info.Importing, info.ImportSource, info.MirrorStopped),
+		info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail) + more,
+		output.Count(jsonlines.EntryCount(info)) + more, size, logconfig.MarkImporting(output.Moment(info.Created), info.Importing, info.ImportSource, info.MirrorStopped),
 	}
 }
 
@@ -139,12 +146,13 @@ extent is a range of LSNs that one chain of objects holds.`,
 		Example: `  wpd log show orders
   wpd log show orders -o json | jq .tail_lsn`,
 	}
+	linearizable := cmd.Flags().Bool("linearizable", true, cmdline.LinearizableUsage)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		log, err := lookup.Log(ctx, c, name)
 		if err != nil {
 			return err
 		}
-		info, err := infoToShow(ctx, cmd, log)
+		info, err := infoToShow(ctx, log, *linearizable)
 		if err != nil {
 			return err
 		}
@@ -153,26 +161,19 @@ extent is a range of LSNs that one chain of objects holds.`,
 		j := jsonlines.LogOf(info)
 		source := stateOfSource(ctx, cmd, c, info)
 		j.Fork.SourceDeleted = source != sourceExists
-		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info, source) })
+		err = output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info, source) })
+		if err != nil || !*linearizable {
+			return err
+		}
+		return logservice.CheckConfirmed(info) // only now, because operators need the rest during an outage
 	})
 }
 
-// infoToShow is Log.Info, with a warning if the log may have entries that only its journals
-// know of. It does not wait for a take-over, because operators need the rest during one.
-func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogInfo, error) {
-	info, err := log.Info(ctx)
-	usesJournals := info.Config.Durability == wpd.DurabilityJournal || info.TailUnconfirmed
-	if err != nil || !usesJournals {
-		return info, err
+func infoToShow(ctx context.Context, log *wpd.Log, linearizable bool) (wpd.LogInfo, error) {
+	if linearizable {
+		return log.Info(ctx)
 	}
-	asking, cancel := context.WithTimeout(ctx, patience.ForWriter)
-	defer cancel()
-	current, err := currentInfo(asking, log)
-	if err == nil {
-		return current, nil
-	}
-	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: log %s may have acknowledged entries beyond the tail shown; no writer confirms it: %v\n", info.Name, err)
-	return info, err
+	return logservice.KnownInfo(ctx, log)
 }
 
 func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState) error {

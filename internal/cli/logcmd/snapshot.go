@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
@@ -107,7 +108,7 @@ deleted snapshot.`,
   wpd log snapshot delete orders 17 --yes`,
 	}
 	snapshotCommand(cmd, 2, func(ctx context.Context, log *wpd.Log) error {
-		info, err := log.Info(ctx)
+		info, err := logservice.KnownInfo(ctx, log)
 		if err != nil {
 			return err
 		}

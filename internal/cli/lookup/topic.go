@@ -23,7 +23,7 @@ func Topic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) 
 		return nil, err
 	}
 	other, err := topics.OtherLog(name, func(prefix string) (string, error) {
-		for info, err := range c.Logs(ctx, prefix) {
+		for info, err := range c.KnownLogs(ctx, prefix) {
 			return info.Name, err
 		}
 		return "", nil

@@ -23,8 +23,8 @@ func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
 func OpenTransactionAt(ctx context.Context, stderr io.Writer, log *wpd.Log, next wpd.LSN) {
 	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
-	if tail, err := log.Tail(ctx); err == nil && tail > next {
-		if stable, err := log.Stable(ctx); err == nil && (next == 0 || stable <= next) {
+	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {
+		if stable, err := log.Stable(ctx, wpd.AllowStale()); err == nil && (next == 0 || stable <= next) {
 			OpenTransaction(stderr, log.Name(), max(stable, next), tail)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 const (
@@ -74,7 +75,7 @@ func (t *clusterTest) writer(ctx context.Context, l *load) (i int, err error) {
 		if well, leads := devcluster.CountHealthy(nodes); !leads || well < clusterNodes {
 			return fmt.Errorf("%w: the cluster is not whole: %d of %d nodes", wpd.ErrUnavailable, well, clusterNodes)
 		}
-		info, err := l.log.Info(ctx)
+		info, err := logservice.KnownInfo(ctx, l.log)
 		if err != nil {
 			return err
 		}

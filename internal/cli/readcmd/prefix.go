@@ -34,7 +34,6 @@ const ownPosition = "a prefix has no cursors; store the position that the comman
 var notWithPrefix = []struct{ flag, why string }{
 	{"to", "each log has its own LSNs"},
 	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
-	{"linearizable", "a read of a prefix always catches up with what was acknowledged when it began"},
 	{"max-lag", "a read of a prefix catches up with what was acknowledged when it began, at any node"},
 	{"cursor", ownPosition},
 	{"exec", ownPosition},

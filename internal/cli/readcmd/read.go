@@ -142,7 +142,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.to, "to", 0, "stop before this LSN")
 	f.StringVar(&c.until, "until", "", "stop before the first entry appended at or after this time: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many entries (0: no limit)")
-	f.BoolVar(&c.linearizable, "linearizable", false, "include every entry acknowledged to any client before the read started")
+	f.BoolVar(&c.linearizable, "linearizable", true, "include every entry acknowledged before the read started, or fail; --linearizable=false accepts what the node knows")
 	f.DurationVar(&c.maxLag, "max-lag", 0, "refuse to read from a node that may lack entries acknowledged longer ago than this; with --follow, warn and wait (0: no limit)")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the entry's key and this text; \t is a tab`)
@@ -163,7 +163,9 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (readrun.Options,
 		Limit:        c.limit,
 		Follow:       c.follow,
 		Strict:       c.strict,
-		Linearizable: c.linearizable,
+		Linearizable: c.linearizable && f.Changed("linearizable"),
+		AllowStale:   !c.linearizable,
+		StrictEnd:    c.strict && (c.linearizable || f.Changed("strict")),
 		MaxLag:       c.maxLag,
 		Where:        c.filter.where,
 		CountOnly:    c.filter.count,

@@ -127,7 +127,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.to, "to", 0, "stop before this offset in each partition")
 	f.StringVar(&c.until, "until", "", "stop before the records appended at or after this time: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many records in all (0: no limit)")
-	f.BoolVar(&c.linearizable, "linearizable", false, "include every record acknowledged to any client before the read started, and wait for open transactions")
+	f.BoolVar(&c.linearizable, "linearizable", true, "include every record acknowledged before the read started, or fail; --linearizable=false accepts what the node knows")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the record's key and this text; \t is a tab`)
 	f.BoolVar(&c.strict, "strict", true, strictUsage)
@@ -176,7 +176,8 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 	q.Where = filter.ForRecords(s.Where)
 	q.CountOnly = s.CountOnly
 	q.Follow = s.Follow
-	q.Linearizable = s.Linearizable
+	q.ByDefault = s.IsDefaultLevel()
+	q.Linearizable = s.Linearizable || q.ByDefault
 	if cmd.Flags().Changed("partition") && len(c.partitions) == 0 {
 		c.partitions = []string{""}
 	}

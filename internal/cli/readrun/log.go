@@ -122,6 +122,9 @@ func (l *nodeLog) checkEnd(ctx context.Context) error {
 
 // noteTransactionLast makes the read end with a note if an open transaction holds it back.
 func (l *nodeLog) noteTransactionLast(ctx context.Context) {
+	if l.out.options.IsDefaultLevel() { // it has waited for all but those that began after it
+		return
+	}
 	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, l.reader.Position()) }
 }
 

@@ -20,7 +20,9 @@ type Options struct {
 	Limit        uint64    // 0: no end
 	Follow       bool
 	Strict       bool // fail instead of warning if the read is incomplete
-	Linearizable bool
+	StrictEnd    bool // Strict also holds if an open transaction or an unreachable writer ends the read
+	Linearizable bool // the user has asked for it
+	AllowStale   bool
 	MaxLag       time.Duration // 0: any
 
 	Where     string         // a CEL expression; empty: all entries
@@ -41,6 +43,11 @@ func (s *Options) NewProgress() *output.Progress {
 	return &output.Progress{}
 }
 
+// IsDefaultLevel reports whether a read at a node has the default of package wpd.
+func (s *Options) IsDefaultLevel() bool {
+	return !s.Linearizable && !s.AllowStale && !s.Follow && s.MaxLag == 0
+}
+
 // wholeOutput reports whether the entries go to a file or pipe, and will come to an end.
 func (s *Options) wholeOutput() bool { return !s.Follow && !output.IsTerminal(s.Streams.Out) }
 
@@ -59,6 +66,12 @@ func (s *Options) readerOptions(out *readOutput) []wpd.ReadOption {
 	}
 	if s.Follow {
 		opts = append(opts, wpd.Follow())
+	}
+	if s.StrictEnd {
+		opts = append(opts, wpd.Strict())
+	}
+	if s.AllowStale {
+		opts = append(opts, wpd.AllowStale())
 	}
 	if s.Linearizable {
 		opts = append(opts, wpd.Linearizable())

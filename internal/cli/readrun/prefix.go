@@ -41,7 +41,7 @@ func FromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error
 	// No position lies just behind a value. So a read that resumes must get past a broken one, or it would stop there for ever.
 	p.out.values.skipsLost = from != wpd.PrefixEarliest && from != wpd.PrefixTail
 	p.out.values.skipsTrimmed = true
-	if p.reader, err = client.ReadPrefix(ctx, s.Name, wpd.PrefixOptions{From: from, Follow: s.Follow, AllowIncomplete: !s.Strict}); err != nil {
+	if p.reader, err = client.ReadPrefix(ctx, s.Name, wpd.PrefixOptions{From: from, Follow: s.Follow, AllowStale: s.AllowStale, AllowIncomplete: !s.Strict}); err != nil {
 		return causeIfDone(ctx, err)
 	}
 	defer p.reader.Close() //nolint:errcheck // nothing was written

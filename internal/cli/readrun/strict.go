@@ -24,9 +24,9 @@ func refuseIncomplete(why error) error {
 	return exit.Advise(exit.WithCode(exit.Conflict, why), "--strict=false accepts an incomplete read")
 }
 
-// failIfStrict is for what the command finds out by itself. A strict wpd.Reader fails at once.
+// failIfStrict is for an early end that the command finds out by itself. A strict wpd.Reader fails at once.
 func (o *readOutput) failIfStrict(err error) {
-	if o.options.Strict {
+	if o.options.StrictEnd {
 		o.incomplete = refuseIncomplete(err)
 	}
 }
@@ -61,7 +61,7 @@ func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
-	if tail, err := log.Tail(ctx); err == nil && tail > next {
+	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {
 		notice.OpenTransaction(o.streams.Err, log.Name(), next, tail)
 	} else {
 		fmt.Fprintln(o.streams.Err, "note:", &wpd.OpenTransactionError{LSN: next})

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
@@ -20,6 +21,7 @@ func FromTopic(ctx context.Context, topic *topicio.Topic, q topicio.Query, s *Op
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	t := &nodeTopic{out: newTopicOutput(s), outage: notice.Outage{Streams: s.Streams}, topic: topic, began: time.Now()}
+	t.waitsForTransactions = q.Linearizable
 	t.resumes = s.From.Kind == cmdline.PlaceLSN || q.FromEach != nil
 	q.MissedDeletions = t.out.missedInPartition
 	if t.reader, err = topicio.NewReader(ctx, topic, q, t); err != nil {
@@ -39,6 +41,8 @@ type nodeTopic struct {
 
 	began   time.Time // a later cleaning has overtaken the read
 	resumes bool      // the user may have the records before the start
+
+	waitsForTransactions bool
 }
 
 // Encode implements topicio.Output.
@@ -72,8 +76,7 @@ func (t *nodeTopic) read(ctx context.Context, take func(page) error) error {
 
 // merge reads the records that the topic had at the start, and says what they may lack.
 func (t *nodeTopic) merge(ctx context.Context) error {
-	waitsForTransactions := t.out.options.Linearizable
-	if waitsForTransactions {
+	if t.out.options.Linearizable { // that wait has no limit
 		t.noteTransactions()
 	}
 	if err := t.reader.Merge(ctx); err != nil {
@@ -83,7 +86,7 @@ func (t *nodeTopic) merge(ctx context.Context) error {
 		return err
 	}
 	t.out.progress.Clear()
-	if !waitsForTransactions {
+	if !t.waitsForTransactions {
 		t.noteTransactions()
 	}
 	t.warnOfUnconfirmedTails()
@@ -125,7 +128,7 @@ func (t *nodeTopic) noteDeletions(ctx context.Context) {
 		if p.Next == p.Start || p.Deletions.Described {
 			return nil
 		}
-		info, err := t.topic.Partitions[p.Partition].Info(ctx)
+		info, err := logservice.KnownInfo(ctx, t.topic.Partitions[p.Partition])
 		if err == nil && (deletionCheck{from: p.Start, began: t.began, resumes: t.resumes}).missed(info) {
 			err = expiredInPartition(info.Cleaning.DroppedTombstone)
 		}

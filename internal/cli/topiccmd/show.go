@@ -13,14 +13,18 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc"
@@ -214,6 +218,7 @@ values and the offsets that an import has skipped.`,
   wpd topic show clicks --all -o json | jq .settings`,
 	}
 	all := cmd.Flags().Bool("all", false, "also show the Kafka settings that have their defaults")
+	linearizable := cmd.Flags().Bool("linearizable", true, cmdline.LinearizableUsage)
 	var c *wpd.Client
 	dial := func(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error) {
 		ctx, c, a, done, err = connect.ClientAndAdmin(cmd)
@@ -224,44 +229,43 @@ values and the offsets that an import has skipped.`,
 		if err != nil {
 			return err
 		}
-		if rpc.ConfigFrom(t.GetConfig()).Durability == wpd.DurabilityJournal {
-			warnOfUnknownEnds(ctx, cmd, c, partitions)
+		var unconfirmed error
+		if *linearizable {
+			unconfirmed = confirmEnds(ctx, c, partitions)
 		}
 		j := makeTopicJSON(t, partitions)
 		j.ForkOf.lookForRestore(ctx, a, t)
 		if *all {
 			j.Settings = allSettingsOf(t)
 		}
-		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printTopic(w, ink, j, rpc.ConfigFrom(t.GetConfig())) })
+		err = output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printTopic(w, ink, j, rpc.ConfigFrom(t.GetConfig())) })
+		return cmp.Or(err, unconfirmed)
 	})
 }
 
-// warnOfUnknownEnds warns if a partition may have records in the journals of a chain that is not sealed. It stops at the
-// first, because each takes its time.
-func warnOfUnknownEnds(ctx context.Context, cmd *cobra.Command, c *wpd.Client, partitions []*logv1.Partition) {
-	for _, p := range partitions {
-		if p.GetWriter() != "" && p.GetTailUnconfirmed() {
-			cmd.PrintErrf("warning: partitions may have acknowledged entries beyond the end shown, "+
-				"because node %s, which writes %s, does not answer; wpd status says why\n", p.GetWriter(), p.GetLog())
-			return
-		}
-		if p.GetWriter() != "" {
-			continue
-		}
-		asking, cancel := context.WithTimeout(ctx, patience.ForWriter)
-		log, err := c.Log(asking, p.GetLog())
-		if err == nil {
-			_, err = log.Tail(asking)
-		}
-		cancel()
-		// Other errors say nothing of the end. For example, the token may not read the topic.
-		if errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-			cmd.PrintErrf("warning: each partition without a writer may have acknowledged entries beyond the end shown, "+
-				"because the end of %s is not known; wpd status says why\n", p.GetLog())
-			return
-		}
+// confirmEnds raises the tails of partitions to the confirmed ones. It returns the error for those that stay unconfirmed.
+func confirmEnds(ctx context.Context, c *wpd.Client, partitions []*logv1.Partition) error {
+	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
+	defer cancel()
+	ends := make([]wpd.LogInfo, len(partitions))
+	var calls errgroup.Group
+	calls.SetLimit(confirmationsAtOnce)
+	for i, p := range partitions {
+		calls.Go(func() error {
+			tail, err := logservice.Of(c).Tail(ctx, wpd.LogID(p.GetLogId()), readopts.DefaultLevel())
+			p.TailLsn = max(p.GetTailLsn(), uint64(tail))
+			// Other errors say nothing of the end. For example, the token may not read the topic.
+			late := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+			ends[i] = wpd.LogInfo{Name: p.GetLog(), TailUnconfirmed: late || err != nil && p.GetTailUnconfirmed()}
+			return nil
+		})
 	}
+	_ = calls.Wait() // the marks tell of failures
+	return logservice.CheckConfirmed(ends...)
 }
+
+// confirmationsAtOnce is high, because concurrent calls share one confirmation.
+const confirmationsAtOnce = 256
 
 func printTopic(w io.Writer, ink output.Ink, t TopicJSON, config wpd.LogConfig) error {
 	var rows [][]string

@@ -54,7 +54,7 @@ func TestGetSaysWhyThereIsNoEntry(t *testing.T) {
 			require.ErrorIs(t, getError(t, log, 2, wpd.Follow()), wpd.ErrInvalid)
 			require.Equal(t, &wpd.TrimmedError{LSN: 1, First: 2}, getError(t, log, 1))
 			wantGet(t, log, 2, "2", wpd.Linearizable())
-			require.Equal(t, &wpd.OpenTransactionError{LSN: 3}, getError(t, log, 3))
+			require.Equal(t, &wpd.OpenTransactionError{LSN: 3}, getError(t, log, 3, wpd.AllowStale()))
 			for _, lsn := range []wpd.LSN{4, 5, math.MaxUint64} {
 				require.Equal(t, &wpd.BeyondTailError{LSN: lsn, Tail: 4}, getError(t, log, lsn))
 			}

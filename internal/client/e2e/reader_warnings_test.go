@@ -108,9 +108,10 @@ func TestWarningOfOpenTransaction(t *testing.T) {
 		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 		put(t, log, "b=2")
 		time.Sleep(time.Second)
+		anyLag := wpd.MaxLag(time.Hour) // it replaces the default, which waits
 		held := &wpd.OpenTransactionError{LSN: 2}
-		wantWarning(t, c, held, wpd.Earliest)
-		wantWarning(t, c, held, wpd.From(2), wpd.Until(time.Now()))
+		wantWarning(t, c, held, wpd.Earliest, anyLag)
+		wantWarning(t, c, held, wpd.From(2), wpd.Until(time.Now()), anyLag)
 		wantWarning(t, c, nil, wpd.Earliest, wpd.To(2))
 		require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 		time.Sleep(time.Second)

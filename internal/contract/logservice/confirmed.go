@@ -3,7 +3,6 @@ package logservice
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 	"time"
 
@@ -33,52 +32,32 @@ func Describe(ctx context.Context, s api.Service, log fragment.LogID) (api.LogIn
 }
 
 // Confirming returns a view of logs whose Info and List confirm the tails.
-func Confirming(logs Logs) api.Service { return confirming{logs} }
+func Confirming(logs api.Service) api.Service { return confirming{logs} }
 
-type confirming struct{ Logs }
+type confirming struct{ api.Service }
 
 func (c confirming) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	return Describe(ctx, c.Logs, log)
+	return Describe(ctx, c.Service, log)
 }
 
 func (c confirming) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return c.ListConfirmed(ctx, prefix, after, limit)
+	if own, ok := c.Service.(Reads); ok {
+		return own.ListConfirmed(ctx, prefix, after, limit)
+	}
+	return c.Service.List(ctx, prefix, after, limit)
 }
 
-// ErrUnconfirmed ends a listing in which some logs have api.LogInfo.TailUnconfirmed.
-var ErrUnconfirmed = fmt.Errorf("%w: no writer node or leader confirms the tail", api.ErrUnavailable)
-
-// CheckConfirmed returns ErrUnconfirmed, with the first log concerned and the way to accept less, or else nil.
+// CheckConfirmed fails if a log has TailUnconfirmed. The error names the first, and the way to accept less.
 func CheckConfirmed(logs ...api.LogInfo) error {
 	i := slices.IndexFunc(logs, func(l api.LogInfo) bool { return l.TailUnconfirmed })
 	if i < 0 {
 		return nil
 	}
-	return readopts.OfferStale(fmt.Errorf("log %s: %w", logs[i].Name, ErrUnconfirmed))
+	return readopts.OfferStale(fmt.Errorf("%w: log %s may have acknowledged entries beyond the tail shown, because its writer node or the leader does not answer",
+		api.ErrUnavailable, logs[i].Name))
 }
 
 // KnownInfo describes a log for a caller that needs no current tail.
 func KnownInfo(ctx context.Context, log LogHolder) (api.LogInfo, error) {
 	return Of(log).Info(ctx, log.ID())
-}
-
-// KnownLogs lists the logs under a prefix for a caller that needs no current tails. It ends after an error.
-func KnownLogs(ctx context.Context, h Holder, prefix string) iter.Seq2[api.LogInfo, error] {
-	return func(yield func(api.LogInfo, error) bool) {
-		for after := ""; ; {
-			page, err := Of(h).List(ctx, prefix, after, 0)
-			if err != nil {
-				yield(api.LogInfo{}, err)
-			}
-			if err != nil || len(page) == 0 {
-				return
-			}
-			for _, info := range page {
-				if !yield(info, nil) {
-					return
-				}
-			}
-			after = page[len(page)-1].Name
-		}
-	}
 }

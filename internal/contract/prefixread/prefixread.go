@@ -27,6 +27,8 @@ type Request struct {
 	Prefix string // empty: all logs that are not internal
 	From   string // Earliest, Tail, or the position of a Page
 	Follow bool   // go on after the page that has CaughtUp
+	// AllowStale ends a read before the open transactions. Otherwise it waits for them as the default level does.
+	AllowStale bool
 	// AllowIncomplete sets Page.MissedDeletions where the read would fail with a *readopts.MissedDeletionsError.
 	AllowIncomplete bool
 }

@@ -15,7 +15,7 @@ const TransactionWait = 20 * time.Second
 
 // acceptStale ends the errors of calls at the default level. Every client prints them.
 const acceptStale = "accept a result that may lack acknowledged entries with --linearizable=false " +
-	"(in Go: AllowStale; in a library: linearizable: false; in gRPC: allow_stale)"
+	"(in Go: AllowStale or KnownLogs; in a library: linearizable: false; in gRPC: allow_stale; over HTTP: strict=false)"
 
 // DefaultLevel is the level of a caller that has asked for none.
 func DefaultLevel() api.Level { return api.Level{Linearizable: true, ByDefault: true} }
@@ -27,6 +27,16 @@ func OrDefault(l api.Level) api.Level {
 		l.ByDefault = true
 	}
 	return l
+}
+
+// WaitBriefly is a wpd.ReadOption for a read with AtLeast. It waits for open transactions as the default level does.
+func WaitBriefly(o *Options) { o.Request.Level.ByDefault = true }
+
+// AcceptsEarlyEnd reports whether the caller has accepted a read that ends before acknowledged entries.
+func (o Options) AcceptsEarlyEnd() bool {
+	level := o.Request.Level
+	onlyAtLeast := level.AtLeast != 0 && level.MaxLag == 0
+	return !o.Strict && (o.AllowStale || onlyAtLeast)
 }
 
 // MayEndBelowTail reports whether a read at the default level has an end of its own, which may need no confirmation.

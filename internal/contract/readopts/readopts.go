@@ -18,6 +18,8 @@ type Options struct {
 	// At most one of these is set. A read with neither is strict too.
 	Strict, AllowIncomplete bool
 
+	AllowStale bool // the request gets no default level
+
 	OnCaughtUp *func(fragment.LSN)
 	Restore    *func(snapshot any) error // takes a *wpd.Snapshot
 

@@ -28,6 +28,20 @@ func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ err
 	}
 }
 
+// AwaitEnded waits as the default level does for the transactions that are open in the LSNs [from, to) of a log.
+// Errors: *readopts.OpenTransactionError, and those of read. A trim ends the wait.
+func AwaitEnded(ctx context.Context, read func(context.Context, api.ReadRequest) (api.Stream, error), log fragment.LogID, from, to fragment.LSN) error {
+	level := api.Level{AtLeast: to - 1, ByDefault: true}
+	s, err := read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: level, KafkaBatches: true, Sparse: true})
+	if err == nil {
+		_, _, err = Count(ctx, s)
+	}
+	if errs.Has[*api.TrimmedError](err) {
+		return nil
+	}
+	return err
+}
+
 // Resumed returns the level with which a read is opened again, so that it waits for the same transactions.
 // tail is that of its first chunk.
 func Resumed(r api.ReadRequest, tail fragment.LSN) api.Level {

@@ -93,7 +93,7 @@ func (l *life) readPrefix(from string) (map[wpd.LogID]*reading, error) {
 	for losses := 0; ; {
 		var err error
 		if r == nil {
-			if r, err = l.server.Client().ReadPrefix(ctx, "", wpd.PrefixOptions{From: from, AllowIncomplete: true}); err != nil {
+			if r, err = l.server.Client().ReadPrefix(ctx, "", wpd.PrefixOptions{From: from, AllowIncomplete: true, AllowStale: true}); err != nil {
 				return nil, err
 			}
 		}

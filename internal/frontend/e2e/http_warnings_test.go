@@ -4,12 +4,15 @@ import (
 	"bufio"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -106,9 +109,41 @@ func TestWarningOfOpenTransaction(t *testing.T) {
 	_, h := a.want(200, "HEAD", "stream/a", "")
 	require.Equal(t, "3", h.Get("Log-Open-Transaction"))
 	require.Contains(t, a.firstControl("stream/a?offset=-1"), `"openTransaction":3`)
-	a.want(409, "GET", "stream/a", "")
-	a.want(409, "GET", "entries/a?from=3", "")
-	body, err := io.ReadAll(a.open(200, "GET", "entries/a", "").Body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	require.Contains(t, string(body), `"status":409,"next_lsn":3`)
+
+	t.Run("a wait in vain", func(t *testing.T) {
+		testlevel.Slow(t)
+		var requests sync.WaitGroup
+		for path, want := range map[string]int{"stream/a": 409, "entries/a?from=3": 409, "entries/a": 200} {
+			requests.Go(func() {
+				code, body := a.getAnswer(t, path)
+				assert.Equal(t, want, code, path)
+				assert.Contains(t, body, "for transaction x, which is still open", path)
+				assert.Contains(t, body, "strict=false", path)
+			})
+		}
+		requests.Wait()
+	})
+
+	a.want(200, "POST", "entries/a", numbered(77, 77))
+	var requests sync.WaitGroup
+	for _, path := range []string{"stream/a", "entries/a"} {
+		requests.Go(func() {
+			code, body := a.getAnswer(t, path)
+			assert.Equal(t, 200, code, path)
+			assert.Contains(t, body, "77", path)
+		})
+	}
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	requests.Wait()
+}
+
+// getAnswer returns the status of a GET, and its body as far as that has come. It may be called by any goroutine.
+func (a *linesAPI) getAnswer(t *testing.T, path string) (int, string) {
+	response, err := a.client.Get("http://" + a.HTTPAddr().String() + "/v1/" + path)
+	if !assert.NoError(t, err) {
+		return 0, ""
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(response.Body) // a read that fails after its status is broken off
+	return response.StatusCode, string(body)
 }

@@ -139,7 +139,8 @@ type entriesRead struct {
 	paged  bool   // to is where the limit ends, and more entries follow
 
 	warner      warner
-	toStable    bool // the read was to go on where an open transaction ends it
+	toStable    bool  // the read was to go on where an open transaction ends it
+	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
 	headersSent bool
 	largeValues bool
 
@@ -157,7 +158,7 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	e := &entriesRead{s: s, name: r.PathValue("name"), follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
 	defer e.hold.Release()
-	if err := s.on(r.Context(), e.name, func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }); err != nil {
+	if err := e.openComplete(r, q); err != nil {
 		return err
 	}
 	defer e.scan.Close()
@@ -193,6 +194,25 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	e.serve(r, newLinesWriter(w, r), err)
 	return nil
+}
+
+// openComplete opens the read. If open transactions would end a strict one early, it waits for them and opens it again.
+// A wait in vain fails the read only when that gets to the transaction.
+func (e *entriesRead) openComplete(r *http.Request, q entriesRequest) error {
+	open := func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }
+	err := e.s.on(r.Context(), e.name, open)
+	if err != nil || !e.toStable || !e.warner.strict || r.Method == http.MethodHead {
+		return err
+	}
+	needed := e.state
+	if q.to != 0 {
+		needed.Unstable = min(needed.Unstable, q.to-needed.Tail)
+	}
+	if e.stillOpen = e.s.awaitTransactions(r.Context(), e.st, needed); e.stillOpen != nil {
+		return nil
+	}
+	_ = e.scan.Close() // it only frees
+	return e.s.on(r.Context(), e.name, open)
 }
 
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
@@ -250,8 +270,8 @@ func (e *entriesRead) done() bool {
 func (e *entriesRead) checkCutShort() error {
 	switch {
 	case !e.warner.strict || e.left == 0:
-	case e.toStable:
-		return errOpenTransaction(e.state)
+	case e.toStable && e.stillOpen != nil:
+		return e.stillOpen
 	case !e.paged && e.scan.ReplacedTo() > e.to:
 		return conflict("%v", &wpd.ReplacedValuesError{LSN: e.to, CleanedTo: e.scan.ReplacedTo()})
 	}

@@ -57,7 +57,7 @@ func StatusOf(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, api.ErrKey), errors.Is(err, api.ErrArchived):
 		return http.StatusFailedDependency
-	case errors.Is(err, api.ErrLogClosed):
+	case errors.Is(err, api.ErrLogClosed), errs.Has[*readopts.OpenTransactionError](err):
 		return http.StatusConflict
 	case errors.Is(err, api.ErrInvalid), errs.Has[*api.BeyondTailError](err):
 		return http.StatusBadRequest

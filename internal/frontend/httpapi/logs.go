@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,9 +23,16 @@ func (s *Server) HandleLogs(logs api.Service) {
 }
 
 func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Service) error {
-	query, err := parseParameters(r.URL.RawQuery, "prefix", "after", "limit")
+	query, err := parseParameters(r.URL.RawQuery, "prefix", "after", "limit", "strict")
 	if err != nil {
 		return err
+	}
+	strict, err := parseStrict(query)
+	if err != nil {
+		return err
+	}
+	if strict {
+		logs = logservice.Confirming(logs)
 	}
 	asked, err := parseCount(query, "limit", 1)
 	if err != nil {
@@ -45,6 +53,9 @@ func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Servi
 			break
 		}
 		found = append(found, page...)
+	}
+	if err := logservice.CheckConfirmed(found[:min(len(found), limit)]...); err != nil && strict {
+		return err
 	}
 	var body bytes.Buffer
 	lines := jsonlines.NewEncoder(&body)

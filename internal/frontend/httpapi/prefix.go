@@ -47,6 +47,7 @@ func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, e
 		return q, err
 	}
 	q.AllowIncomplete = !strict
+	q.AllowStale = !strict
 	q.Prefix = query.Get("prefix")
 	q.events = query.Has("live")
 	switch {
@@ -133,7 +134,7 @@ func causeOr(ctx context.Context, err error) error {
 func (p *prefixRead) sendPages(ctx context.Context) error {
 	began := time.Now()
 	for !p.position.CaughtUp && p.out.size() < prefixResponseBytes && time.Since(began) < prefixResponseTime {
-		page, err := p.next(ctx, callTimeout)
+		page, err := p.next(ctx, callTimeout+transactionGrace)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -94,15 +95,30 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 		return s.events(w, r, st, state, q)
 	}
 	c, state, err := s.poll(r.Context(), st, state, q)
+	if err == nil && q.warner.strict && q.live == "" && !q.now && heldAt(c.to, state) {
+		c.release()
+		c, state, err = s.pollAfterTransactions(r.Context(), st, state, q)
+	}
 	if err != nil {
 		return err
 	}
 	defer c.release()
-	if q.warner.strict && q.live == "" && heldAt(c.to, state) {
-		return errOpenTransaction(state)
-	}
 	s.answerRead(w, r, st, state, q, c)
 	return nil
+}
+
+// pollAfterTransactions is poll once the open transactions have ended. Later ones may hold back only later entries.
+func (s *Server) pollAfterTransactions(ctx context.Context, st stream, state streams.Result, q getRequest) (*chunk, streams.Result, error) {
+	if err := s.awaitTransactions(ctx, st, state); err != nil {
+		return nil, state, err
+	}
+	asking, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	state, err := s.cfg.Logs.Do(asking, streams.Request{Log: st.ID})
+	if err != nil {
+		return nil, state, err
+	}
+	return s.poll(ctx, st, state, q)
 }
 
 func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest, c *chunk) {

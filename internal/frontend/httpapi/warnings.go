@@ -2,13 +2,16 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -50,8 +53,19 @@ func heldAt(next fragment.LSN, state streams.Result) bool {
 	return state.Tail <= next && next < state.Tail+state.Unstable
 }
 
-func errOpenTransaction(state streams.Result) error {
-	return conflict("an open transaction holds back the entries from LSN %d on: try again when it has ended, follow the log, or accept that with strict=false", state.Tail)
+// transactionGrace lets a wait for open transactions end with its own error, before a call's timeout does.
+const transactionGrace = 5 * time.Second
+
+// awaitTransactions waits for the transactions that hold back a stream in a state. Errors: *readopts.OpenTransactionError.
+func (s *Server) awaitTransactions(ctx context.Context, st stream, state streams.Result) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	err := txn.AwaitEnded(ctx, s.cfg.Logs.Read, st.ID, state.Tail, state.Tail+state.Unstable)
+	if err != nil && s.ctx.Err() != nil {
+		return errShutdown
+	}
+	return err
 }
 
 // setHeaders warns the client of a response.

@@ -90,7 +90,7 @@ func (s *Router) confirmAtWriter(ctx context.Context, addr string, r logservice.
 	for _, info := range logs {
 		row := written[info.ID]
 		switch {
-		case !done || err != nil:
+		case (!done || err != nil) && s.isOpen(info.Epoch):
 			info.TailUnconfirmed = true
 		case row == nil || row.Epoch != info.Epoch:
 			moved = append(moved, info)
@@ -99,6 +99,14 @@ func (s *Router) confirmAtWriter(ctx context.Context, addr string, r logservice.
 		}
 	}
 	return moved
+}
+
+func (s *Router) isOpen(epoch fragment.Epoch) (open bool) {
+	s.meta.View(func(m *fsm.State) {
+		chain, known := m.Chain(epoch)
+		open = known && chain.State == fsm.ChainOpen
+	})
+	return open
 }
 
 // confirmEach confirms logs one by one, which waits for their takeovers.

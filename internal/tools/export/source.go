@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -43,7 +44,7 @@ type logSource struct {
 }
 
 func (s *logSource) Bounds(ctx context.Context) (Range, error) {
-	info, err := s.log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, s.log)
 	if err != nil {
 		return Range{}, err
 	}
@@ -58,7 +59,7 @@ func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, erro
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
-	info, err := s.log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, s.log)
 	return info.Cleaning, err
 }
 
@@ -72,7 +73,7 @@ func (*logSource) MayLag() bool { return false }
 func (*logSource) MayBeIncomplete() bool { return false }
 
 func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
-	r, err := s.log.Reader(ctx, wpd.Tail, readopts.WithIncarnation(&id))
+	r, err := s.log.Reader(ctx, wpd.Tail, wpd.AllowStale(), readopts.WithIncarnation(&id))
 	if err != nil {
 		return 0, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // formatVersion is that of the logs of a database, as docs/internals/format.md describes them.
@@ -284,7 +285,7 @@ func encrypted(ctx context.Context, client *wpd.Client, name string) (bool, erro
 	if err != nil {
 		return false, err
 	}
-	info, err := log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, log)
 	return info.Config.Encrypt, err
 }
 

@@ -231,7 +231,7 @@ func (c *catalog) trimWAL(ctx context.Context, client *wpd.Client, t *timeline, 
 // backupLogs returns the logs of all backups, finished or not, by their IDs.
 func backupLogs(ctx context.Context, client *wpd.Client, name string) (map[string]wpd.LogInfo, error) {
 	logs := map[string]wpd.LogInfo{}
-	for info, err := range client.Logs(ctx, baseLog(name, "")) {
+	for info, err := range client.KnownLogs(ctx, baseLog(name, "")) {
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -106,7 +107,7 @@ func (r *restore) lacksWriters(ctx context.Context, p int) (bool, error) {
 		return false, nil
 	}
 	l := r.logs[p]
-	info, err := r.targets[p].Info(ctx)
+	info, err := logservice.KnownInfo(ctx, r.targets[p])
 	if err != nil {
 		return false, err
 	}

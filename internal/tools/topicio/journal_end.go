@@ -15,7 +15,7 @@ import (
 // partition's writer has answered.
 func (r *Reader) findJournalEnd(ctx context.Context, p *partition) error {
 	p.TailUnconfirmed = false
-	stream, err := p.log.Reader(ctx, wpd.Tail, wpd.Limit(1), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(warning error) {
+	stream, err := p.log.Reader(ctx, wpd.Tail, wpd.Limit(1), wpd.AllowStale(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(warning error) {
 		if errs.Has[*wpd.UnconfirmedTailError](warning) {
 			p.TailUnconfirmed = true
 		}

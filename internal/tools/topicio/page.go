@@ -112,6 +112,9 @@ func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts
 		patience = 0
 	}
 	opts = append(opts, wpd.Where(r.q.Where))
+	if r.q.ByDefault {
+		opts = append(opts, readopts.WaitBriefly)
+	}
 	if r.q.CountOnly {
 		opts = append(opts, wpd.CountOnly())
 	}

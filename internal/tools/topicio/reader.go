@@ -27,6 +27,8 @@ type Query struct {
 	Where      string
 
 	CountOnly, Follow, Linearizable bool
+	// ByDefault weakens Linearizable to the default of package wpd.
+	ByDefault bool
 
 	// MissedDeletions, unless nil, is told that tombstones up to an LSN have expired before the
 	// reader got to them. An error ends the read.
@@ -146,10 +148,13 @@ func (r *Reader) add(n int) *partition {
 }
 
 func (r *Reader) level() []wpd.ReadOption {
-	if r.q.Linearizable {
-		return []wpd.ReadOption{wpd.Linearizable()}
+	switch {
+	case !r.q.Linearizable:
+		return []wpd.ReadOption{wpd.AllowStale()}
+	case r.q.ByDefault:
+		return nil
 	}
-	return nil
+	return []wpd.ReadOption{wpd.Linearizable()}
 }
 
 // locate finds the LSNs at which the read of a partition starts and ends.
@@ -181,9 +186,23 @@ func (r *Reader) lacksTail(err error) bool {
 	return errors.Is(err, wpd.ErrUnavailable) && !r.q.Linearizable
 }
 
+// endsBelowKnownTail reports whether the read of a partition needs no confirmation at the default level.
+func (r *Reader) endsBelowKnownTail(ctx context.Context, p *partition) bool {
+	if !r.q.ByDefault || r.q.To == 0 {
+		return false
+	}
+	known, err := p.log.Tail(ctx, anyLag)
+	return err == nil && known >= r.q.To
+}
+
 func (r *Reader) findEnd(ctx context.Context, p *partition) (err error) {
-	var level []wpd.ReadOption // for the stable tail
-	p.Tail, err = p.log.Tail(ctx, r.level()...)
+	level := []wpd.ReadOption{wpd.AllowStale()} // for the stable tail
+	if r.endsBelowKnownTail(ctx, p) {
+		p.Tail = r.q.To
+		level = append(level, anyLag)
+	} else {
+		p.Tail, err = p.log.Tail(ctx, r.level()...)
+	}
 	if (r.q.Follow || r.q.To != 0) && r.lacksTail(err) {
 		if known, failed := p.log.Tail(ctx, anyLag); failed == nil && (r.q.Follow || known >= r.q.To) {
 			p.Tail, err = known, nil

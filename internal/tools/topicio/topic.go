@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 )
 
@@ -45,7 +46,7 @@ func Open(ctx context.Context, c *wpd.Client, name string) (*Topic, error) {
 
 // Refresh adds the partitions that the topic has gained. Errors: wpd.ErrDeleted.
 func (t *Topic) Refresh(ctx context.Context) error {
-	info, err := t.Partitions[0].Info(ctx)
+	info, err := logservice.KnownInfo(ctx, t.Partitions[0])
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (t *Topic) Refresh(ctx context.Context) error {
 	})
 	if err == nil {
 		// The names were those of this topic only if it still exists.
-		_, err = t.Partitions[0].Info(ctx)
+		_, err = logservice.KnownInfo(ctx, t.Partitions[0])
 	}
 	if err == nil {
 		t.Partitions = slices.Concat(t.Partitions, added)

@@ -72,7 +72,7 @@ func (f *follower) ask(ctx context.Context) (err error) {
 
 // read reads the last entry. The tail is 0 if there is none.
 func (f *follower) read(ctx context.Context) (wpd.LSN, time.Duration, error) {
-	r, err := f.log.Reader(ctx, wpd.Last(1))
+	r, err := f.log.Reader(ctx, wpd.Last(1), wpd.AllowStale())
 	if err != nil {
 		return 0, 0, err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // recentChunkBytes bounds a chunk of batches that are not uploaded, as a fragment bounds a slice.
@@ -159,7 +158,5 @@ func (s *Service) awaitJournalSeal(ctx context.Context, l *Log, c *fsm.Chain) er
 	if c.State == fsm.ChainOpen {
 		return fmt.Errorf("%w: log %q may have entries in the journals of chain %d", errSilent, l.name, uint64(c.Epoch))
 	}
-	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
-	defer cancel()
-	return s.chains.AwaitSeal(ctx, c.Epoch)
+	return s.awaitSeal(ctx, l, c.Epoch)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -45,6 +46,7 @@ type prefixStream struct {
 	s      *Service
 	scope  prefixread.Scope
 	follow bool
+	waits  bool // for open transactions, before it has caught up
 	strict bool
 
 	mu     sync.Mutex // against idle
@@ -64,8 +66,8 @@ type prefixStream struct {
 	synced fragment.LogID
 
 	catchingUp catchUp
-	held       map[fragment.LogID]struct{} // the logs that wait for a marker, until the stream has caught up
-	uploads    pendingUploads              // while they are pending, no round brings it closer to having caught up
+	held       map[fragment.LogID]fsm.Range // what waits for a marker, until the stream has caught up
+	uploads    pendingUploads               // while they are pending, no round brings it closer to having caught up
 
 	deletions   readopts.Deletions
 	deletionsOf fragment.LogID // the log that was read last
@@ -95,8 +97,9 @@ func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnat
 	}
 	st := &prefixStream{
 		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: prefixread.Scope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
-		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]struct{}), catchingUp: firstRound, loader: newLoader(s),
+		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]fsm.Range), catchingUp: firstRound, loader: newLoader(s),
 	}
+	st.waits = !r.Follow && !r.AllowStale
 	var err error
 	switch r.From {
 	case "", prefixread.Earliest:
@@ -364,7 +367,7 @@ func (st *prefixStream) forgetDeleted() {
 }
 
 // settle waits for the markers that are due, because a transaction is acknowledged before its logs have them.
-// Like AwaitOrphans it gives up after a while, so that a coordinator that cannot work does not stop the read.
+// Like AwaitOrphans it gives up after a while, so that a coordinator that cannot work does not stop a follower.
 func (st *prefixStream) settle(ctx context.Context) error {
 	if settle := st.s.settle.Load(); settle != nil {
 		waiting, cancel := context.WithTimeout(ctx, orphansWait)
@@ -378,6 +381,9 @@ func (st *prefixStream) settle(ctx context.Context) error {
 			st.s.meta.Logger.Warn("cannot ask about open transactions; a read of the prefix stops at them", "prefix", st.scope.Prefix, "err", err)
 		}
 	}
+	if err := st.awaitHeld(ctx); err != nil {
+		return err
+	}
 	if err := cmp.Or(ctx.Err(), st.sync(ctx)); err != nil {
 		return err
 	}
@@ -386,6 +392,19 @@ func (st *prefixStream) settle(ctx context.Context) error {
 	}
 	st.catchingUp = settledRound
 	return nil
+}
+
+// awaitHeld waits for the transactions that have held back the first round, if the stream must.
+func (st *prefixStream) awaitHeld(ctx context.Context) error {
+	if !st.waits {
+		return nil
+	}
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(statesAtOnce)
+	for id, held := range st.held {
+		calls.Go(func() error { return unlessDeleted(txn.AwaitEnded(ctx, st.s.cfg.Read, id, held.From, held.To)) })
+	}
+	return calls.Wait()
 }
 
 func (s *Service) metadataShow(cond func(*fsm.State) bool) (ok bool) {

@@ -280,7 +280,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 		}
 	}
 	if r.stable < r.to && st.held != nil {
-		st.held[id] = struct{}{}
+		st.held[id] = fsm.Range{From: r.stable, To: r.to}
 	}
 	return true, nil
 }

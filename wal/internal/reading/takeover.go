@@ -44,17 +44,22 @@ func (s *Service) awaitTakeover(ctx context.Context, l *Log) error {
 		return nil
 	}
 	if e, waits := s.AwaitsSeal(l); waits {
-		waiting, cancel := context.WithTimeout(ctx, metadata.Timeout)
-		defer cancel()
-		err := s.chains.AwaitSeal(waiting, e)
-		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			return errUnsealed(l, e)
-		}
-		if err != nil {
+		if err := s.awaitSeal(ctx, l, e); err != nil {
 			return err
 		}
 	}
 	return s.Load(ctx, l) // the seal may also have come just before the check
+}
+
+// awaitSeal waits for a while until a log's journal chain is sealed.
+func (s *Service) awaitSeal(ctx context.Context, l *Log, e fragment.Epoch) error {
+	waiting, cancel := context.WithTimeout(ctx, metadata.Timeout)
+	defer cancel()
+	err := s.chains.AwaitSeal(waiting, e)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return errUnsealed(l, e)
+	}
+	return err
 }
 
 func errUnsealed(l *Log, e fragment.Epoch) error {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -260,7 +261,7 @@ func failoverRow(ctx context.Context, t *trial) error {
 	if _, err := oneAtATime(w.append)(ctx, t.round); err != nil {
 		return err
 	}
-	info, err := w.log.Info(ctx)
+	info, err := logservice.KnownInfo(ctx, w.log)
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/readquota"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -151,6 +152,10 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 	ranges := make([]Range, len(s.partitions))
 	s.page.Ends = make([]End, len(s.partitions))
 	var undecided atomic.Uint64
+	level := readopts.DefaultLevel()
+	if len(s.Since) > 0 { // a follower gets every record in the end
+		level = api.Level{}
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
 	for p, log := range s.partitions {
@@ -159,7 +164,7 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 		}
 		g.Go(func() error {
 			// In this order, an append between the two calls does not look like an open transaction.
-			tail, err := s.logs.Tail(ctx, log, api.Level{})
+			tail, err := s.logs.Tail(ctx, log, level)
 			var stable fragment.LSN
 			if err == nil {
 				stable, err = s.logs.Tail(ctx, log, api.Level{Stable: true})

@@ -112,7 +112,7 @@ func (t *Table) Replay(ctx context.Context, c *wpd.Client, linearizable bool, st
 	if err != nil {
 		return 0, err
 	}
-	opts := []wpd.ReadOption{wpd.AllowIncomplete()} // compare knows which deletions a slow replay may miss
+	opts := []wpd.ReadOption{wpd.AllowStale(), wpd.AllowIncomplete()} // compare knows which deletions a slow replay may miss
 	began, least := time.Now(), wpd.LSN(0)
 	if linearizable {
 		opts, least = append(opts, wpd.Linearizable()), wpd.LSN(t.acked.Load())
