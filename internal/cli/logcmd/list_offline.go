@@ -92,7 +92,6 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 	})
 }
 
-// offlineLogRow marks the tail and the number of entries with + if they are only lower bounds.
 // reportLost returns an error if lost objects hide the end of a listed log, and otherwise warns of them.
 func reportLost(cmd *cobra.Command, objects, unknownEnds []string) error {
 	if len(unknownEnds) > 0 {

@@ -104,6 +104,7 @@ func listLogs(cmd *cobra.Command, logs iter.Seq2[wpd.LogInfo, error]) error {
 // hasUncleaned reports whether a log has LSNs beyond its cleaned part. Those count as entries, whatever they hold.
 func hasUncleaned(info wpd.LogInfo) bool { return info.Tail > max(info.First, info.Cleaning.To) }
 
+// logRow marks the tail and the number of entries with + if they are only lower bounds.
 func logRow(info wpd.LogInfo, size string, endUnknown bool) []string {
 	more := ""
 	if endUnknown {
