@@ -45,7 +45,7 @@ func (s *State) setFeature(c *fsmpb.SetFeature) (Result, error) {
 	}
 	s.cluster.Feature = c.GetLevel()
 	if have < LevelCursorPermission && c.GetLevel() >= LevelCursorPermission {
-		s.grantCursorPermission()
+		s.tokens = tokensWithCursorPermission(s.tokens)
 	}
 	return Result{}, nil
 }

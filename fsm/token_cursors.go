@@ -22,10 +22,10 @@ func WithCursorPermission(allow string) string {
 	return strings.Join(grants, " ")
 }
 
-// grantCursorPermission lets the tokens keep what read has allowed them below LevelCursorPermission.
-func (s *State) grantCursorPermission() {
-	s.tokens = slices.Clone(s.tokens)
-	for i, t := range s.tokens {
+// tokensWithCursorPermission returns a copy in which the tokens keep what read has allowed them below LevelCursorPermission.
+func tokensWithCursorPermission(tokens []*Token) []*Token {
+	tokens = slices.Clone(tokens)
+	for i, t := range tokens {
 		next := *t
 		next.Allow = WithCursorPermission(t.Allow)
 		// Nodes propose at most 64 grants, which always fit. The state must stay valid after any command.
@@ -34,13 +34,14 @@ func (s *State) grantCursorPermission() {
 			continue
 		}
 		next.Changes++ // so that a change which was computed from the old grants is refused
-		s.tokens[i] = &next
+		tokens[i] = &next
 	}
+	return tokens
 }
 
-// checkNewToken is t.check with the limit of the cluster's feature level.
-func (s *State) checkNewToken(t *Token) error {
-	if s.cluster.Feature < LevelCursorPermission {
+// checkAtLevel is check with the limit of a feature level.
+func (t *Token) checkAtLevel(level uint64) error {
+	if level < LevelCursorPermission {
 		if err := checkText("allow", t.Allow, tokenAllowBytesMaxBelow9, ' '); err != nil {
 			return err
 		}

@@ -54,7 +54,7 @@ func (s *State) setToken(c *fsmpb.SetToken) error {
 	next.AppendBytesPerSec = c.GetAppendBytesPerSec()
 	next.LogsMax = c.GetLogsMax()
 	next.Verifier = string(c.GetVerifier())
-	if err := s.checkNewToken(&next); err != nil {
+	if err := next.checkAtLevel(s.cluster.Feature); err != nil {
 		return err
 	}
 	s.tokens = slices.Clone(s.tokens)

@@ -110,7 +110,7 @@ func findToken(tokens []*Token, name string) (int, bool) {
 
 func (s *State) createToken(t *Token) error {
 	t.State = TokenActive
-	if err := s.checkNewToken(t); err != nil {
+	if err := t.checkAtLevel(s.cluster.Feature); err != nil {
 		return err
 	}
 	var oldest *Token // of the revoked
