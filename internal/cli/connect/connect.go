@@ -30,6 +30,8 @@ const (
 	AddrEnv = "WPD_ADDR"
 	// zoneEnv names the zone that a command runs in. wpd serve takes it as its setting zone.
 	zoneEnv = "WPD_ZONE"
+	// requireExistingEnv keeps an embedded node from founding a deployment.
+	requireExistingEnv = "WPD_REQUIRE_EXISTING"
 	// AddrDefault is where wpd dev and wpd serve listen.
 	AddrDefault = config.AddrDefault
 	// dialWait is how long a server may take to answer at all, if --timeout
@@ -234,7 +236,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 }
 
 func adviseNoDeployment(err error) error {
-	return exit.Advise(err, "check the bucket's URL and prefix; to found a new deployment, unset WPD_REQUIRE_EXISTING, and require_existing in the file of settings")
+	return exit.Advise(err, "check the bucket's URL and prefix; to found a new deployment, unset "+requireExistingEnv+", and require_existing in the file of settings")
 }
 
 // Dial connects to a server.
