@@ -33,8 +33,8 @@ func appendRecords(ctx context.Context, w *wpd.Writer, records ...record) error 
 	return err
 }
 
-func liveRecords(ctx context.Context, log *wpd.Log) (live []record, _ error) {
-	for e, err := range log.Read(ctx, wpd.Earliest, wpd.Linearizable()) {
+func liveRecords(ctx context.Context, log *wpd.Log, first wpd.LSN) (live []record, _ error) {
+	for e, err := range log.Read(ctx, wpd.From(first), wpd.Linearizable()) {
 		if err != nil {
 			return nil, err
 		}
@@ -148,7 +148,7 @@ func Example_dropSuffixWithARecord() {
 	if err := appendRecords(ctx, w, record{Index: 2, Drop: true}, record{Index: 2, Data: "x"}); err != nil {
 		panic(err)
 	}
-	live, err := liveRecords(ctx, log)
+	live, err := liveRecords(ctx, log, 1)
 	if err != nil {
 		panic(err)
 	}

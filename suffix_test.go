@@ -60,7 +60,7 @@ func TestDropASuffixWithARecord(t *testing.T) {
 			require.Equal(t, lifetime == bucketDelay, errors.Is(err, wpd.ErrUncertain))
 			writer, err = log.Writer(ctx, wpd.Exclusive())
 			require.NoError(t, err)
-			live, err := liveRecords(ctx, log)
+			live, err := liveRecords(ctx, log, 1)
 			require.NoError(t, err)
 			outcomes = append(outcomes, live)
 		}
@@ -72,7 +72,9 @@ func TestDropASuffixWithARecord(t *testing.T) {
 		require.NoError(t, err)
 		for lsn := wpd.LSN(2); lsn < tail; lsn++ {
 			require.NoError(t, writer.Trim(ctx, lsn))
-			live, err := liveRecords(ctx, log)
+			_, err := liveRecords(ctx, log, 1)
+			require.ErrorAs(t, err, new(*wpd.TrimmedError))
+			live, err := liveRecords(ctx, log, lsn)
 			require.NoError(t, err)
 			require.Equal(t, after[1:], live, "from LSN %d", lsn)
 		}

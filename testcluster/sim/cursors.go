@@ -45,7 +45,7 @@ func newConsumer(ctx context.Context, w *world) (c *consumer, err error) {
 	if _, err = c.log.HoldCursor(ctx, cursorName, true); err != nil {
 		return nil, err
 	}
-	c.writer, err = c.log.Writer(ctx, wpd.ProducerID("feeder"))
+	c.writer, err = c.log.Writer(ctx, wpd.ProducerID("feeder"), wpd.ContinueOnError())
 	return c, err
 }
 
