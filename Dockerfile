@@ -7,7 +7,7 @@
 # --insecure says that whoever reaches the port may do everything, so publish it
 # to a loopback or private address only. docs/operations/security.md sets up TLS instead.
 # A stateless node refuses a data directory, so run it with -e WPD_DATA_DIR=.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

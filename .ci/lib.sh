@@ -44,7 +44,7 @@ tool() {
   export PATH="$dir:$PATH"
 }
 
-tool_buf() { tool github.com/bufbuild/buf/cmd/buf@v1.75.0; }
+tool_buf() { tool github.com/bufbuild/buf/cmd/buf@v1.76.0; }
 
 # tool_prometheus puts promtool and prometheus on PATH. It unpacks Debian's package, because
 # installing it would start a server.

@@ -1,13 +1,13 @@
 module github.com/wpd-io/wpd/ci/apicheck
 
-go 1.26.0
+go 1.27.0
 
 require (
-	golang.org/x/exp v0.0.0-20261009195045-ca0d7ba23607
-	golang.org/x/tools v0.51.0
+	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
+	golang.org/x/tools v0.54.0
 )
 
 require (
-	golang.org/x/mod v0.41.0 // indirect
-	golang.org/x/sync v0.23.0 // indirect
+	golang.org/x/mod v0.44.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 )

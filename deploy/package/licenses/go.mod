@@ -1,5 +1,5 @@
 module github.com/wpd-io/wpd/deploy/package/licenses
 
-go 1.26.0
+go 1.27.0
 
 require github.com/google/licensecheck v0.3.1

@@ -73,7 +73,7 @@ func compileCEL(expression string) (*Filter, error) {
 	f.vars = variables{headers: make(map[string]string), fields: fieldsOf(tree), decoder: decoder{meter: &f.meter}}
 	f.linter = newLinter(tree)
 	f.usesClock = len(ast.MatchDescendants(ast.NavigateAST(tree), ast.FunctionMatcher(nowFunction))) > 0
-	f.frame.Activation = &f.vars
+	f.frame.SetScope(&f.vars)
 	f.program, err = env.Program(checked, cel.CustomDecoratorV2(f.meter.instrument(tree, prices)), cel.EvalOptions(cel.OptOptimize))
 	if err != nil { // a constant that cannot be computed, such as int("x")
 		return nil, errorAt(common.NoLocation, "%v", err)

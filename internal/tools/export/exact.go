@@ -2,9 +2,8 @@ package export
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // fit says how well a column's type holds a value.
