@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
@@ -12,9 +13,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
@@ -242,12 +244,13 @@ func (cl *cluster) unknownCommand() {
 	require.Zero(cl.t, code, "%s\n%s", stdout, stderr)
 }
 
-// raftLog opens the raft log of a node that does not run.
-func (cl *cluster) raftLog(i int) *raftboltdb.BoltStore {
+// withRaftLog calls f with the entries of a node that does not run.
+func (cl *cluster) withRaftLog(i int, f func(entries *bbolt.Bucket) error) {
 	cl.t.Helper()
-	b, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(cl.nodes[i].dir, "raft", "raft.db")})
+	db, err := bbolt.Open(filepath.Join(cl.nodes[i].dir, "raft", "raft.db"), 0o600, nil)
 	require.NoError(cl.t, err)
-	return b
+	require.NoError(cl.t, db.Update(func(tx *bbolt.Tx) error { return f(tx.Bucket([]byte("logs"))) }))
+	require.NoError(cl.t, db.Close())
 }
 
 // newestRaftLog is the node whose raft log ends last.
@@ -265,11 +268,10 @@ func (cl *cluster) newestRaftLog() (newest int) {
 
 func (cl *cluster) lastOf(i int) (last raft.Log) {
 	cl.t.Helper()
-	b := cl.raftLog(i)
-	defer b.Close() //nolint:errcheck // it was only read
-	index, err := b.LastIndex()
-	require.NoError(cl.t, err)
-	require.NoError(cl.t, b.GetLog(index, &last))
+	cl.withRaftLog(i, func(entries *bbolt.Bucket) error {
+		_, stored := entries.Cursor().Last()
+		return codec.NewDecoderBytes(bytes.Clone(stored), new(codec.MsgpackHandle)).Decode(&last)
+	})
 	return last
 }
 
@@ -281,8 +283,11 @@ func (cl *cluster) forge(i int) (index uint64) {
 	command := []byte{0x9a, 0x06, 0x00} // field 99, of no bytes
 	sum := crc32.Checksum(command, crc32.MakeTable(crc32.Castagnoli))
 	data := append(binary.LittleEndian.AppendUint32([]byte{1}, sum), command...)
-	b := cl.raftLog(i)
-	require.NoError(cl.t, b.StoreLog(&raft.Log{Index: last.Index + 1, Term: last.Term, Type: raft.LogCommand, Data: data}))
-	require.NoError(cl.t, b.Close())
-	return last.Index + 1
+	entry := raft.Log{Index: last.Index + 1, Term: last.Term, Type: raft.LogCommand, Data: data}
+	var stored []byte
+	require.NoError(cl.t, codec.NewEncoderBytes(&stored, new(codec.MsgpackHandle)).Encode(&entry))
+	cl.withRaftLog(i, func(entries *bbolt.Bucket) error {
+		return entries.Put(binary.BigEndian.AppendUint64(nil, entry.Index), stored)
+	})
+	return entry.Index
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // CheckedStore adds a checksum to each Raft log entry and each value of the stable store.
@@ -22,7 +21,7 @@ import (
 // entry's checksum. A damaged value is returned with its checksum still attached, so it fails
 // to parse.
 type CheckedStore struct {
-	*raftboltdb.BoltStore
+	*BoltStore
 	writeFailed *atomic.Bool // set once a write has failed
 }
 

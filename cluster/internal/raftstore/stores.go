@@ -10,8 +10,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/wpd-io/wpd/internal/base/dirowner"
@@ -120,14 +118,7 @@ func (s *Stores) open() error {
 	if err := checkPages(name, s.options.Logger); err != nil {
 		return fmt.Errorf("%s: %w", BoltName, err)
 	}
-	bolt, err := raftboltdb.New(raftboltdb.Options{
-		Path:   name,
-		NoSync: s.options.NoSync,
-		BoltOptions: &bbolt.Options{
-			Timeout:      boltLockTimeout,
-			FreelistType: bbolt.FreelistMapType,
-		},
-	})
+	bolt, err := OpenBolt(name, s.options.NoSync)
 	if err != nil {
 		return fmt.Errorf("open %s: %w", BoltName, err)
 	}

@@ -95,10 +95,7 @@ func flipLastBit(b []byte) []byte {
 }
 
 // unchecked returns the store below the checksums.
-func unchecked(s *raftstore.Stores) interface {
-	raft.LogStore
-	raft.StableStore
-} {
+func unchecked(s *raftstore.Stores) *raftstore.BoltStore {
 	return s.Logs.(raftstore.CheckedStore).BoltStore
 }
 
@@ -284,7 +281,7 @@ func TestReadsWhatHasNoChecksum(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
 	require.NoError(t, unchecked(s).StoreLog(command(1, 1)))
-	require.NoError(t, unchecked(s).SetUint64(raftstore.KeyTerm, 7))
+	require.NoError(t, unchecked(s).Set(raftstore.KeyTerm, []byte{0, 0, 0, 0, 0, 0, 0, 7}))
 	require.NoError(t, s.Close())
 
 	s = open(t, dir)
