@@ -25,7 +25,8 @@ func (a *Admin) Topic(ctx context.Context, name string) (*logv1.Topic, []*logv1.
 // FirstLog returns the name of the first log that has a prefix; "" if there is none. Not every log is a
 // topic: Kafka has no name for the log a..b, because its topic a..b is the log a/b.
 func (a *Admin) FirstLog(ctx context.Context, prefix string) (string, error) {
-	m, err := askLog(ctx, poolOf(a.pool), idempotent, &logv1.ListLogsRequest{Prefix: sendable(prefix), Limit: 1}, logv1.LogServiceClient.ListLogs)
+	q := &logv1.ListLogsRequest{Prefix: sendable(prefix), Limit: 1, AllowStale: true}
+	m, err := askLog(ctx, poolOf(a.pool), idempotent, q, logv1.LogServiceClient.ListLogs)
 	if len(m.GetLogs()) == 0 {
 		return "", err
 	}
