@@ -58,34 +58,39 @@ next LSN. With -o json each snapshot is one line.`,
 		Example: `  wpd log snapshot list orders
   wpd log snapshot list orders -o json | jq .next_lsn`,
 	}
+	lookup.AddListingFlag(cmd)
 	return snapshotCommand(cmd, 1, func(ctx context.Context, log *wpd.Log) error {
-		all, err := log.Snapshots(ctx)
-		if err != nil {
-			return err
-		}
-		if output.WantsObjects(cmd) {
-			for _, x := range all {
-				if err := output.Object(cmd, jsonlines.SnapshotOf(x)); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
-		if len(all) == 0 {
-			_, err := fmt.Fprintln(cmd.ErrOrStderr(), "no snapshots")
-			return err
-		}
-		columns := []output.Column{{Title: "id"}, {Title: "next LSN"}, {Title: "bytes"}, {Title: "saved", Left: true}}
-		if slices.ContainsFunc(all, func(x wpd.SnapshotInfo) bool { return x.Metadata != "" }) {
-			columns = append(columns, output.Column{Title: "metadata", Left: true})
-		}
-		var rows [][]string
-		for _, x := range all {
-			rows = append(rows, []string{strconv.FormatUint(uint64(x.ID), 10), lsnText(x.Next), output.Size(x.Size), output.Moment(x.Time), metadataText(x)})
-		}
-		out := cmd.OutOrStdout()
-		return output.Table(out, output.InkFor(cmd, out), columns, rows)
+		return lookup.Listing(ctx, cmd, log, func() error { return listSnapshots(ctx, cmd, log) })
 	})
+}
+
+func listSnapshots(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error {
+	all, err := log.Snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	if output.WantsObjects(cmd) {
+		for _, x := range all {
+			if err := output.Object(cmd, jsonlines.SnapshotOf(x)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(all) == 0 {
+		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "no snapshots")
+		return err
+	}
+	columns := []output.Column{{Title: "id"}, {Title: "next LSN"}, {Title: "bytes"}, {Title: "saved", Left: true}}
+	if slices.ContainsFunc(all, func(x wpd.SnapshotInfo) bool { return x.Metadata != "" }) {
+		columns = append(columns, output.Column{Title: "metadata", Left: true})
+	}
+	var rows [][]string
+	for _, x := range all {
+		rows = append(rows, []string{strconv.FormatUint(uint64(x.ID), 10), lsnText(x.Next), output.Size(x.Size), output.Moment(x.Time), metadataText(x)})
+	}
+	out := cmd.OutOrStdout()
+	return output.Table(out, output.InkFor(cmd, out), columns, rows)
 }
 
 // metadataText quotes a snapshot's metadata, so that none of its bytes controls the terminal.

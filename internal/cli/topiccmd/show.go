@@ -165,13 +165,16 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: complete.Topics,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, a, done, err := connect.Admin(cmd)
+			ctx, c, a, done, err := connect.ClientAndAdmin(cmd)
 			if err != nil {
 				return err
 			}
-			return connect.JoinDone(listTopics(ctx, cmd, a, strings.ReplaceAll(cmd.Flags().Arg(0), "..", "/")), done)
+			prefix := strings.ReplaceAll(cmd.Flags().Arg(0), "..", "/")
+			err = lookup.Listing(ctx, cmd, c, func() error { return listTopics(ctx, cmd, a, prefix) })
+			return connect.JoinDone(err, done)
 		},
 	}
+	lookup.AddListingFlag(cmd)
 	connect.AddFlags(cmd)
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -36,8 +37,11 @@ A token sees only the names on which it has a permission.`,
 		ValidArgsFunction: complete.Trash,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
+		return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error {
+			return lookup.Listing(ctx, cmd, c, func() error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
+		})
 	}
+	lookup.AddListingFlag(cmd)
 	connect.AddFlags(cmd)
 	return cmd
 }

@@ -1,0 +1,41 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+func TestListingsFailWithoutTheLeader(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		cli := clitest.OnHost(t, c.Net.Host(testcluster.ClientHost)).At("--addr", c.Node(1).Addr())
+		cli.OK("log", "create", "shop/kept")
+		cli.OK("log", "snapshot", "save", "shop/kept", clitest.InputFile(t, "state"), "--through", "0")
+		cli.OK("log", "create", "gone")
+		cli.OK("log", "delete", "gone", "--yes")
+		rows := map[string]string{
+			"topic list": "shop..kept", "topic show shop..kept": "shop..kept", "trash list": "gone", "log snapshot list shop/kept": "5 B",
+		}
+		for command, row := range rows {
+			require.Contains(t, cli.OK(strings.Fields(command)...), row, command)
+		}
+
+		c.Kill(0, 2)
+		for command, row := range rows {
+			args := strings.Fields(command)
+			code, stdout, stderr := cli.Run(args...)
+			require.Equal(t, exit.Unavailable, code, "%s: %s", command, stderr)
+			require.Contains(t, stdout, row, command)
+			require.Contains(t, stderr, "--linearizable=false", command)
+			require.Contains(t, cli.OK(append(args, "--linearizable=false")...), row, command)
+		}
+	})
+}
