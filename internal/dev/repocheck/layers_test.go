@@ -20,7 +20,7 @@ var layers = []struct {
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
 	{"base", []string{"internal/base", "internal/admission/readmem", "internal/admission/fairqueue", "internal/security/certs", "internal/telemetry/metricset"}},
-	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "blobstore", "internal/storage/blobcore", "internal/base/errs/openerr"}},
+	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "internal/contract/readopts", "blobstore", "internal/storage/blobcore", "internal/base/errs/openerr"}},
 	{"telemetry", []string{"internal/telemetry"}},
 	{"admission", []string{"internal/admission"}},
 	{"security", []string{"internal/security"}},
