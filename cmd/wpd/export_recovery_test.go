@@ -50,6 +50,7 @@ func TestExportAfterARecoveryWithNothingToCompare(t *testing.T) {
 
 		w.OK("log", "trim", "t", "--before", "5", "--yes")
 		require.Empty(t, w.Said(ofLog...), "the bucket and the server name the same incarnation")
-		require.Contains(t, w.Said(trimmed...), "may join two histories")
+		require.Contains(t, w.Fails(exit.Conflict, trimmed...), "may join two histories")
+		w.OK(slices.Concat(trimmed, []string{"--accept-recovery", "--strict=false"})...)
 	})
 }

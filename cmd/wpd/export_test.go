@@ -72,9 +72,13 @@ func TestExport(t *testing.T) {
 		w.OK("append", "orders", input)
 		w.OK("log", "trim", "orders", "--before", "11", "--yes")
 		code, stdout, stderr := w.Run("export", "orders", "--to", dir)
-		require.Zero(t, code, stderr)
+		require.Equal(t, exit.Conflict, code, stderr)
 		require.Regexp(t, `(?s)exported +2 entries.*trimmed +LSNs 9 to 10`, stdout)
 		require.Contains(t, stderr, "warning: LSNs 9 to 10 are not in the export")
+		require.Contains(t, stderr, "--strict=false")
+		w.OK("export", "orders", "--to", dir, "--strict=false")
+		w.OK("export", "orders", "--to", dir)
+		w.OK("export", "orders", "--to", t.TempDir()) // what was trimmed before the first file is no gap
 
 		w.OK("log", "delete", "orders", "--yes")
 		w.OK("append", "orders", "--create", input)

@@ -52,7 +52,7 @@ func TestTopicExport(t *testing.T) {
 	defer p.Close()
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "shop..t", Partition: 1, Key: []byte("aborted")}).FirstErr()))
 	w.OK("append", "shop/t~1", "--key", "held", value)
-	require.Contains(t, w.Said(run()...), "partition 1 ends at offset 0, before an open transaction")
+	require.Contains(t, w.Said(run("--strict=false")...), "partition 1 ends at offset 0, before an open transaction")
 	require.Equal(t, []string{"0/0 first"}, exportedRecords(t, dir))
 
 	follower := w.Go(run("--follow", "--flush-interval", "50ms")...)

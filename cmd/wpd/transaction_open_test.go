@@ -14,7 +14,7 @@ import (
 func TestOpenTransactionInExportAndKeySearch(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "2")
 	w.AppendLines("0", "one\n")
-	export := []string{"export", "t~0", "--to", t.TempDir(), "-o", "json"}
+	export := []string{"export", "t~0", "--to", t.TempDir(), "-o", "json", "--strict=false"}
 	require.NotContains(t, w.OK(export...), "open_transaction")
 	producer := w.Kafka(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, producer.BeginTransaction())

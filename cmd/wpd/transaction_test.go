@@ -46,7 +46,7 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	require.NoError(t, errors.Join(p.BeginTransaction(), p.ProduceSync(ctx, &kgo.Record{Topic: "a", Value: []byte("aborted")}).FirstErr()))
 	w.OK(multi("two")...)
 	files := t.TempDir()
-	for _, args := range [][]string{{"read", "a", "--linearizable=false"}, {"read", "a", "--cursor", "once", "--linearizable=false"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
+	for _, args := range [][]string{{"read", "a", "--linearizable=false"}, {"read", "a", "--cursor", "once", "--linearizable=false"}, {"log", "show", "a"}, {"export", "a", "--to", files, "--strict=false"}} {
 		require.Contains(t, w.Said(args...), "LSN 3, before an open transaction")
 	}
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"topic", "read", "a"}} {

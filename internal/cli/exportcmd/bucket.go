@@ -58,6 +58,7 @@ func (c *exportCommand) runTopicInBucket(cmd *cobra.Command, url, name string, c
 			return err
 		}
 		cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: lookup.LogName(name), ID: logs[0].ID}
+		c.noteTransactions(logs...)
 		return c.exportTopic(ctx, cmd, name, cfg, say, bucketTopic{command: c, bucket: b, logs: logs, sourceOf: sourceOf})
 	})
 }

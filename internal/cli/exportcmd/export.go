@@ -35,7 +35,10 @@ type exportCommand struct {
 	start               cmdline.Place // what from says
 	follow, skipLost    bool
 	acceptRecovery      bool
+	strict              bool
 	interval            time.Duration
+
+	held *wpd.OpenTransactionError // a transaction that began before a strict run, and holds it back
 }
 
 // NewCommand returns wpd export.
@@ -51,7 +54,7 @@ day=YYYY-MM-DD/FIRST-LAST.parquet, by the day in UTC and their LSNs.
 The destination must be empty, or hold an earlier export of this log. A run adds exactly
 what is missing there, also after a crash or beside another run. A file appears whole or
 not at all. With --follow, the command adds new entries every --flush-interval. When it
-is interrupted, it exports what has arrived and exits with 0.
+is interrupted, it exports what has arrived and ends.
 
 --json-columns adds typed columns from entries that are JSON objects. Without a list, it
 infers one for each top-level field of the oldest and newest entries. A list has items
@@ -101,6 +104,7 @@ func (c *exportCommand) define(cmd *cobra.Command, run func(cmd *cobra.Command, 
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.BoolVar(&c.acceptRecovery, "accept-recovery", false, "go on after a recovery that has kept all exported entries, if the last one can no longer be compared")
+	f.BoolVar(&c.strict, "strict", true, "exit with 4 if a trim has left a gap, tombstones have expired, or a transaction stays open for 20 s; --strict=false warns, and accepts a gap for good")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
 	connect.AddKeyFlags(cmd)
@@ -153,6 +157,7 @@ func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]e
 	}
 	cfg.Where = c.where
 	cfg.SkipLost = c.skipLost
+	cfg.AllowIncomplete = !c.strict
 	cfg.AcceptRecovery = c.acceptRecovery
 	c.to, err = destinationURL(c.to)
 	return cfg, err
@@ -179,6 +184,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 			}
 			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
 			cfg.Source = sourceOf(log)
+			c.noteTransactions(log)
 			defer notice.OpenTransaction(cmd.ErrOrStderr(), log.Name, log.Stable(), log.End)
 			return c.export(ctx, cmd, cfg, say)
 		})
@@ -203,6 +209,9 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		name = info.Name
 	}
 	cfg.Identity, cfg.Source = export.Identity{Cluster: cluster, Log: name, ID: log.ID()}, export.FromLog(log)
+	if err := c.awaitTransactions(ctx, log); err != nil {
+		return err
+	}
 	defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
 	return c.export(ctx, cmd, cfg, say)
 }
@@ -243,7 +252,7 @@ func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg expo
 		if err != nil && r.Files == 0 && r.Tail == 0 {
 			return err
 		}
-		return errors.Join(exportError(cmd, err, "log "+r.Log, r.Files, len(r.Lost)),
+		return errors.Join(c.exportError(ctx, cmd, x, err, "log "+r.Log, r.Files, len(r.Lost)),
 			output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printExport(w, ink, r) }))
 	})
 }
@@ -280,6 +289,7 @@ func (c *exportCommand) withDestination(ctx context.Context, cmd *cobra.Command,
 type exporter interface {
 	Pass(context.Context) error
 	Follow(context.Context, time.Duration) error
+	Finish(context.Context) error
 }
 
 func (c *exportCommand) drive(ctx context.Context, x exporter, say *output.Progress) error {
@@ -291,12 +301,14 @@ func (c *exportCommand) drive(ctx context.Context, x exporter, say *output.Progr
 }
 
 // exportError gives the exit code of a run that ended with err, wrote some files and met some lost ranges.
-func exportError(cmd *cobra.Command, err error, source string, files, lost int) error {
+func (c *exportCommand) exportError(ctx context.Context, cmd *cobra.Command, x exporter, err error, source string, files, lost int) error {
 	switch code, _ := exit.Classify(err); {
 	case err == nil && lost > 0:
 		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s: %s could not be read", source, output.Plural(lost, "range"))),
 			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds what --skip-lost has not given up")
-	case err != nil && cmd.Context().Err() == nil && (code == exit.Unknown || code == exit.Unavailable && files > 0):
+	case err == nil:
+		return c.finish(ctx, x)
+	case cmd.Context().Err() == nil && (code == exit.Unknown || code == exit.Unavailable && files > 0):
 		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the command again: it adds what is missing")
 	}
 	return err

@@ -38,7 +38,7 @@ and their offsets.
 The destination must be empty, or hold an earlier export of this topic. A run adds exactly
 what is missing there, also after a crash or beside another run. With --follow, the
 command adds new records and new partitions every --flush-interval. When it is
-interrupted, it exports what has arrived and exits with 0.
+interrupted, it exports what has arrived and ends.
 
 Records that were trimmed or lost before they were exported are reported on stderr and in
 the result, and so are tombstones that expired. Lost records give exit code 7.
@@ -93,6 +93,9 @@ func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	cfg.Identity = export.Identity{Cluster: cluster, Log: topic.Name, ID: topic.Partitions[0].ID()}
+	if err := c.awaitTransactions(ctx, topic.Partitions...); err != nil {
+		return err
+	}
 	return c.exportTopic(ctx, cmd, name, cfg, output.NewProgress(cmd), exportedTopic{topic, c.start})
 }
 
@@ -111,7 +114,7 @@ func (c *exportCommand) exportTopic(ctx context.Context, cmd *cobra.Command, nam
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: partition %d ends at offset %d, before an open transaction; see wpd transaction list\n", p.Partition, *p.End)
 			}
 		}
-		return errors.Join(exportError(cmd, err, "topic "+name, r.Files, lost),
+		return errors.Join(c.exportError(ctx, cmd, x, err, "topic "+name, r.Files, lost),
 			output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printTopicExport(w, ink, r) }))
 	})
 }

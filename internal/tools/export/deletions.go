@@ -28,9 +28,11 @@ func (x *Exporter) listExpired(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		kind, digits, _ := strings.Cut(strings.TrimPrefix(key, prefix), "-")
+		name := strings.TrimPrefix(key, prefix)
+		x.dest.holes.parse(name)
+		kind, digits, _ := strings.Cut(name, "-")
 		switch n, err := strconv.ParseUint(digits, 10, 63); {
-		case err != nil: // as file managers leave them
+		case err != nil: // a hole, or what a file manager has left
 		case kind == "before":
 			e.before = max(e.before, wpd.LSN(n))
 		case kind == "missed":
@@ -86,8 +88,8 @@ func (x *Exporter) checkingDeletions(ctx context.Context, r Range, write func() 
 
 func (x *Exporter) warnOfDeletions() {
 	if missed, l := x.dest.expired.missed, x.dest.layout(); missed > 0 {
-		warning := fmt.Errorf("the export may have missed deletions: tombstones up to %s expired before it read them; "+
-			"for a table, export to a new destination, and run more often than the %s's --tombstone-age", l.name(missed), l.kind)
+		warning := fmt.Errorf("%w: tombstones up to %s expired before it read them; "+
+			"for a table, export to a new destination, and run more often than the %s's --tombstone-age", ErrMissedDeletions, l.name(missed), l.kind)
 		x.once(warning.Error(), warning)
 	}
 }

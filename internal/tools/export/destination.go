@@ -76,6 +76,7 @@ type destination struct {
 	store *blobstore.Bucket
 	place
 	expired expired
+	holes   holes
 	claims  uint64 // the number of the newest claim
 	files   ranges // the LSNs in files, the pending one included
 	pending *file  // the file of the newest claim, if it is missing

@@ -33,8 +33,9 @@ type Config struct {
 	Columns []Column
 	Infer   bool
 
-	SkipLost       bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
-	AcceptRecovery bool // the user knows that a recovery has kept all exported entries; see ErrUnverified
+	SkipLost        bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
+	AcceptRecovery  bool // the user knows that a recovery has kept all exported entries; see ErrUnverified
+	AllowIncomplete bool // Finish accepts a gap for good, and missed deletions for this run
 
 	Progress func(Progress) // may be nil
 	Warn     func(error)    // is told at once of trimmed and lost entries, of outages, and after a pass of Values; may be nil
@@ -192,8 +193,12 @@ func (x *Exporter) survey(ctx context.Context, bounds Range) error {
 func (x *Exporter) plan(bounds Range) []Range {
 	var gaps []Range
 	x.progress.Left = 0
+	gone := x.dest.holes.passedBefore(bounds.From)
+	for _, r := range x.trimmed {
+		gone.add(r)
+	}
 	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
-		for _, gap := range x.trimmed.missing(gap) {
+		for _, gap := range gone.missing(gap) {
 			gaps = append(gaps, gap)
 			x.progress.Left += uint64(gap.To - gap.From)
 		}
@@ -218,7 +223,7 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 		x.dest.pending = nil
 	}
 	for _, gap := range x.plan(bounds) {
-		if err := x.checkingDeletions(ctx, gap, func() error { return x.fill(ctx, gap, bounds.From) }); err != nil {
+		if err := x.checkingDeletions(ctx, x.dest.holes.unread(gap), func() error { return x.fill(ctx, gap, bounds.From) }); err != nil {
 			return err
 		}
 	}

@@ -87,7 +87,7 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, 
 		}
 		to = from
 	}
-	return entryCleaned, nil
+	return entryGone, nil
 }
 
 func (l *layout) restored(evidence string) error {

@@ -13,7 +13,7 @@ import (
 //	_wpd/incarnations/N-ID      the highest N counts; without any, it is the first incarnation
 const incarnationsPrefix = "_wpd/incarnations/"
 
-// ErrUnverified means that the cluster was recovered, and compaction by key has removed what would show
+// ErrUnverified means that the cluster was recovered, and the log no longer has the entry that would show
 // whether that kept all exported entries. See Config.AcceptRecovery.
 var ErrUnverified = errors.New("the export may join two histories")
 
@@ -23,8 +23,7 @@ type comparison int
 const (
 	agrees comparison = iota
 	postponed
-	entryGone // trimmed or lost
-	entryCleaned
+	entryGone // trimmed, cleaned or lost
 )
 
 // checkRecovery is checkHistory, and lets no recovery pass in silence for want of an entry to compare.
@@ -55,19 +54,14 @@ func (x *Exporter) checkRecovery(ctx context.Context, bounds Range) (err error) 
 	return nil
 }
 
-// admitRecovery only warns of a trimmed entry: scheduled exports of idle logs rely on passing there.
+// admitRecovery refuses a recovery that neither a comparison nor the user vouches for.
 func (x *Exporter) admitRecovery(found comparison) error {
 	if found == agrees || x.cfg.AcceptRecovery {
 		return nil
 	}
 	l := x.dest.layout()
-	doubt := fmt.Errorf("%w: the cluster was recovered, and the %s no longer has the last exported %s to compare. "+
+	return fmt.Errorf("%w: the cluster was recovered, and the %s no longer has the last exported %s to compare. "+
 		"If the recovery went back before it, export to a new destination", ErrUnverified, l.kind, l.name(x.dest.last.To-1))
-	if found == entryCleaned {
-		return doubt
-	}
-	x.cfg.Warn(doubt)
-	return nil
 }
 
 func (d *destination) lastIncarnation(ctx context.Context) (n, id uint64, _ error) {

@@ -13,7 +13,7 @@ import (
 )
 
 // A file ends at a match, and begins behind the file before it. So the entries after the last
-// match are in no file's name, and the next run scans them again.
+// match are in no file's name, and the next run scans those again that the log still has.
 
 // FilterCounts says what became of the entries that a run has scanned.
 type FilterCounts struct {
