@@ -127,7 +127,7 @@ func (b bank) load(ctx context.Context, name string) (loaded, error) {
 	if err != nil {
 		return loaded{}, err
 	}
-	reader, err := log.Reader(ctx, wpd.From(1), wpd.Linearizable(), wpd.Strict())
+	reader, err := log.Reader(ctx, wpd.From(1), wpd.Linearizable())
 	if err != nil {
 		return loaded{}, err
 	}

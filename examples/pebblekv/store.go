@@ -67,7 +67,7 @@ func (s *store) follow(ctx context.Context, log *wpd.Log, caughtUp func(next wpd
 		return err
 	}
 	r, err := log.Reader(ctx, wpd.From(next),
-		wpd.Restore(s.restore), wpd.Follow(), wpd.Linearizable(), wpd.Strict(), wpd.OnCaughtUp(caughtUp))
+		wpd.Restore(s.restore), wpd.Follow(), wpd.Linearizable(), wpd.OnCaughtUp(caughtUp))
 	if err != nil {
 		return err
 	}

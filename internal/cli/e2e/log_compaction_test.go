@@ -47,6 +47,9 @@ func TestCompactedLog(t *testing.T) {
 			"--count":                         "3\n",
 		} {
 			args := strings.Fields("read p --key-separator = " + flags)
+			if strings.Contains(flags, "--to") || strings.Contains(flags, "--until") { // they end in the cleaned part
+				args = append(args, "--strict=false")
+			}
 			require.Equal(t, want, w.OK(args...), flags)
 			require.Equal(t, want, bucket.OK(args...), "from the bucket: %s", flags)
 		}

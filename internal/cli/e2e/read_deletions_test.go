@@ -38,7 +38,11 @@ func TestExpiredTombstonesAreReported(t *testing.T) {
 			require.Empty(t, from.Said("read", "p"))
 			require.Contains(t, from.Fails(exit.Conflict, "read", "p", "--from", "2"), "strict=false")
 		}
-		require.Contains(t, w.Said("export", "p", "--to", lake), "may have missed deletions")
+		for range 2 { // the destination remembers
+			code, _, said := w.Run("export", "p", "--to", lake)
+			require.Equal(t, exit.Conflict, code, said)
+		}
+		require.Contains(t, w.Said("export", "p", "--to", lake, "--strict=false"), "may have missed deletions")
 		require.NotContains(t, w.Said("export", "p", "--to", t.TempDir()), "missed")
 		require.Contains(t, w.Said("log", "hold", "p", "h"), "already cleaned before LSN 4")
 		require.Contains(t, w.Said("cursor", "set", "p", "late", "2", "--hold"), "already cleaned before LSN 4")

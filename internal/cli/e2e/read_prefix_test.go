@@ -271,7 +271,7 @@ func TestReadPrefixNeedsAGrant(t *testing.T) {
 
 // A new flag of wpd read must be tested with --prefix, or be refused.
 func TestEveryReadFlagWorksWithAPrefixOrIsRefused(t *testing.T) {
-	tested := strings.Fields("prefix from follow limit where count format key-separator")
+	tested := strings.Fields("prefix from follow limit where count format key-separator strict linearizable")
 	ofTheConnection := regexp.MustCompile(`^(addr|bucket|data-dir|journal-dir|context|timeout|key-store|master-key-.*|tls.*|token-file|unsafe-.*)$`)
 	values := map[string]string{"bool": "true", "duration": "1s"}
 	cmd, _, err := rootcmd.New(nil, io.Discard, io.Discard).Find([]string{"read"})

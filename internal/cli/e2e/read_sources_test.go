@@ -31,6 +31,7 @@ var updateReads = flag.Bool("update", false, "write the files in testdata/read a
 var rangeRows = []string{
 	"",
 	"--strict=false",
+	"--linearizable=false",
 	"--from 2",
 	"--from 2 --strict=false",
 	"--from 2 --to 2",
@@ -73,7 +74,6 @@ var otherRows = []string{
 	"--follow --limit 3",
 	"--follow --where json.m==1 --count --timeout 5s",
 	"--linearizable",
-	"--linearizable=false",
 	"--max-lag 1s",
 	"--cursor limited --limit 1",
 	"--cursor limited --where json.m==1",

@@ -137,6 +137,34 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	})
 }
 
+// Each step of the first pass is a new reader, at another node.
+func TestInterruptedFirstPassMissesNothing(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		ctx := t.Context()
+		put(t, log, "a=1", "b=2", "c=3", "d=4", "d", "e=5")
+		require.NoError(t, log.WaitUploaded(ctx, 6))
+		expireTombstones(t, c.Client(), log, 5)
+		from := wpd.Earliest
+		for step, want := range []wpd.LSN{1, 2, 3, 6} {
+			dialled, err := c.Dial("reader", step%3).Log(ctx, "t")
+			require.NoError(t, err)
+			plain, err := dialled.Reader(ctx, from)
+			require.NoError(t, err)
+			cursor, err := dialled.CursorReader(ctx, "c", wpd.Earliest)
+			require.NoError(t, err)
+			for _, r := range []*wpd.Reader{plain, cursor.Reader} {
+				e, err := r.Next(ctx)
+				require.NoError(t, err)
+				require.Equal(t, want, e.LSN)
+			}
+			from = wpd.Resume(plain.Position(), plain.TombstonesFrom())
+			require.NoError(t, cursor.Commit(ctx))
+			require.NoError(t, cursor.Close())
+			require.NoError(t, plain.Close())
+		}
+	})
+}
+
 // Retention trims to just where a reader stands that had caught up.
 func TestWarningOfMissedDeletionsAtTheTrimPoint(t *testing.T) {
 	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
@@ -217,7 +245,8 @@ func TestWarningOfOvertakenReader(t *testing.T) {
 		log, err := n.Client().Create(ctx, "t", wpd.LogConfig{Compaction: forgetful})
 		require.NoError(t, err)
 		begin := func() *wpd.Reader {
-			r, err := log.Reader(ctx, wpd.Earliest, wpd.AllowIncomplete())
+			// A linearizable read would end at the tail that it began with.
+			r, err := log.Reader(ctx, wpd.Earliest, wpd.AllowIncomplete(), wpd.AllowStale())
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, r.Close()) })
 			_, err = r.Next(ctx)

@@ -36,6 +36,7 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	a.want(200, "POST", "entries/t", `{"key":"a","data":1}`+"\n"+`{"key":"b","data":2}`)
 	_, h := a.want(200, "GET", "entries/t", "")
 	late := h.Get("Stream-Next-Offset")
+	_, last := a.prefixPage("prefix=t")
 	a.want(200, "POST", "entries/t", `{"key":"c","data":3}`+"\n"+`{"key":"a","tombstone":true}`+"\n"+`{"key":"d","data":4}`)
 	a.clean(1)
 	a.clean(1)
@@ -47,6 +48,8 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 		a.says(410, "GET", path+late, "", "strict=false")
 		a.want(200, "GET", path+secondPage, "")
 	}
+	a.says(410, "GET", "entries?prefix=t&from="+last.Position, "", "strict=false")
+	a.says(200, "GET", "entries?prefix=t&strict=false&from="+last.Position, "", `"missed_deletions":["t"]`)
 	require.Contains(t, a.firstControl("stream/t?strict=false&offset="+late), `"missedDeletions":4`)
 	require.NotContains(t, a.firstControl("stream/t?offset=-1"), "missedDeletions")
 

@@ -67,7 +67,7 @@ func (r *readResult) lose(from, to wpd.LSN) error {
 }
 
 func (h *history) readOnNode(name string) (r readResult) {
-	for e, err := range h.log(name).Read(h.Context(), wpd.Earliest) {
+	for e, err := range h.log(name).Read(h.Context(), wpd.Earliest, wpd.AllowIncomplete()) {
 		require.NoError(h, r.take(e, err), name)
 	}
 	return r
