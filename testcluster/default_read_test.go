@@ -133,6 +133,12 @@ func TestDefaultCallsFailAtANodeThatIsCutOff(t *testing.T) {
 			require.NoError(x, err)
 			require.Equal(x, []wpd.LSN{1, 2}, got[:2])
 		}
+		follower, err := log.Reader(x.soon(), wpd.Earliest, wpd.Follow())
+		require.NoError(x, err)
+		first, err := follower.Next(x.soon())
+		require.NoError(x, err)
+		require.Equal(x, wpd.LSN(1), first.LSN)
+		require.NoError(x, follower.Close())
 		for _, err := range x.Node(2).Client().KnownLogs(x.soon(), "") {
 			require.NoError(x, err)
 		}
@@ -145,17 +151,21 @@ func errOfAppend(_ wpd.LSN, err error) error { return err }
 func TestListingMarksOnlyTheLogsOfASilentWriter(t *testing.T) {
 	t.Parallel()
 	inJournaled(t, 3, nil, func(x *journaled) {
+		leader := x.Leader()
+		silent := (leader + 1) % 3 // without the leader, all logs would be marked
+		asked := (leader + 2) % 3
+		x.moveTo(silent)
 		x.put(1, wpd.DurabilityJournal)
 		_, err := x.Client().Create(x.soon(), "b", journalLog)
 		require.NoError(x, err)
-		_, err = x.Node(2).Node().MoveLog(x.soon(), "b", x.Node(2).Name)
+		_, err = x.Node(leader).Node().MoveLog(x.soon(), "b", x.Node(leader).Name)
 		require.NoError(x, err)
-		written, err := logservice.Of(x.Dial("reader", 0)).ListWritten(x.soon(), logservice.Written{UpTo: "b"})
+		written, err := logservice.Of(x.Dial("reader", silent)).ListWritten(x.soon(), logservice.Written{UpTo: "b"})
 		require.NoError(x, err)
 		require.Len(x, written, 1)
 
-		x.CutPort(Stalled, x.Node(1).Name, x.Node(0).Addr())
-		rows, err := x.listed(1)
+		x.CutPort(Stalled, x.Node(asked).Name, x.Node(silent).Addr())
+		rows, err := x.listed(asked)
 		require.ErrorIs(x, err, wpd.ErrUnavailable)
 		require.ErrorContains(x, err, "log a may have acknowledged entries")
 		require.Len(x, rows, 2)
