@@ -69,6 +69,10 @@ func (c consoleNode) List(ctx context.Context, prefix, after string, limit int) 
 	return c.n.router.List(ctx, prefix, after, limit)
 }
 
+func (c consoleNode) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+	return c.n.router.ListConfirmed(ctx, prefix, after, limit)
+}
+
 func (c consoleNode) Cursors(ctx context.Context) ([]cursors.OfLog, error) {
 	return c.n.cursors.All(ctx)
 }

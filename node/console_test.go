@@ -77,3 +77,58 @@ func TestConsoleOverview(t *testing.T) {
 		c.Resume(other)
 	})
 }
+
+func TestConsoleMarksWhatItCannotConfirm(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		handler := node.APIHandler(c.Node(0).Node())
+		call := func(name, request string, answer any) {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "http://localhost/ui/api/"+name, strings.NewReader(request))
+			r.Header.Set("Content-Type", "application/json")
+			begin := time.Now()
+			handler.ServeHTTP(w, r)
+			require.Less(t, time.Since(begin), 4*time.Second, "%s: the page would take the node for hung", name)
+			require.Equal(t, 200, w.Code, w.Body.String())
+			require.NoError(t, json.Unmarshal(w.Body.Bytes(), answer))
+		}
+		type log struct {
+			ID              string
+			TailUnconfirmed bool
+		}
+		requireMarks := func(stale bool) {
+			var self struct{ Leaderless bool }
+			call("console/WhoAmI", "{}", &self)
+			require.Equal(t, stale, self.Leaderless)
+
+			var a log
+			call("console/GetLog", `{"name":"a"}`, &a)
+			require.Equal(t, stale, a.TailUnconfirmed)
+
+			var list struct{ Logs []struct{ Log log } }
+			call("console/SearchLogs", "{}", &list)
+			require.Len(t, list.Logs, 2)
+			for _, row := range list.Logs {
+				require.Equal(t, stale, row.Log.TailUnconfirmed, row)
+			}
+
+			var page struct {
+				Records     []struct{}
+				Unconfirmed bool
+			}
+			call("wpd.log.v1.TopicService/GetTopic", `{"name":"a"}`, new(struct{}))
+			call("console/TopicRecords", `{"topic":"a","id":"`+a.ID+`"}`, &page)
+			require.NotEmpty(t, page.Records)
+			require.Equal(t, stale, page.Unconfirmed)
+		}
+		requireWrites(t, c, 1, "a")
+		call("console/Confirm", `{"method":"wpd.log.v1.TopicService/CreateTopic","request":{"name":"t","partitions":2},
+			"shown":{"facts":["the cluster's defaults for topics are: none"]}}`, new(struct{}))
+		requireMarks(false)
+
+		c.Pause(1, 2)
+		time.Sleep(20 * time.Second)
+		requireMarks(true)
+		c.Resume(1, 2)
+	})
+}

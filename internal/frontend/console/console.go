@@ -43,6 +43,8 @@ type Node interface {
 	Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
 	// List is api.Service.List.
 	List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
+	// ListConfirmed is that of logservice.Reads.
+	ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
 	// Cursors returns the cursors of all logs.
 	Cursors(ctx context.Context) ([]cursors.OfLog, error)
 	// Groups returns all Kafka consumer groups.
@@ -158,6 +160,11 @@ func (c *console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type rpcError struct{ detail *logv1.Error }
 
 func (e rpcError) Error() string { return e.detail.GetMessage() }
+
+// Is matches only ErrUnavailable. With ErrNotAllowed, a denial would be audited twice.
+func (e rpcError) Is(target error) bool {
+	return target == api.ErrUnavailable && e.detail.GetReason() == logv1.ErrorReason_ERROR_REASON_UNAVAILABLE
+}
 
 func (c *console) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if x, ok := errors.AsType[rpcError](err); ok {

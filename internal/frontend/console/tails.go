@@ -2,29 +2,11 @@ package console
 
 import (
 	"context"
-	"errors"
-	"time"
 
+	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
-
-// confirmPatience is how long a page waits for the confirmation of a tail. The console is needed most in an outage, so
-// it then shows what the node knows, and marks it.
-const confirmPatience = time.Second
-
-// confirmedOrStale asks for a confirmed answer, and for a stale one if that is unavailable or late.
-func confirmedOrStale[A any](ctx context.Context, ask func(ctx context.Context, allowStale bool) (A, error)) (answer A, stale bool, err error) {
-	confirming, cancel := context.WithTimeout(ctx, confirmPatience)
-	defer cancel()
-	answer, err = ask(confirming, false)
-	failure, _ := errors.AsType[rpcError](err)
-	unconfirmed := confirming.Err() != nil || failure.detail.GetReason() == logv1.ErrorReason_ERROR_REASON_UNAVAILABLE
-	if err == nil || !unconfirmed {
-		return answer, false, err
-	}
-	answer, err = ask(ctx, true)
-	return answer, true, err
-}
 
 // logChoice names a log by one of its fields.
 type logChoice struct {
@@ -34,7 +16,7 @@ type logChoice struct {
 
 // describeLog is GetLog. It sets tail_unconfirmed where that would fail for want of a confirmation.
 func (c *console) describeLog(ctx context.Context, who caller, which logChoice) (*logv1.Log, error) {
-	r, stale, err := confirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (*logv1.GetLogResponse, error) {
+	r, stale, err := browse.ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (*logv1.GetLogResponse, error) {
 		request := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Name{Name: which.Name}, AllowStale: allowStale}
 		if which.ID != 0 {
 			request.Log = &logv1.GetLogRequest_Id{Id: which.ID}
@@ -52,4 +34,18 @@ func (c *console) describeLog(ctx context.Context, who caller, which logChoice) 
 func (c *console) getLog(ctx context.Context, who caller, which logChoice) (message, error) {
 	l, err := c.describeLog(ctx, who, which)
 	return message{l}, err
+}
+
+// describeLogs lists the first logs of a prefix. It sets TailUnconfirmed where no confirmation came.
+func (c *console) describeLogs(ctx context.Context, prefix string, limit int) ([]api.LogInfo, error) {
+	logs, stale, err := browse.ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) ([]api.LogInfo, error) {
+		if allowStale {
+			return c.Node.List(ctx, prefix, "", limit)
+		}
+		return c.Node.ListConfirmed(ctx, prefix, "", limit)
+	})
+	for i := range logs {
+		logs[i].TailUnconfirmed = logs[i].TailUnconfirmed || stale
+	}
+	return logs, err
 }

@@ -57,10 +57,10 @@ func (p partitions) sum(sizes map[fragment.LogID]logSize) map[fragment.LogID]log
 func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
 	topic := topicOf(first)
 	prefix := fsm.PartitionName(topic, 0)
-	infos, err := c.Node.List(ctx, prefix[:len(prefix)-1], "", fsm.PartitionsMax)
+	infos, err := c.describeLogs(ctx, prefix[:len(prefix)-1], fsm.PartitionsMax)
 	if err == nil && first.Name == topic {
 		var plain []api.LogInfo
-		plain, err = c.Node.List(ctx, topic, "", 1)
+		plain, err = c.describeLogs(ctx, topic, 1)
 		infos = append(infos, slices.DeleteFunc(plain, func(l api.LogInfo) bool { return l.ID != first.ID })...)
 	}
 	sum := api.LogInfo{Name: topic, ID: first.ID, First: 1, Tail: 1, Partitions: first.Partitions()}

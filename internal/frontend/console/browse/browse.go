@@ -145,6 +145,8 @@ type search struct {
 	partitions []fragment.LogID
 	page       *Page
 	quota      *readquota.Quota // nil: none
+
+	unconfirmed atomic.Bool // the confirmation of a tail has failed
 }
 
 // plan returns the ranges that may hold records of the page.
@@ -152,10 +154,6 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 	ranges := make([]Range, len(s.partitions))
 	s.page.Ends = make([]End, len(s.partitions))
 	var undecided atomic.Uint64
-	level := readopts.DefaultLevel()
-	if len(s.Since) > 0 { // a follower gets every record in the end
-		level = api.Level{}
-	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
 	for p, log := range s.partitions {
@@ -164,7 +162,7 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 		}
 		g.Go(func() error {
 			// In this order, an append between the two calls does not look like an open transaction.
-			tail, err := s.logs.Tail(ctx, log, level)
+			tail, err := s.tailOf(ctx, log)
 			var stable fragment.LSN
 			if err == nil {
 				stable, err = s.logs.Tail(ctx, log, api.Level{Stable: true})
@@ -182,10 +180,29 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 	}
 	err := g.Wait()
 	s.page.Undecided = undecided.Load()
+	s.page.Unconfirmed = s.unconfirmed.Load()
 	if s.Backward { // among records of one time, those of the last partitions come first
 		slices.Reverse(ranges)
 	}
 	return slices.DeleteFunc(ranges, Range.empty), err
+}
+
+// tailOf returns a partition's confirmed tail. After one failure, the other partitions do not wait for theirs.
+func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
+	follows := len(s.Since) > 0 // and so gets every record in the end
+	if follows || s.unconfirmed.Load() {
+		return s.logs.Tail(ctx, log, api.Level{})
+	}
+	tail, stale, err := ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (fragment.LSN, error) {
+		if allowStale {
+			return s.logs.Tail(ctx, log, api.Level{})
+		}
+		return s.logs.Tail(ctx, log, readopts.DefaultLevel())
+	})
+	if stale {
+		s.unconfirmed.Store(true)
+	}
+	return tail, err
 }
 
 func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r Range, err error) {

@@ -26,9 +26,11 @@ type Page struct {
 	Rest []Range `json:"rest,omitempty"`
 	Gaps []Gap   `json:"gaps,omitempty"`
 
-	// A call that continues a search sets neither of these.
+	// A call that continues a search sets none of these.
 	Ends      []End  `json:"ends,omitempty"` // by partition
 	Undecided uint64 `json:"undecided"`      // LSNs in or behind open transactions
+	// Unconfirmed says that a partition may have acknowledged records beyond its end.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 
 	Counts   Counts   `json:"counts"`
 	Warnings []string `json:"warnings,omitempty"` // about the filter

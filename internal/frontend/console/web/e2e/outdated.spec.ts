@@ -12,8 +12,8 @@ test("a limit that has come to release entries asks again", async ({ ui, cluster
 
   await cluster.wpd(["log", "release", "late/limit", "audit"]);
   await ui.button("Save").click();
-  await expect(ui.dialog()).toContainText("Nothing was changed");
   await expect(ui.dialog()).toContainText(/this releases (up to )?20 entries/);
+  await expect(ui.dialog().getByText("Nothing was changed")).toBeInViewport({ ratio: 1 });
   await expect(ui.button("Save")).toBeDisabled();
   expect(await cluster.log("late/limit")).toMatchObject({ configVersion: "1" });
   await ui.inspect("dialog-outdated");
@@ -34,7 +34,8 @@ test("emptying the trash leaves an item that was not counted", async ({ ui, clus
 });
 
 test("a form keeps its input while its table is sorted anew", async ({ ui, page, cluster }) => {
-  await cluster.create("sorted", orders(1, 1500));
+  await cluster.create("sorted", orders(1, 1000));
+  await cluster.append("sorted", orders(1001, 1500));
   await cluster.wpd(["cursor", "set", "sorted", "typed", "100"]);
   for (const name of ["b", "c"]) await cluster.wpd(["cursor", "set", "sorted", name, "200"]);
   await ui.open("consumers?q=sorted");

@@ -76,6 +76,8 @@ export interface RecordsPage {
   gaps?: (Range & { lost: boolean })[];
   ends?: { lsn: string }[];
   undecided: number;
+  /** A partition may have acknowledged records beyond its end. */
+  unconfirmed?: boolean;
   counts: Counts<number>;
   warnings?: string[];
   incarnation?: string;

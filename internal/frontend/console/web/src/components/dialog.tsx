@@ -46,9 +46,6 @@ export function Dialog({
   const id = useId();
   const { busy, error, run } = useAction();
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  useLayoutEffect(() => {
-    if (error) dialog.current?.scrollTo(0, dialog.current.scrollHeight); // in a tall dialog it is out of view
-  }, [error]);
   const close = () => dialog.current?.close();
 
   function onSubmit(event: Event) {
@@ -73,26 +70,28 @@ export function Dialog({
         <h2 id={id}>{title}</h2>
         {children}
         <Command text={command} />
-        {preview?.error && preview.error.message !== error?.message && <Notice tone="warn">{preview.error.message}</Notice>}
-        {error && (
-          <Notice tone="bad">
-            {isUncertain(error) && <strong>The outcome is unknown. {ifUncertain ?? "Check it before you try again."} </strong>}
-            {error.message}
-          </Notice>
-        )}
-        <div class="actions">
-          <button type="button" disabled={locked} onClick={close}>
-            {dismiss}
-          </button>
-          <button
-            type="submit"
-            class={danger ? "danger" : "primary"}
-            disabled={Boolean(disabled) || preview?.missing}
-            aria-busy={busy}
-          >
-            {busy && <span class="spinner" />}
-            {verb}
-          </button>
+        <div class="outcome">
+          {preview?.error && preview.error.message !== error?.message && <Notice tone="warn">{preview.error.message}</Notice>}
+          {error && (
+            <Notice tone="bad">
+              {isUncertain(error) && <strong>The outcome is unknown. {ifUncertain ?? "Check it before you try again."} </strong>}
+              {error.message}
+            </Notice>
+          )}
+          <div class="actions">
+            <button type="button" disabled={locked} onClick={close}>
+              {dismiss}
+            </button>
+            <button
+              type="submit"
+              class={danger ? "danger" : "primary"}
+              disabled={Boolean(disabled) || preview?.missing}
+              aria-busy={busy}
+            >
+              {busy && <span class="spinner" />}
+              {verb}
+            </button>
+          </div>
         </div>
       </form>
     </dialog>

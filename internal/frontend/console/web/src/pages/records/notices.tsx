@@ -21,6 +21,9 @@ export function Notices({ records: { page, phase, error, resume } }: { records: 
   return (
     <>
       {error && <Notice tone={phase === "reconnecting" ? "warn" : "bad"}>{error.message}</Notice>}
+      {page.unconfirmed && (
+        <Notice tone="warn">The newest records may be missing, because the topic's end could not be confirmed.</Notice>
+      )}
       {lost.length > 0 && <Notice tone="bad">Records are lost: {rangesText(lost)}.</Notice>}
       {trimmed.length > 0 && <Notice tone="warn">Trimmed before this page could read them: {rangesText(trimmed)}.</Notice>}
       {rest && (
