@@ -13,7 +13,7 @@ import (
 
 var (
 	legalFile     = regexp.MustCompile(`(?i)^(?:(?:un)?licen[sc]e|copying|(notice|patents|copyright))(?:[-._].*)?$`)
-	scriptHeading = regexp.MustCompile(`(?m)^(\S+) (\d+\.\d+\.\d+\S*)$`)
+	scriptHeading = regexp.MustCompile(`(?m)^## (\S+) - (\S+).*$`)
 )
 
 func standardLibrary(root string) (component, error) {
@@ -104,7 +104,7 @@ func bundledScripts(path string) ([]component, error) {
 		packages = append(packages, component{heading[1] + " (npm)", heading[2], []file{{name: "LICENSE", text: texts[i+1]}}})
 	}
 	if len(packages) == 0 {
-		return nil, fmt.Errorf(`%s has no line such as "NAME 1.2.3"`, path)
+		return nil, fmt.Errorf(`%s has no line such as "## NAME - 1.2.3"`, path)
 	}
 	return packages, nil
 }

@@ -31,7 +31,7 @@ func repository(t *testing.T, changes map[string]string) string {
 		"dep/mac/COPYING":      gpl,
 		"dep/unused/LICENSE":   gpl,
 		depLicense:             apache(t),
-		scriptLicense:          "@a/chart 4.5.6\n\n" + apache(t),
+		scriptLicense:          "# Licenses\n\n## @a/chart - 4.5.6 (Apache-2.0)\n\n" + apache(t),
 	}
 	for name, text := range changes {
 		files[name] = text
@@ -83,7 +83,7 @@ func TestRefused(t *testing.T) {
 	for _, c := range []struct{ name, platform, file, text, want string }{
 		{"copyleft", "linux/amd64", depLicense, gpl, "example.com/dep: LICENSE has the license GPL-3.0"},
 		{"copyleft on one platform", "darwin/arm64", depLicense, apache(t), "mac/COPYING has the license GPL-3.0"},
-		{"copyleft script", "linux/amd64", scriptLicense, "chart 1.0.0\n\n" + gpl, "chart (npm): LICENSE has the license GPL-3.0"},
+		{"copyleft script", "linux/amd64", scriptLicense, "## chart - 1.0.0\n\n" + gpl, "chart (npm): LICENSE has the license GPL-3.0"},
 		{"unknown", "linux/amd64", depLicense, "All rights reserved.", "belong to no known license"},
 		{"further terms", "linux/amd64", depLicense, terms + "\n\n" + apache(t), "belong to no known license"},
 		{"missing", "linux/amd64", depLicense, "", "example.com/dep has no license file"},

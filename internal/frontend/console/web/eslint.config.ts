@@ -17,8 +17,9 @@ export default defineConfig(
   },
   {
     files: ["src/**"],
-    extends: [hooks.configs["recommended-latest"]],
+    extends: [hooks.configs.flat.recommended],
     rules: {
+      "react-hooks/immutability": "off", // it does not know that Preact's useRef returns a ref
       "no-restricted-syntax": [
         "error",
         {

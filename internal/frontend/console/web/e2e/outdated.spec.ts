@@ -63,8 +63,7 @@ test("a form outlasts its log, and leaves the successor alone", async ({ ui, pag
 });
 
 test("a dialog stays until its late answer has come", async ({ ui, page }) => {
-  let answer = () => {};
-  const answered = new Promise<void>((resolve) => (answer = resolve));
+  const { promise: answered, resolve: answer } = Promise.withResolvers<undefined>();
   await page.route("**/CreateLog", (route) => answered.then(() => route.continue()));
   await ui.open("logs");
   await ui.button("Create log").click();
@@ -73,7 +72,7 @@ test("a dialog stays until its late answer has come", async ({ ui, page }) => {
   await expect(ui.button("Cancel")).toBeDisabled();
   for (let i = 0; i < 3; i++) await page.keyboard.press("Escape");
   await expect(ui.dialog()).toBeVisible();
-  answer();
+  answer(undefined);
   await expect(ui.title()).toHaveText("late/answer");
 });
 

@@ -55,7 +55,7 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
   });
 
   return (
-    <Session.Provider value={identity}>
+    <Session value={identity}>
       <button type="button" class="skip" onClick={() => main.current?.focus()}>
         Skip to content
       </button>
@@ -76,7 +76,7 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
           </>
         )}
       </main>
-    </Session.Provider>
+    </Session>
   );
 }
 

@@ -99,7 +99,7 @@ function options<Point>(spec: ChartSpec<Point>, box: HTMLElement, onHover: (time
 /** The legend has the latest values, or those under the pointer. */
 export function Chart<Point extends Timed>({ spec, history, note }: { spec: ChartSpec<Point>; history: Point[]; note?: string }) {
   const box = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(undefined);
   const [hovered, setHovered] = useState<number>();
 
   useLayoutEffect(() => {

@@ -18,10 +18,10 @@ const Host = createContext<(change: (old?: OpenDialog) => OpenDialog | undefined
 export function DialogHost({ children }: { children: ComponentChildren }) {
   const [open, setOpen] = useState<OpenDialog>();
   return (
-    <Host.Provider value={setOpen}>
+    <Host value={setOpen}>
       {children}
       {open && <Fragment key={open.owner}>{open.render(() => setOpen(undefined))}</Fragment>}
-    </Host.Provider>
+    </Host>
   );
 }
 

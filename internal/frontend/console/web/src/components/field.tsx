@@ -13,6 +13,9 @@ interface Props {
   options?: string[];
 }
 
+/** Preact's types take an input's type only as a single literal, because its role depends on it. */
+const inputTypes = { text: { type: "text" }, password: { type: "password" }, search: { type: "search" } } as const;
+
 export function Field({ label, hint, type, options, onInput, ...rest }: Props) {
   const id = useId();
   const control = {
@@ -35,7 +38,7 @@ export function Field({ label, hint, type, options, onInput, ...rest }: Props) {
       ) : type === "lines" ? (
         <textarea {...control} rows={4} />
       ) : (
-        <input {...control} type={type ?? "text"} autocapitalize="off" />
+        <input {...control} {...inputTypes[type ?? "text"]} autocapitalize="off" />
       )}
       {hint && <small id={`${id}-hint`}>{hint}</small>}
     </div>

@@ -15,7 +15,7 @@ interface Props {
 /** Says that the rows are older than the header's counts, or reads a blank page again. Each read needs another key. */
 export function Outdated({ logs, mayLack, blank, refresh }: Props) {
   const extent = logs.map(({ firstLsn, tailLsn }) => `${firstLsn}-${tailLsn}`).join();
-  const [read] = useState({ extent, micros: Date.now() * 1000 });
+  const [read] = useState(() => ({ extent, micros: Date.now() * 1000 }));
   const outdated = mayLack && extent !== read.extent;
   useEffect(() => {
     if (outdated && blank) refresh();

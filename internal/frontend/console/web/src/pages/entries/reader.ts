@@ -77,7 +77,7 @@ export async function readForward(read: Read, start: Start, show: (page: Page) =
 export async function readBackward(read: Read, first: bigint, before: bigint, show: (page: Page) => void): Promise<Page> {
   const deadline = Date.now() + scanMs;
   let page = emptyPage(before);
-  let most = spanMax;
+  let most: number;
   for (let span = spanMin; page.from > first && page.entries.length < pageRows; span = Math.min(span * 4, most)) {
     if (Date.now() > deadline) return { ...page, timedOut: true };
     const allMatch = BigInt(page.entries.length) === page.to - page.from;

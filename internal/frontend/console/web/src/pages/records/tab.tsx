@@ -28,7 +28,7 @@ export function RecordsTab({ topic, partitions, params }: { topic: Topic; partit
   const [refreshes, setRefreshes] = useState(0);
   const records = useRecords(topic, selection, refreshes);
   const { page, phase, backward = false, behind = 0n } = records;
-  const rows = useMemo(() => (backward ? [...page.records].reverse() : page.records), [page.records, backward]);
+  const rows = useMemo(() => (backward ? page.records.toReversed() : page.records), [page.records, backward]);
 
   function go(change: Params) {
     const to = href("topic", { name: topic.name, partition, key, where, format: params.format, ...change });
@@ -36,7 +36,7 @@ export function RecordsTab({ topic, partitions, params }: { topic: Topic; partit
     else navigate(to);
   }
   const first = rows[0];
-  const last = [...rows].sort(compare).at(-1); // a live page may end with a transaction that committed late
+  const last = rows.toSorted(compare).at(-1); // a live page may end with a transaction that committed late
   const older = first ? positionText(first) : after;
   const newer = last ? positionText(last, 1n) : before;
   // Turning an incomplete page would pass over the records that it lacks.
