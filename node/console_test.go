@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -105,9 +106,13 @@ func TestConsoleMarksWhatItCannotConfirm(t *testing.T) {
 			call("console/GetLog", `{"name":"a"}`, &a)
 			require.Equal(t, stale, a.TailUnconfirmed)
 
+			var readable struct{ TailLsn string }
+			call("wpd.log.v1.LogService/GetTail", `{"logId":`+a.ID+`,"level":{"allowStale":true,"stable":true}}`, &readable)
+			require.Equal(t, "2", readable.TailLsn)
+
 			var list struct{ Logs []struct{ Log log } }
 			call("console/SearchLogs", "{}", &list)
-			require.Len(t, list.Logs, 2)
+			require.Len(t, list.Logs, 3)
 			for _, row := range list.Logs {
 				require.Equal(t, stale, row.Log.TailUnconfirmed, row)
 			}
@@ -124,6 +129,11 @@ func TestConsoleMarksWhatItCannotConfirm(t *testing.T) {
 		requireWrites(t, c, 1, "a")
 		call("console/Confirm", `{"method":"wpd.log.v1.TopicService/CreateTopic","request":{"name":"t","partitions":2},
 			"shown":{"facts":["the cluster's defaults for topics are: none"]}}`, new(struct{}))
+		journal, err := c.Node(1).Client().Create(t.Context(), "j", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+		require.NoError(t, err)
+		writer := openWriter(t, journal)
+		put(t, writer, "x")
+		require.NoError(t, writer.Close())
 		requireMarks(false)
 
 		c.Pause(1, 2)

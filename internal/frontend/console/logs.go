@@ -19,8 +19,8 @@ const (
 	pageDefault = 50
 	pageMax     = 200
 	// detailsTimeout is how long a page waits for the details of its logs. A log whose writer
-	// has died must not hold back the others.
-	detailsTimeout = 3 * time.Second
+	// has died must not hold back the others. That of a journal log is asked three times, for a second each.
+	detailsTimeout = 3500 * time.Millisecond
 	detailsAtOnce  = 50
 	rowsAtOnce     = 4096
 )

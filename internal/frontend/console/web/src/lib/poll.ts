@@ -10,7 +10,7 @@ interface Listener<T> {
   late: () => void;
 }
 
-/** A node waits up to 3 s for other nodes before it answers without them. */
+/** A node waits up to 3.5 s for other nodes before it answers without them. */
 const lateMs = 4000;
 const retryMs = 3000;
 
