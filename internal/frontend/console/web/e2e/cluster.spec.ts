@@ -47,6 +47,7 @@ test("drain, fill and garbage collection", async ({ ui, cluster }) => {
 
   await ui.link("Cluster").click();
   await ui.button("Drain n3").click();
+  await expect(ui.dialog()).toContainText("appends go on");
   await ui.submit("Drain");
   await expect(ui.row("Members", "n3")).toContainText("draining");
   await cluster.append("moved", orders(2, 2));

@@ -84,6 +84,11 @@ test("without a majority, the overview says so", async ({ ui, page, cluster }) =
   await expect(ui.region("Problems")).toContainText("The cluster has no leader");
   await expect(page.getByText("Critical")).toBeVisible();
   await ui.inspect("overview-no-leader");
+  await ui.link("Cluster").click();
+  await ui.button("Drain n1").click();
+  await expect(ui.dialog()).toContainText("No other node is known to take its logs");
+  await ui.inspect("drain-last-node");
+  await ui.button("Cancel").click();
   await ui.link("Logs").click();
   await expect(page.getByText("Node n1 knows of no leader")).toBeVisible();
   await expect(ui.rows("Logs").filter({ hasText: "stranded" })).toContainText("may be out of date");

@@ -20,7 +20,27 @@ const partitionsOf = (topic: string, numbers: number[]) => list(join(text(topic)
 const none = int(1, 0); // null, or no tagged fields
 const timeout = int(4, 300_000);
 
+function crc32c(data: Buffer): number {
+  let crc = -1;
+  for (const byte of data) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
+  }
+  return ~crc;
+}
+
+/** A producer's first batch, of one short record. Producer has its id and epoch. */
+function transactionalBatch(producer: Buffer, value: string): Buffer {
+  const varint = (n: number) => int(1, (n << 1) ^ (n >> 31)); // below 64
+  const record = join(int(3, 0), varint(-1), varint(value.length), Buffer.from(value), varint(0));
+  const now = join(int(2, 0), int(6, Date.now()));
+  const transactional = int(2, 0x10);
+  const checked = join(transactional, int(4, 0), now, now, producer, int(4, 0), list(join(varint(record.length), record)));
+  return join(Buffer.alloc(8), bytes(int(4, -1), int(1, 2), int(4, crc32c(checked)), checked));
+}
+
 const apis = {
+  produce: { key: 0, version: 3, errorAt: -22 },
   findCoordinator: { key: 10, version: 1, errorAt: 4 },
   joinGroup: { key: 11, version: 0, errorAt: 0 },
   syncGroup: { key: 14, version: 0, errorAt: 0 },
@@ -91,9 +111,13 @@ export class KafkaClient {
     await this.ask("consumerGroupHeartbeat", none, member, int(1, 2), compactText(topic), none, none, int(1, 1), none);
   }
 
-  async beginTransaction(id: string, topic: string) {
+  /** The value is written to partition 0. */
+  async beginTransaction(id: string, topic: string, value?: string) {
     await this.ask("findCoordinator", text(id), int(1, 1));
     const producer = (await this.ask("initProducerId", text(id), timeout)).subarray(6);
     await this.ask("addPartitionsToTxn", text(id), producer, partitionsOf(topic, [0]));
+    if (value === undefined) return;
+    const partition = join(int(4, 0), bytes(transactionalBatch(producer, value)));
+    await this.ask("produce", text(id), int(2, -1), timeout, list(join(text(topic), list(partition))));
   }
 }

@@ -1,6 +1,7 @@
 // Each test changes the state while a page or a dialog is open.
 
 import { expect, orders, range, test } from "./fixtures";
+import { KafkaClient } from "./kafka";
 
 test("a limit that has come to release entries asks again", async ({ ui, cluster }) => {
   await cluster.create("late/limit", orders(1, 20));
@@ -88,6 +89,24 @@ test("records that are older than the header are read again or marked", async ({
   await ui.button("Read again").click();
   await expect(ui.rows("Records")).toHaveCount(5);
   await expect(page.getByText("before later changes")).toBeHidden();
+});
+
+test("entries behind an open transaction are marked, and reach a live tail", async ({ ui, page, cluster }) => {
+  await cluster.create("withheld", orders(1, 2));
+  await new KafkaClient(cluster, "slow").beginTransaction("slow", "withheld", "undecided");
+  await cluster.append("withheld", orders(4, 5));
+  const notice = page.getByText("The entries from LSN 3 on cannot be read yet");
+  await ui.open("log?name=withheld&from=earliest");
+  await expect(notice).toBeVisible();
+  await ui.button("Live tail").click();
+  await expect(page.getByRole("status").filter({ hasText: "Live" })).toBeVisible();
+  await expect(ui.lsns()).toHaveText(range(1, 2));
+  await expect(notice).toBeVisible();
+  await ui.inspect("entries-withheld");
+
+  await cluster.change("wpd.log.v1.TransactionService/AbortTransaction", { id: "slow" });
+  await expect(ui.lsns()).toHaveText(["1", "2", "4", "5"]);
+  await expect(notice).toBeHidden();
 });
 
 test("the overview of a node that hangs shows no state", async ({ ui, page }) => {

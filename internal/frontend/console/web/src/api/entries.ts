@@ -49,5 +49,11 @@ export function readEntries(request: ReadRequest, signal: AbortSignal): AsyncIte
   return stream<ReadResponse>(`wpd.log.v1.${name}`, { ...request, ...asStored, where: request.where || undefined }, signal);
 }
 
+/** Returns the LSN at which such a read ends. */
+export async function getReadableEnd(logId: string, signal: AbortSignal): Promise<bigint> {
+  const request = { logId, level: { ...asStored.level, stable: true } };
+  return BigInt((await call<{ tailLsn: string }>("wpd.log.v1.LogService/GetTail", request, { signal })).tailLsn);
+}
+
 export const appendEntry = (logId: string, data: string, headers: Header[]) =>
   call<{ fromLsn: string }>("wpd.log.v1.EntryService/AppendEntries", { logId, entries: [{ data, headers }] });

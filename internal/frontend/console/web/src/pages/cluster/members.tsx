@@ -1,4 +1,4 @@
-import type { Node, Overview } from "../../api/cluster";
+import type { Member, Node, Overview } from "../../api/cluster";
 import { Badge, Card } from "../../components/layout";
 import { memberColumns, Writes } from "../../components/member-columns";
 import { Table } from "../../components/table";
@@ -10,6 +10,10 @@ export function Members({ overview, onChange }: { overview: Overview; onChange: 
   const members = overview.nodes;
   const { admin } = useIdentity();
   const cli = useCli();
+  function drain(member: Member) {
+    const hasTaker = members.some((other) => other !== member && other.state === "serving");
+    return <DrainButton node={member.node} hasTaker={hasTaker} onChange={onChange} />;
+  }
   return (
     <Card title="Members" command={cli("cluster nodes")}>
       <Table
@@ -24,7 +28,7 @@ export function Members({ overview, onChange }: { overview: Overview; onChange: 
           members.some((m) => m.node.zone) && { title: "Zone", cell: (m) => m.node.zone || "–" },
           { title: "Version", cell: (m) => m.node.version },
           { title: "Raft lag", right: true, cell: (m) => (m.node.role ? count(m.node.trails) : "–") },
-          admin && { title: "Actions", right: true, cell: (m) => <DrainButton node={m.node} onChange={onChange} /> },
+          admin && { title: "Actions", right: true, cell: drain },
         ]}
       />
     </Card>

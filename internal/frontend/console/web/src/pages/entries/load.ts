@@ -1,6 +1,6 @@
 // Turns what the user selected into reads, and repeats them after temporary errors.
 
-import { readEntries } from "../../api/entries";
+import { getReadableEnd, readEntries } from "../../api/entries";
 import { isTemporary } from "../../api/errors";
 import { getLog } from "../../api/logs";
 import { pause } from "../../lib/pause";
@@ -22,6 +22,8 @@ export interface Entries {
   page: Page;
   phase: "reading" | "done" | "live" | "reconnecting";
   behind?: bigint;
+  /** The log has entries from this LSN on that a read did not get. */
+  withheldFrom?: bigint;
   error?: Error;
 }
 
@@ -41,11 +43,13 @@ export async function load(
     await pause(retryMs, signal);
   }
   async function readPage() {
-    if (from && !live) return readForward(read, parseStart(from), show);
+    // This confirms the tail. In this order, an append between the two calls does not look withheld.
     const log = await getLog({ id: logId }, signal);
-    const tail = BigInt(log.tailLsn);
-    const end = before && !live ? parseLsn("Before", before) : tail;
-    return readBackward(read, BigInt(log.firstLsn), end < tail ? end : tail, show);
+    const readable = await getReadableEnd(logId, signal);
+    update({ withheldFrom: readable < BigInt(log.tailLsn) ? readable : undefined });
+    if (from && !live) return readForward(read, parseStart(from), show);
+    const end = before && !live ? parseLsn("Before", before) : readable;
+    return readBackward(read, BigInt(log.firstLsn), end < readable ? end : readable, show);
   }
 
   let page: Page | undefined;

@@ -23,7 +23,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
   const format = params.format === "json" || params.format === "hex" ? params.format : "text";
   const [refreshes, setRefreshes] = useState(0);
   const entries = useEntries(selection, changes + refreshes);
-  const { page, error } = entries;
+  const { page, error, withheldFrom } = entries;
 
   function go(position: Params) {
     const to = logHref(log.name, { where, format: params.format, ...position });
@@ -47,6 +47,11 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         }
       />
       {error && <ReadError error={error} go={go} />}
+      {page.to === withheldFrom && (
+        <Notice tone="warn">
+          The entries from LSN {page.to} on cannot be read yet: a transaction is open, or their writer node does not answer.
+        </Notice>
+      )}
       {entries.phase !== "reading" &&
         page.warnings?.map((warning) => (
           <Notice key={warning} tone="warn">
