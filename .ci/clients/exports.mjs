@@ -3,7 +3,7 @@ import { createRequire } from "node:module"
 
 const ts = createRequire(`${process.cwd()}/`)("typescript")
 const index = "dist/index.d.ts"
-const program = ts.createProgram([index], { module: ts.ModuleKind.NodeNext, target: ts.ScriptTarget.ES2022, types: [] })
+const program = ts.createProgram([index], { module: ts.ModuleKind.NodeNext, target: ts.ScriptTarget.ESNext, types: [] })
 const checker = program.getTypeChecker()
 
 function isPublicAndOurs(member) {

@@ -6,8 +6,8 @@ import { existsSync, rmSync } from "node:fs";
 // The output goes to stderr, because scripts read the tarball's name from the stdout of "npm pack".
 const options = { stdio: ["ignore", 2, 2] };
 
-if (!existsSync("node_modules/typescript")) {
+if (!existsSync("node_modules/@typescript/native")) {
   execSync("npm ci --prefix . --global=false --dry-run=false --include=dev --ignore-scripts --no-audit --no-fund", options);
 }
 rmSync("dist", { recursive: true, force: true });
-execSync("node node_modules/typescript/bin/tsc -p tsconfig.build.json", options);
+execSync("node node_modules/@typescript/native/bin/tsc -p tsconfig.build.json", options);

@@ -1,4 +1,4 @@
-// Node.js warns of a leak when a signal has more than ten listeners, and thousands of appends may share one signal.
+// To add a listener to a signal, Node.js walks all its others, and thousands of appends may share one signal.
 // So the library adds one listener to each signal, and keeps its callbacks here.
 const callbacksOf = new WeakMap<AbortSignal, Set<() => void>>();
 
@@ -28,14 +28,6 @@ export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefine
   return new Promise((resolve, reject) => {
     const withdraw = onAbort(signal, reject);
     void promise.then(resolve, reject).finally(withdraw);
-  });
-}
-
-/** A promise with the function that resolves it. Node.js 20 lacks Promise.withResolvers. */
-export class Deferred<T = void> {
-  resolve!: (value: T) => void;
-  readonly promise = new Promise<T>((resolve) => {
-    this.resolve = resolve;
   });
 }
 

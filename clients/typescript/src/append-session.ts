@@ -1,4 +1,4 @@
-import { Deferred, onAbort } from "./abort.js";
+import { onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
 import type { AppendQueue } from "./append-queue.js";
 import { Attempts } from "./attempts.js";
@@ -34,7 +34,7 @@ export class AppendSession {
   readonly #options: SessionOptions;
   readonly #queue: AppendQueue;
   readonly #attempts: Attempts;
-  readonly #firstOpened = new Deferred<wire.StreamOpened>();
+  readonly #firstOpened = Promise.withResolvers<wire.StreamOpened>();
   #producer: string;
   #resume = "";
   /** Is set while a stream is open. */

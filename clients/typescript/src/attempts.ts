@@ -16,7 +16,7 @@ const timeoutTicks = 10;
 /** A call without a timeout warns after failures for so long, or for the client's timeout if that is shorter. */
 const warnAfterMs = 10_000;
 
-/** The attempts of one call. Its owner must call end. */
+/** The attempts of one call. Its owner must end it, or declare it with `using`. */
 export class Attempts {
   readonly #nodes: Nodes;
   readonly #what: string;
@@ -104,11 +104,15 @@ export class Attempts {
   }
 
   /** Cancels the attempt that is under way. */
-  end(reason: Error = ended): void {
+  end(reason = ended): void {
     clearInterval(this.#timer);
     this.#node?.streams.delete(this);
     for (const withdraw of this.#withdrawals) withdraw();
     this.#controller.abort(reason);
+  }
+
+  [Symbol.dispose](): void {
+    this.end();
   }
 
   #leaveNode(): void {
@@ -141,7 +145,7 @@ export interface Policy {
 
 /** Repeats an attempt until it succeeds or is refused, or the time is over. The attempt must be safe to repeat. */
 export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Connection, attempts: Attempts) => Promise<T>): Promise<T> {
-  const attempts = new Attempts(nodes, policy.what, policy.signal, policy.timeoutMs);
+  using attempts = new Attempts(nodes, policy.what, policy.signal, policy.timeoutMs);
   let inDoubt = false as boolean;
   try {
     if (policy.after) {
@@ -162,8 +166,6 @@ export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Co
     }
   } catch (cause) {
     throw inDoubt ? unknownOutcome(policy.what, cause) : cause;
-  } finally {
-    attempts.end();
   }
 }
 

@@ -85,7 +85,7 @@ export class Nodes {
 }
 
 function parseAddresses(addresses: unknown): string[] {
-  const list: unknown = typeof addresses === "string" ? addresses.split(",") : addresses;
+  const list = typeof addresses === "string" ? addresses.split(",") : addresses;
   if (!Array.isArray(list)) throw wrongType("addresses", "a string or an array", addresses);
   if (list.length === 0) throw new RangeError("addresses must have at least one HOST:PORT");
   return list.map((item) => {

@@ -86,30 +86,26 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
 
   /** @internal */
   protected override async *pages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
-    const attempts = new Attempts(this.#nodes, this.#what, signal);
-    try {
-      while (true) {
-        let responses = 0;
-        try {
-          const node = await attempts.node();
-          const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow, allowStale: this.#allowStale, strict: this.#strict };
-          for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
-            responses++;
-            const [missedIn] = response.missedDeletions;
-            if (this.#strict && missedIn !== undefined) throw missedDeletions(this.#what, `of log ${missedIn}`);
-            const items = this.#newItems(response);
-            attempts.answered();
-            if (responses > 1 || items.length > 0) attempts.progressed();
-            yield* this.#pagesOf(items, response.position, attempts.signal);
-          }
-          return;
-        } catch (thrown) {
-          if (!this.#follow) attempts.startTimer();
-          await attempts.retry(thrown);
+    using attempts = new Attempts(this.#nodes, this.#what, signal);
+    while (true) {
+      let responses = 0;
+      try {
+        const node = await attempts.node();
+        const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow, allowStale: this.#allowStale, strict: this.#strict };
+        for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
+          responses++;
+          const [missedIn] = response.missedDeletions;
+          if (this.#strict && missedIn !== undefined) throw missedDeletions(this.#what, `of log ${missedIn}`);
+          const items = this.#newItems(response);
+          attempts.answered();
+          if (responses > 1 || items.length > 0) attempts.progressed();
+          yield* this.#pagesOf(items, response.position, attempts.signal);
         }
+        return;
+      } catch (thrown) {
+        if (!this.#follow) attempts.startTimer();
+        await attempts.retry(thrown);
       }
-    } finally {
-      attempts.end();
     }
   }
 

@@ -107,23 +107,19 @@ export class Reader extends PageIterator<Entry> {
       this.#position = position;
       yield [];
     }
-    const attempts = new Attempts(this.#nodes, this.#what, signal);
-    try {
-      while (!this.#pastEnd) {
-        try {
-          yield* this.#attempt(attempts);
-          break;
-        } catch (thrown) {
-          const endsAtDeferredLoss = this.#deferred && thrown instanceof Failure && thrown.reason === "REPLACED_VALUES";
-          if (endsAtDeferredLoss) break;
-          if (!this.#follow) attempts.startTimer();
-          if (!this.#defer(thrown)) await attempts.retry(thrown);
-        }
+    using attempts = new Attempts(this.#nodes, this.#what, signal);
+    while (!this.#pastEnd) {
+      try {
+        yield* this.#attempt(attempts);
+        break;
+      } catch (thrown) {
+        const endsAtDeferredLoss = this.#deferred && thrown instanceof Failure && thrown.reason === "REPLACED_VALUES";
+        if (endsAtDeferredLoss) break;
+        if (!this.#follow) attempts.startTimer();
+        if (!this.#defer(thrown)) await attempts.retry(thrown);
       }
-      if (this.#deferred) throw this.#deferred.toError(this.#what);
-    } finally {
-      attempts.end();
     }
+    if (this.#deferred) throw this.#deferred.toError(this.#what);
   }
 
   /** At the end itself the node is still asked, because it may refuse a read that ends there. */

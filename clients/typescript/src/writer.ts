@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { abortable, Deferred, ignore, onAbort } from "./abort.js";
+import { abortable, ignore, onAbort } from "./abort.js";
 import { AppendQueue, stopped } from "./append-queue.js";
 import { AppendSession } from "./append-session.js";
 import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkUint64 } from "./arguments.js";
@@ -42,7 +42,7 @@ export class Writer {
   #refusal: Error | undefined;
   /** Of the last append in the queue. The queue settles it after all others. */
   #lastReceipt: Receipt | undefined;
-  #room: Deferred | undefined;
+  #room: PromiseWithResolvers<void> | undefined;
   #closing: Promise<void> | undefined;
 
   /** @internal */
@@ -109,7 +109,7 @@ export class Writer {
     // A loop that only awaits ready would otherwise send nothing until it has filled the buffer.
     if (this.#session.batchDue) await nextTurn();
     while (!this.#refusal && !this.#hasRoom) {
-      this.#room ??= new Deferred();
+      this.#room ??= Promise.withResolvers();
       await abortable(this.#room.promise, options?.signal);
     }
     if (this.#refusal) throw this.#refusal;

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import { Deferred } from "../src/abort.js";
 import { Attempts } from "../src/attempts.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
 import { Nodes } from "../src/nodes.js";
@@ -58,7 +57,7 @@ test("a connection carries at most 256 followers, and their places are used agai
 });
 
 test("a follower that no node serves warns with the node's reason", async (t) => {
-  const warned = new Deferred<string>();
+  const warned = Promise.withResolvers<string>();
   t.mock.method(process, "emitWarning", warned.resolve);
   const full = nodeError(grpc.status.UNAVAILABLE, { reason: ErrorReason.ERROR_REASON_UNAVAILABLE, message: "calls_max is reached" });
   let now = 0;
@@ -78,7 +77,7 @@ test("a follower that no node serves warns with the node's reason", async (t) =>
 
 test("a slow consumer does not use up the timeout of a read that has resumed", async (t) => {
   let calls = 0;
-  const secondCall = new Deferred<Read>();
+  const secondCall = Promise.withResolvers<Read>();
   const page = (lsn: bigint) => ({ position: `p${lsn}`, logs: [{ log: "a", logId: 1n, entries: [{ lsn }] }] });
   const { client } = await startFake(t, {
     readPrefix(call: Read) {

@@ -8,11 +8,14 @@ const snapshotEvery = 1000n; // entries
 
 /** The state that results from the log's entries before its position. */
 class Counters {
+  readonly log: Log;
   counts = new Map<string, number>();
   position: Position = { logId: 0n, nextLsn: 1n, incarnation: 0n };
   snapshotLsn = 1n;
 
-  constructor(readonly log: Log) {}
+  constructor(log: Log) {
+    this.log = log;
+  }
 
   apply(event: string, lsn: bigint, line: string): void {
     const [word] = line.split(" ", 1);
