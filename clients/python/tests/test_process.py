@@ -1,6 +1,7 @@
 """Programs that exit without closing their writers, and programs that fork."""
 
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -23,6 +24,13 @@ async def main():
     writer = await (await client.open_log("log")).writer()
     for _ in range(1000):
         await writer.submit(b"x")
+"""
+
+CLEANUP = """
+import atexit
+atexit.register(lambda: print("the last handler", file=sys.stderr, flush=True))
+file = open(1, "w", closefd=False)
+file.write("buffered")
 """
 
 FORK = """
@@ -110,20 +118,23 @@ class ProcessTest(unittest.TestCase):
 
     def test_the_exit_counts_unconfirmed_entries(self):
         self.node.handlers[calls.APPEND_STREAM] = self.never_answer
-        for name, body, timeout in [
-            ("timeout", SUBMIT, 2),
-            ("Ctrl-C", SUBMIT + "raise KeyboardInterrupt", PATIENCE),
-            ("the loop ends", SUBMIT_AIO + "asyncio.run(main())", PATIENCE),
-            ("the loop stops", SUBMIT_AIO + "asyncio.new_event_loop().run_until_complete(main())", PATIENCE),
+        for name, body, timeout, code in [
+            ("timeout", SUBMIT, 2, 120),
+            ("Ctrl-C", SUBMIT + "raise KeyboardInterrupt", PATIENCE, -signal.SIGINT),
+            ("the loop ends", SUBMIT_AIO + "asyncio.run(main())", PATIENCE, 120),
+            ("the loop stops", SUBMIT_AIO + "asyncio.new_event_loop().run_until_complete(main())", PATIENCE, 120),
+            ("an exception", SUBMIT_AIO + "asyncio.run(main())\nraise ValueError", PATIENCE, 1),
         ]:
             with self.subTest(name):
-                stderr = self.run_program(body, timeout).stderr
-                self.assertEqual(stderr.count("1000 of its entries were not confirmed"), 1, stderr)
+                result = self.run_program(body, timeout)
+                self.assertEqual(result.stderr.count("1000 of its entries were not confirmed"), 1, result.stderr)
+                self.assertEqual(result.returncode, code, result.stderr)
 
-    def test_the_exit_reports_a_refusal(self):
+    def test_a_refusal_fails_the_exit_and_skips_no_cleanup(self):
         self.node.handlers[calls.APPEND_STREAM] = self.fence
-        result = self.run_program('wpd.connect(address).open_log("log").writer().submit_batch([b"x"] * 3)')
-        self.assertRegex(result.stderr, "3 of its entries were not confirmed.*FENCED")
+        result = self.run_program(CLEANUP + 'wpd.connect(address).open_log("log").writer().submit_batch([b"x"] * 3)')
+        self.assertRegex(result.stderr, "3 of its entries were not confirmed.*FENCED.*\nthe last handler\n$")
+        self.assertEqual((result.returncode, result.stdout), (120, "buffered"))
 
     def test_a_child_of_multiprocessing_fails_with_a_refused_entry(self):
         self.node.handlers[calls.APPEND_STREAM] = self.fence

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 import weakref
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TextIO
 
 from ._errors import RefusedError, refusal
 
@@ -116,3 +116,24 @@ def _at_exit() -> None:
         _drain()  # other threads may have submitted more
     finally:
         _report()
+        has_failed = hasattr(sys, "last_value")  # an exception has ended the program
+        if unconfirmed and not has_failed and sys.stderr:
+            sys.stderr = _FailsLastFlush(sys.stderr)
+
+
+class _FailsLastFlush:
+    """Stands in for sys.stderr, because Python exits with 120 if it cannot flush that at its very end.
+
+    A handler of atexit has no other way to fail the program. os._exit would skip the other handlers, and lose what open files buffer.
+    """
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._stream, name)
+
+    def flush(self) -> None:
+        self._stream.flush()
+        if sys.is_finalizing():
+            raise OSError("a writer has unconfirmed entries")

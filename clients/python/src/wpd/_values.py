@@ -27,10 +27,10 @@ class TLS:
 
 @dataclass(frozen=True)
 class Position:
-    """Where to go on in a log. Store all three numbers.
+    """Where to go on in a log. Store its three fields and tombstones_from.
 
-    They reveal that the log was replaced, or that a recovery has lost entries. They do not reveal that a node and its
-    bucket were put back to an earlier copy.
+    The fields reveal that the log was replaced, or that a recovery has lost entries. They do not reveal that a node and
+    its bucket were put back to an earlier copy.
 
     tombstones_from is 0, except during a first pass over a compacted log. Without it, a read that resumes such a pass
     may be refused with the reason MISSED_DELETIONS.
