@@ -173,6 +173,9 @@ func connectSecurely(t *trial) {
 	require.Nil(t, failure)
 	t.wantRead(t.readAll(log, fields{"from": "earliest"}), "a")
 	t.wantRefusal(t.writerError(log, nil), "NOT_ALLOWED")
+	failure = t.readAll(log, fields{"cursor": "billing"}).Error
+	t.wantRefusal(failure, "NOT_ALLOWED")
+	require.Contains(t, failure.Message, "lacks the permission cursor")
 
 	_, failure = reach(fields{"tls": fields{"ca": ca}})
 	t.wantRefusal(failure, "UNAUTHENTICATED")
@@ -181,7 +184,9 @@ func connectSecurely(t *trial) {
 	require.NotContains(t, failure.Message, token)
 
 	// The library must not trust the node with the system's authorities, with another one, or under another name.
-	for _, tls := range []any{true, fields{"ca": string(stranger.Cert)}, fields{"ca": ca, "serverName": "other." + otherHost}} {
+	otherName := fields{"ca": ca, "serverName": "other." + otherHost}
+	otherIP := fields{"ca": ca, "serverName": "127.0.0.2"}
+	for _, tls := range []any{true, fields{"ca": string(stranger.Cert)}, otherName, otherIP} {
 		_, failure = reach(fields{"token": token, "tls": tls, "timeoutMs": shortTimeoutMs})
 		t.wantError(failure, "UnavailableError")
 		require.Regexp(t, `(?i)tls[.(](ca|server_?name)`, failure.Message, "the option that would be right")

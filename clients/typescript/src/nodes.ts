@@ -1,4 +1,5 @@
-import { isIPv4 } from "node:net";
+import { isIP, isIPv4 } from "node:net";
+import type { ConnectionOptions } from "node:tls";
 import * as grpc from "@grpc/grpc-js";
 import { type CallOptions, checkBytes, checkFields, checkInteger, checkOptions, checkString, wrongType } from "./arguments.js";
 import { Connection, type Credentials } from "./connection.js";
@@ -119,15 +120,21 @@ function credentialsOf({ token, tls = false }: ConnectOptions): Credentials {
   const options: grpc.ChannelOptions = {};
   if (serverName !== undefined) options["grpc.ssl_target_name_override"] = checkString("tls.serverName", serverName);
   const channel = grpc.credentials.createSsl(pem("tls.ca", ca), pem("tls.key", key), pem("tls.cert", cert));
-  unrefHandshakes(channel);
+  mendHandshakes(channel);
   return { channel, metadata, options };
 }
 
-/** grpc-js never ends a TLS handshake with a frozen node, and that socket would keep the program from exiting. */
-function unrefHandshakes(credentials: grpc.ChannelCredentials): void {
+/** Corrects two things in the TLS handshakes of grpc-js, for which it has no options. */
+function mendHandshakes(credentials: grpc.ChannelCredentials): void {
   const create = credentials._createSecureConnector.bind(credentials);
   credentials._createSecureConnector = (...args) => {
     const connector = create(...args);
+
+    // It sends an IP address as the server's name, which Node.js refuses. The certificate is still checked against the address.
+    const { connectionOptions } = connector as { connectionOptions?: ConnectionOptions };
+    if (connectionOptions?.servername && isIP(connectionOptions.servername)) delete connectionOptions.servername;
+
+    // It never ends a handshake with a frozen node, and that socket would keep the program from exiting.
     const connect = connector.connect.bind(connector);
     connector.connect = (socket) => connect(socket.unref()); // grpc-js refs the connection while it has calls
     return connector;
