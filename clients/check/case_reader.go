@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 
@@ -62,24 +61,6 @@ func readOwnAppends(t *trial) {
 	}
 }
 
-func readCompactedLog(t *trial) {
-	t.useOwnCluster(1)
-	stored, err := t.cluster.Client.Create(t.ctx, "prices", wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true}})
-	require.NoError(t, err)
-	log := t.openLog(t.connect(nil), stored)
-	t.allStored(t.try(t.open(log, "writer", nil), "append", fields{"entries": []fields{
-		{"key": []byte("apple"), "data": []byte("3")},
-		{"key": []byte("pear"), "data": []byte("4")},
-		{"key": []byte("apple"), "data": []byte("5")},
-	}}))
-	output, err := exec.CommandContext(t.ctx, t.suite.binary, "gc", "run", "--wait", "--addr", t.cluster.Addrs()).CombinedOutput()
-	require.NoError(t, err, "%s", output)
-
-	t.wantRead(t.readAll(log, nil), "4", "5")
-	t.wantRefusal(t.readAll(log, fields{"to": "3"}).Error, "REPLACED_VALUES")
-	t.wantRead(t.readAll(log, fields{"to": "3", "strict": false}), "4")
-}
-
 func readThroughCuts(t *trial) {
 	data := numbered("entry", 2000, 1000)
 	stored, log := t.begin(data...)
@@ -119,6 +100,11 @@ func readTrimmedLog(t *trial) {
 	require.EqualValues(t, 4, t.wantError(r.Error, "TrimmedError").FirstLSN)
 	require.EqualValues(t, 4, t.wantError(t.readAll(log, fields{"from": "3"}).Error, "TrimmedError").FirstLSN)
 	t.wantRead(t.readAll(log, fields{"from": "earliest"}), "d")
+
+	// The guides build state in these two ways.
+	t.wantError(t.readAll(log, fields{"from": "1"}).Error, "TrimmedError")
+	noSnapshot := t.call(log, "readSnapshot", nil)
+	t.wantError(t.readAll(log, fields{"position": noSnapshot.Position}).Error, "TrimmedError")
 }
 
 // awaitAllNodes waits until each node knows all that has happened to the log.

@@ -58,14 +58,22 @@ func (t *trial) replace(log *wpd.Log, data ...string) *wpd.Log {
 
 // store appends entries to a log.
 func (t *trial) store(log *wpd.Log, data ...string) {
-	if len(data) == 0 {
+	entries := make([]wpd.Entry, len(data))
+	for i, d := range data {
+		entries[i].Data = []byte(d)
+	}
+	t.storeEntries(log, entries...)
+}
+
+func (t *trial) storeEntries(log *wpd.Log, entries ...wpd.Entry) {
+	if len(entries) == 0 {
 		return
 	}
 	w, err := log.Writer(t.ctx, wpd.StopOnError())
 	require.NoError(t, err)
 	var last *wpd.Pending
-	for _, d := range data {
-		last = w.AppendAsync(t.ctx, wpd.Entry{Data: []byte(d)})
+	for _, e := range entries {
+		last = w.AppendAsync(t.ctx, e)
 	}
 	_, err = last.Wait(t.ctx)
 	require.NoError(t, err)

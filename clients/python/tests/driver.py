@@ -59,7 +59,12 @@ def tls_of(tls):
 def show_position(position):
     if isinstance(position, str):
         return position
-    return {"logId": str(position.log_id), "nextLsn": str(position.next_lsn), "incarnation": str(position.incarnation)}
+    return {
+        "logId": str(position.log_id),
+        "nextLsn": str(position.next_lsn),
+        "incarnation": str(position.incarnation),
+        "tombstonesFrom": str(position.tombstones_from),
+    }
 
 
 def show_info(info):
@@ -138,7 +143,7 @@ def chunks(request):
 def start_of(request):
     position = request.get("position")
     if position is not None:
-        return wpd.Position(int(position["logId"]), int(position["nextLsn"]), int(position["incarnation"]))
+        return wpd.Position(int(position["logId"]), int(position["nextLsn"]), int(position["incarnation"]), int(position["tombstonesFrom"]))
     start = request.get("from", "earliest")
     return int(start) if start.lstrip("-").isdecimal() else start
 

@@ -9,7 +9,7 @@ interface JsonEntry {
   headers?: [string, string][];
 }
 
-type JsonPosition = Record<keyof wpd.Position, string>;
+type JsonPosition = { [Field in keyof wpd.Position]: string };
 
 /** The fields of all requests. Each request has only some, and the library checks them. */
 interface Request {
@@ -98,7 +98,8 @@ function fromError(thrown: unknown) {
 
 function startOf({ from, position }: Request): wpd.ReadOptions["from"] {
   if (typeof position === "object") {
-    return { logId: BigInt(position.logId), nextLsn: BigInt(position.nextLsn), incarnation: BigInt(position.incarnation) };
+    const { logId, nextLsn, incarnation, tombstonesFrom = "0" } = position;
+    return { logId: BigInt(logId), nextLsn: BigInt(nextLsn), incarnation: BigInt(incarnation), tombstonesFrom: BigInt(tombstonesFrom) };
   }
   return from === "earliest" || from === "tail" ? from : optionalBigint(from);
 }
