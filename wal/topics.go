@@ -89,6 +89,7 @@ func (t *localTopics) AppendNow(ctx context.Context, b topics.Batch, resumes fun
 type kafkaWrite struct {
 	write
 	producer topics.Producer
+	refused  *topics.Refused
 	member   membership
 	resumes  func() bool
 	answer   func(api.Ack, error)
@@ -97,6 +98,10 @@ type kafkaWrite struct {
 func (t *localTopics) write(b topics.Batch, resumes func() bool, done func(api.Ack, error)) *kafkaWrite {
 	k := &kafkaWrite{write: write{batches: b.Batches, ready: b.ReadyBytes, pipelined: true}, producer: b.Producer, resumes: resumes, answer: done}
 	k.check, k.done = k.checkBatch, k.settled
+	if b.Refused != nil {
+		k.refused = b.Refused
+		k.check = k.checkRefused
+	}
 	if b.Producer.ID >= 0 {
 		k.change.Kafka = &k.producer
 	}
@@ -116,6 +121,16 @@ func (k *kafkaWrite) checkBatch(w *write) verdict {
 		}
 	}
 	return k.member.checkLog(w)
+}
+
+// checkRefused answers the retry of a stored batch, and refuses all else.
+func (k *kafkaWrite) checkRefused(w *write) verdict {
+	if ack, err := w.log.protocols.CheckKafka(k.producer, k.refused.Records); err == nil && ack.To != 0 {
+		w.ack = ack
+		return verdictAnswer
+	}
+	w.err = k.refused.Err
+	return verdictRefuse
 }
 
 // checkLog applies the rules for batches that have no producer of the log, and then admit.

@@ -115,7 +115,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	limit := records.BatchLimit(c, o.AsSent)
 	limit.Value = uint64(len(sent.Bytes))
 	if limit.Value > limit.Limit {
-		return topics.Batch{}, &limit
+		return refusedUnlessStored(sent, &limit)
 	}
 	before, after := c.TimestampLimits()
 	o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
@@ -133,7 +133,9 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	d, err := records.Decode(builder, o)
 	switch {
 	case errs.Has[*api.LimitError](err):
-		return topics.Batch{}, err
+		return refusedUnlessStored(sent, err)
+	case records.DependsOnSettings(err):
+		return refusedUnlessStored(sent, fmt.Errorf("%w: %v", api.ErrInvalid, err))
 	case err != nil:
 		return topics.Batch{}, fmt.Errorf("%w: %v", api.ErrInvalid, err)
 	case d.Producer < 0:
@@ -141,4 +143,12 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	}
 	producer := topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence}
 	return topics.Batch{Log: sent.Log, Batches: d.Batches, Producer: producer, ReadyBytes: d.Bytes}, nil
+}
+
+// refusedUnlessStored leaves a refusal to the log's writer, which may have stored an earlier attempt.
+func refusedUnlessStored(sent topics.Sent, refusal error) (topics.Batch, error) {
+	if batch, mayBeRetry := records.Refused(sent.Log, sent.Bytes, refusal); mayBeRetry {
+		return batch, nil
+	}
+	return topics.Batch{}, refusal
 }

@@ -30,6 +30,15 @@ type Batch struct {
 	ReadyBytes int
 	// GivesUp reports whether the client drops the batch after an error. If it is nil, the client never does.
 	GivesUp func(error) bool
+	// Refused takes the place of Batches if the topic's settings do not admit the batch; nil: they do.
+	Refused *Refused
+}
+
+// Refused stands for an idempotent producer's batch that must not be stored. The settings may have changed since an
+// earlier attempt was stored, and only the log's writer can tell. It answers such a retry with the original's offsets.
+type Refused struct {
+	Records int
+	Err     error // for any other batch
 }
 
 // Producer is the producer of a batch, as on the wire. A negative ID means that it is not
@@ -49,7 +58,7 @@ func (b Batch) Size() (size int, _ error) {
 		size += x.Len()
 	}
 	switch p := b.Producer; {
-	case size == 0:
+	case size == 0 && b.Refused == nil:
 		return 0, fmt.Errorf("%w: a batch without records", api.ErrInvalid)
 	case size > BatchBytesMax && (len(b.Batches) > 1 || b.Batches[0].Codec() != fragment.CodecKafka):
 		return 0, &api.LimitError{What: "batch bytes", Limit: BatchBytesMax, Value: uint64(size)}

@@ -154,12 +154,18 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 		if result.err == nil && in.err == nil {
 			partition, result.err = partitionOf(t, result.partition)
 		}
-		if result.err == nil && uint64(size) > limit.Limit {
-			result.err = &api.LimitError{What: limit.What, Limit: limit.Limit, Value: uint64(size)}
-		}
-		if result.err != nil {
+		switch {
+		case in.err != nil:
+		case result.err != nil:
 			in.skip(size)
-		} else if in.err == nil {
+		case uint64(size) > limit.Limit:
+			result.err = &api.LimitError{What: limit.What, Limit: limit.Limit, Value: uint64(size)}
+			header := in.read(make([]byte, min(size, records.HeaderLen)))
+			in.skip(size - len(header))
+			if in.err == nil {
+				h.answerIfStored(p, result, partition.Log, header)
+			}
+		default:
 			before, after := t.Config.TimestampLimits()
 			o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
 			in.fail(h.produceBatch(in, p, result, partition.Log, size, o))
@@ -236,6 +242,10 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 		result.blamed = result.blamed[:min(len(result.blamed), blamedMax-p.blamed)]
 		p.blamed += len(result.blamed)
 		in.hold(len(result.blamed) * elementBytes)
+		if records.DependsOnSettings(err) {
+			leave()
+			h.answerIfStored(p, result, log, b)
+		}
 		return in.err
 	}
 	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
@@ -247,19 +257,32 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	} else if err != nil {
 		return err
 	}
-	p.mu.Lock()
-	p.open++
-	p.mu.Unlock()
-	result.err = errNoAnswer
 	batch := topics.Batch{
-		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left, GivesUp: producerGivesUp,
+		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left,
 		Producer: topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence},
 	}
 	if d.Transactional {
 		batch.Join = joinWithCodes(h.transactions, kmsg.Produce, p.txn, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch}, in.x.version >= implicitProduceSince)
 	}
-	h.topics.Append(p.appending, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
+	h.append(p, result, batch)
 	return nil
+}
+
+// append hands a batch to its log, whose answer becomes the result.
+func (h *produceHandler) append(p *production, result *outcome, batch topics.Batch) {
+	p.mu.Lock()
+	p.open++
+	p.mu.Unlock()
+	result.err = errNoAnswer
+	batch.GivesUp = producerGivesUp
+	h.topics.Append(p.appending, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
+}
+
+// answerIfStored replaces the refusal in result with the offset of an earlier attempt, if the log has stored one.
+func (h *produceHandler) answerIfStored(p *production, result *outcome, log fragment.LogID, header []byte) {
+	if batch, mayBeRetry := records.Refused(log, header, result.err); mayBeRetry {
+		h.append(p, result, batch)
+	}
 }
 
 // isOverdue reports whether a request has spent its timeout on a node without room. Each further batch would wait
