@@ -2,7 +2,7 @@
 // log: its chunks, in order but perhaps with other entries between them, and then its final entry.
 // The value exists once that entry does, and has its LSN. docs/internals/format.md specifies the headers.
 //
-// Nodes store and serve these entries like all others. The clients and the filter give them meaning.
+// Nodes store these entries like all others. The clients, the filter and the front ends give them meaning.
 package largevalue
 
 import (

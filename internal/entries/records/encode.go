@@ -115,6 +115,8 @@ func (r *record) append(dst []byte, size int, baseTime int64, delta int) []byte 
 type Range struct {
 	Batch    fragment.Batch
 	From, To fragment.LSN
+	// HidesValues makes Append leave out the chunks of large values, and end before a final entry.
+	HidesValues bool
 }
 
 // each calls f with the records of a range, until it returns false. f must not keep their headers.
@@ -164,7 +166,8 @@ func (g Range) SizeHint(codec Codec) int {
 
 // Append adds the records to dst, and returns the LSN at which the rest begins. They end before they
 // would exceed room bytes without compression, but the first is always added. They make one record
-// batch, unless the stored batch is sparse.
+// batch, unless the stored batch is sparse. With HidesValues, a range that begins with a final entry
+// gives a *largevalue.UnexpectedError.
 func (g Range) Append(dst []byte, codec Codec, room int) (_ []byte, next fragment.LSN, err error) {
 	w := batchWriter{dst: dst, codec: codec, sparse: g.Batch.Sparse()}
 	if codec != None {
@@ -172,7 +175,11 @@ func (g Range) Append(dst []byte, codec Codec, room int) (_ []byte, next fragmen
 		defer w.coders.release()
 	}
 	next = g.To
+	var hidden hiddenValues
 	err = g.each(func(lsn fragment.LSN, r record) bool {
+		if g.HidesValues && len(r.headers) > 0 && hidden.takes(lsn, r.headers) {
+			return hidden.refusal == nil
+		}
 		if w.count > 0 && !w.takes(lsn, &r) {
 			w.finish()
 		}
@@ -188,7 +195,15 @@ func (g Range) Append(dst []byte, codec Codec, room int) (_ []byte, next fragmen
 	if err = cmp.Or(err, w.err); err != nil {
 		return dst, g.From, err
 	}
-	return w.dst, next, nil
+	switch {
+	case hidden.last <= w.last:
+		return w.dst, next, nil
+	case w.bytes > 0:
+		return w.dst, w.last + 1, nil
+	case hidden.lastChunk != 0: // only a marker moves a consumer past offsets without a record
+		return AppendMarker(dst, hidden.lastChunk, g.Batch.Time(), true), hidden.lastChunk + 1, nil
+	}
+	return dst, g.From, hidden.refusal
 }
 
 // compressBytesMin is the size below which a part of a sparse batch is not worth compressing.

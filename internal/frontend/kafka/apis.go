@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -115,7 +116,8 @@ func (r *request) audited(field, name string, f func(*auth.Call) error) error {
 	return err
 }
 
-func (s *Server) apiVersions(_ context.Context, _ *request, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+func (s *Server) apiVersions(_ context.Context, r *request, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+	r.conn.mirror.Store(req.ClientSoftwareName == largevalue.MirrorSoftware)
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(s.endpoints)) {
 		if key == kmsg.ConsumerGroupHeartbeat.Int16() && req.ClientSoftwareName == "kgo" && s.cfg.Groups.CheckIncremental() != nil {

@@ -59,6 +59,7 @@ type conn struct {
 	queue   *queue
 	unsent  atomic.Int32 // exchanges that the writer has not finished
 	known   atomic.Bool  // the credentials were accepted
+	mirror  atomic.Bool  // the client's software is largevalue.MirrorSoftware
 
 	// withoutAcks says that the last Produce had acks=0. Such a client may close the connection right after it
 	// has sent its batches, and they must still be stored.

@@ -233,6 +233,7 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 		f.addMarker(p, g)
 		return nil
 	}
+	g.HidesValues = !f.r.isMirror()
 	if f.takesAsSent(p, g) {
 		f.addAsSent(p, g.Batch)
 		return nil
@@ -261,7 +262,7 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 	p.grow(size, room)
 	data, next, err := f.h.convert(ctx, p.data, p.log, g, codec, room)
 	if err != nil {
-		return err
+		return p.explainValue(err)
 	}
 	added := len(data) - len(p.data)
 	p.full = next < g.To || added > room
@@ -313,7 +314,8 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 		return g.Append(dst, codec, room)
 	}
 	key := convertedKey{log, g.From, g.To}
-	if b := h.converted.get(key); b != nil && !g.Batch.Sparse() && codec != records.None && len(b) <= room {
+	shared := g.HidesValues && !g.Batch.Sparse()
+	if b := h.converted.get(key); b != nil && shared && codec != records.None && len(b) <= room {
 		return append(dst, b...), g.To, nil
 	}
 	var turn largebatch.Turn
@@ -335,7 +337,7 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 			return nil, 0, err
 		}
 		if len(whole)-len(dst) <= room {
-			if !g.Batch.Sparse() {
+			if shared && next == g.To {
 				h.converted.put(key, whole[len(dst):])
 			}
 			return whole, next, nil

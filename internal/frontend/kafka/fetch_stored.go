@@ -10,8 +10,9 @@ import (
 // that are trimmed, or behind the end of a fork's shared part.
 func (f *fetching) takesAsSent(p *fetchPart, g records.Range) bool {
 	b := g.Batch
-	return b.Codec() == fragment.CodecKafka && b.From() >= p.bounds.First && g.To == b.To() &&
-		(g.Codec() != records.Zstd || f.version >= zstdVersion)
+	whole := b.Codec() == fragment.CodecKafka && b.From() >= p.bounds.First && g.To == b.To()
+	readable := g.Codec() != records.Zstd || f.version >= zstdVersion
+	return whole && readable && (!g.HidesValues || !records.MayHaveValues(b))
 }
 
 // addAsSent adds a whole batch, or nothing. Only the first batch of a response may exceed the limits.

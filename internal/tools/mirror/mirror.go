@@ -103,7 +103,7 @@ func New(c Config) (*Mirror, error) {
 	c.Interval = cmp.Or(c.Interval, IntervalDefault)
 	imports := logservice.Of(c.Client).Imports()
 	opts := []kgo.Opt{kgo.ClientID("wpd-mirror"), kgo.RequestTimeoutOverhead(30 * time.Second)}
-	opts = append(opts, c.Source...)
+	opts = append(opts, WithValueParts(c.Source)...)
 	opts = append(opts, kgo.ConnIdleTimeout(fetch.ConnectionIdle), kgo.MaxDecompressBatchBytes(fragment.KafkaRawBytesMax))
 	kafka, err := kgo.NewClient(opts...)
 	if err != nil {

@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
@@ -19,6 +23,11 @@ import (
 // A source that is wpd may have large values. The mirror records their spans in the copy as their writers did in the
 // source, so that no trim cuts through one. A span is opened before its records are imported. If the mirror stops, the
 // span expires at the copy's tail, and the final entry tells the next mirror where the value begins.
+
+// WithValueParts returns the options of a client to which a source that is wpd sends the parts of large values.
+func WithValueParts(opts []kgo.Opt) []kgo.Opt {
+	return append(slices.Clip(opts), kgo.SoftwareNameAndVersion(largevalue.MirrorSoftware, release.Number))
+}
 
 // valueSpans are the spans that a partition has opened and not closed.
 type valueSpans struct {

@@ -62,7 +62,7 @@ const mirrorHost = "mirror"
 func (w *mirrorWorld) mirror(c mirror.Config) *mirror.Mirror {
 	c.Source = []kgo.Opt{kgo.SeedBrokers(kafkatest.Addr(w.from.Node(0).Name)), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return w.from.Net.Host(mirrorHost).Dial(ctx, addr)
-	})}
+	}), kgo.ClientID("chosen-by-the-user")}
 	if c.Topics == nil {
 		c.Topics = source.Patterns{"*"}
 	}

@@ -141,6 +141,7 @@ type run struct {
 
 // Run compares. Differences are in the report; an error means that there is no report.
 func Run(ctx context.Context, o Options) (*Report, error) {
+	o.Source = mirror.WithValueParts(o.Source)
 	kafka, err := kgo.NewClient(o.Source...)
 	if err != nil {
 		return nil, err
