@@ -71,6 +71,29 @@ func TestPrimary(t *testing.T) {
 	a.holds("a", "1234")
 }
 
+func TestPrimaryDoesNotRepeatItsPredecessor(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	a.want(200, "POST", "stream/a", "a", producing(nil, "0")...)
+	first := a.take("a?term=1")
+	a.want(403, "POST", "stream/a", "x", producing(first, "0")...)
+	a.want(200, "POST", "stream/a", "b", producing(first, "1")...)
+
+	second := a.take("a?term=2")
+	for _, path := range []string{"stream/a", "entries/a", "value/a"} {
+		text, _ := a.want(403, "POST", path, `{"data":"x"}`, producing(second, "1")...)
+		require.Contains(t, text, "a higher Producer-Epoch", path)
+	}
+	a.want(200, "POST", "stream/a", "c", producing(second, "2")...)
+	a.want(200, "POST", "stream/a", "d", producing(second, "3")...)
+	a.want(403, "POST", "stream/a", "x", producing(second, "1")...) // as if the later requests had overtaken it
+	a.want(204, "POST", "stream/a", "c", producing(second, "2")...)
+
+	nextEpoch := append(second, "Producer-Id", "p", "Producer-Epoch", "1", "Producer-Seq", "0")
+	a.want(200, "POST", "stream/a", "e", nextEpoch...)
+	a.want(204, "POST", "stream/a", "e", nextEpoch...)
+	a.holds("a", "abcde")
+}
+
 func TestPrimariesOfHTTPAndGoFenceEachOther(t *testing.T) {
 	a := newLinesAPI(t, node.Config{})
 	overHTTP := a.take("a?term=18446744073709551614")

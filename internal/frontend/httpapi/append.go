@@ -134,6 +134,10 @@ func answerPost(w http.ResponseWriter, st stream, p *streams.Post, r streams.Res
 		return conflict("the stream is closed")
 	case streams.StaleEpoch:
 		number("Producer-Epoch", r.Epoch)
+		if p.Epoch == r.Epoch {
+			return Errorf(http.StatusForbidden, "Producer-Seq %d of this producer and epoch was used before this primary took the stream, so this request stored nothing: "+
+				"begin with Producer-Seq 0 under a new Producer-Id or a higher Producer-Epoch", p.Sequence)
+		}
 		return Errorf(http.StatusForbidden, "Producer-Epoch %d is over: the producer is at epoch %d", p.Epoch, r.Epoch)
 	case streams.EpochStart:
 		return badRequest("Producer-Seq is %d, but a new epoch begins with 0", p.Sequence)

@@ -69,6 +69,9 @@ func (x writerRoutes) take(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
+		if _, err := x.server.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Post: streams.Taken(opened.Generation)}); err != nil {
+			return err
+		}
 		w.Header().Set(writerHeader, fmt.Sprintf("%d_%s", opened.Generation, st.life()))
 		st.setPosition(w.Header(), opened.Tail, false)
 		return nil

@@ -5,7 +5,6 @@ package streams
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -71,7 +70,7 @@ const (
 	Stored     Verdict = iota
 	Duplicate          // it was stored before, or it closes a closed log
 	Closed             // the log takes no more
-	StaleEpoch         // the producer is at a higher epoch
+	StaleEpoch         // the producer is at a higher epoch, or used this sequence before the primary took the stream
 	EpochStart         // a new epoch does not begin with sequence 0
 	Gap                // the sequence is not the producer's next
 	SeqBehind          // Seq is not above the last one
@@ -105,19 +104,27 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint6
 		state = &fragment.StreamState{}
 	}
 	r = Result{Tail: tail, Closed: state.Closed != 0, Epoch: p.Epoch}
+	if p.Producer == takenName {
+		r.Verdict, change = decideTaken(state, p, level)
+		return r, change
+	}
 	var last *fragment.StreamProducer
 	if p.Producer != "" {
-		if i := slices.IndexFunc(state.Producers, func(x fragment.StreamProducer) bool { return x.Name == p.Producer }); i >= 0 {
-			last = &state.Producers[i]
-			r.Epoch, r.Next = last.Epoch, last.Sequence+1
-		}
+		last = findProducer(state, p.Producer)
+	}
+	if last != nil {
+		r.Epoch, r.Next = last.Epoch, last.Sequence+1
 	}
 	sameEpoch := last != nil && p.Epoch == last.Epoch
+	var firstOwn uint64 // the lower sequences are those of the primary's predecessors
+	if sameEpoch && p.Generation != 0 {
+		firstOwn = inherited(state, last)
+	}
 	lent := strings.HasPrefix(p.Producer, LentPrefix)
 	switch {
 	case lent && sameEpoch:
 		r.Verdict, r.Tail, r.Closed = Duplicate, fragment.LSN(last.Sequence), p.Close
-	case p.Epoch < r.Epoch:
+	case p.Epoch < r.Epoch, p.Sequence < firstOwn:
 		r.Verdict = StaleEpoch
 	case r.Closed && sameEpoch && p.Sequence == last.Sequence && last.Version == state.Closed,
 		r.Closed && p.Producer == "" && len(p.Messages) == 0:
@@ -145,11 +152,15 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint6
 		return r, nil
 	}
 	change = &fragment.StreamState{Version: state.Version + 1, Seq: p.Seq}
+	if continues := firstOwn != 0 && p.Sequence == firstOwn; continues {
+		change.Producers = []fragment.StreamProducer{{Name: continuedName(p.Producer), Epoch: p.Epoch, Sequence: firstOwn, Version: change.Version}}
+		change.Version++
+	}
 	if p.Close {
 		change.Closed = change.Version
 	}
 	if p.Producer != "" {
-		change.Producers = []fragment.StreamProducer{{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version}}
+		change.Producers = append(change.Producers, fragment.StreamProducer{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version})
 		change.Floor = floorAfter(state, level)
 	}
 	if lent {
