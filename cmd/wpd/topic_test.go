@@ -3,11 +3,11 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -140,7 +140,7 @@ func TestTopicTokens(t *testing.T) {
 }
 
 // A topic that grew from one partition has the same name as its partition 0.
-func TestGrownTopicWarns(t *testing.T) {
+func TestGrownTopicIsNotTakenForItsFirstPartition(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		input := clitest.InputFile(t, "1\n2\n")
 		w.OK("append", "clicks", input, "--create")
@@ -148,24 +148,23 @@ func TestGrownTopicWarns(t *testing.T) {
 		w.OK("topic", "set", "clicks", "--partitions", "2")
 		w.OK("append", "clicks~1", input)
 		offline, exported := w.Offline(), t.TempDir()
-		for i, name := range []string{"clicks", "clicks~0"} {
-			warns := func(w *clitest.World, args ...string) {
-				t.Helper()
-				require.Equal(t, name == "clicks", strings.Contains(w.Said(args...), "covers only partition 0"), args)
-			}
-			require.Equal(t, "1\n2\n", w.OK("read", name))
-			require.Equal(t, "1\n2\n", offline.OK("read", name))
-			for _, w := range []*clitest.World{w, offline} {
-				warns(w, "read", name)
-				warns(w, "export", name, "--to", exported)
-			}
-			warns(w, "read", name, "--cursor", "c")
-			warns(w, "append", name, clitest.InputFile(t, ""))
-			warns(w, "log", "fork", name, fmt.Sprint("fork", i))
-			warns(w, "log", "trim", name, "--before", "1", "--yes")
-			warns(w, "log", "hold", name, "audit")
-			warns(w, "log", "producers", name)
+		needsPartition := func(w *clitest.World, command string, flags ...string) {
+			t.Helper()
+			args := func(name string) []string { return slices.Concat(strings.Fields(command), []string{name}, flags) }
+			require.Contains(t, w.Fails(exit.Usage, args("clicks")...), "clicks~0", command)
+			w.OK(args("clicks~0")...)
 		}
+		for _, w := range []*clitest.World{w, offline} {
+			require.Contains(t, w.Fails(exit.Usage, "read", "clicks", "--count"), "wpd topic read")
+			require.Equal(t, "1\n2\n", w.OK("read", "clicks~0"))
+			needsPartition(w, "export", "--to", exported)
+		}
+		needsPartition(w, "read", "--cursor", "c")
+		needsPartition(w, "append", clitest.InputFile(t, ""))
+		needsPartition(w, "log fork", "fork")
+		needsPartition(w, "log trim", "--before", "1", "--yes")
+		needsPartition(w, "log hold", "audit")
+		needsPartition(w, "log producers")
 		require.Contains(t, w.Fails(exit.Conflict, "log", "delete", "clicks~0", "--yes"), "audit")
 	})
 }

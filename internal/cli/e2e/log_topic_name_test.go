@@ -37,6 +37,6 @@ func TestLogCommandsNameTheirTopicCommand(t *testing.T) {
 
 		w.OK("log", "create", "grown")
 		w.OK("topic", "set", "grown", "--partitions=2")
-		require.Contains(t, w.Said("append", "grown", input), "or use wpd topic append\n")
+		require.Contains(t, w.Fails(exit.Usage, "append", "grown", input), "try: wpd topic append ")
 	})
 }

@@ -53,8 +53,8 @@ func hasPartition(ctx context.Context, c *wpd.Client, name string, partition int
 const partitionCheckWait = time.Second
 
 // Partition is Log for a command that covers one partition. A topic that began with one
-// partition has the same name as its partition 0, so it warns if the user may mean all of them.
-// It also warns of an unfinished import.
+// partition has the same name as its partition 0, so that name is refused once the topic has grown.
+// It warns of an unfinished import.
 func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := Log(ctx, c, name)
 	if err != nil {
@@ -66,7 +66,7 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 		warnOfImport(cmd, name)
 	}
 	if hasPartition(ctx, c, name, 1) {
-		warnOfPartitions(cmd, name)
+		return nil, grownTopicError(cmd, name)
 	}
 	return log, nil
 }
@@ -87,7 +87,7 @@ func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offl
 		return nil, exit.Advise(err, exit.TryPartition)
 	}
 	if err == nil && hasPartitionAfter(b, ref, log.ID) { // an older one is of a deleted topic
-		warnOfPartitions(cmd, ref)
+		return nil, grownTopicError(cmd, ref)
 	}
 	return log, err
 }
@@ -100,11 +100,11 @@ func hasPartitionAfter(b *offline.Bucket, name string, id wpd.LogID) bool {
 	})
 }
 
-func warnOfPartitions(cmd *cobra.Command, topic string) {
-	var whole string
+func grownTopicError(cmd *cobra.Command, topic string) error {
+	try := fmt.Sprintf("name one of them, as %s, %s and so on", fsm.PartitionName(topic, 0), fsm.PartitionName(topic, 1))
 	if command := exit.TopicCommand(cmd); command != "" {
-		whole = ", or use " + command
+		try = command + " for the whole topic, or " + try
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: topic %s has several partitions, and this covers only partition 0; name one as %s, %s and so on%s\n",
-		topic, fsm.PartitionName(topic, 0), fsm.PartitionName(topic, 1), whole)
+	err := fmt.Errorf("%s is a topic with several partitions, and this command covers only one", topic)
+	return exit.Advise(exit.WithCode(exit.Usage, err), try)
 }
