@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 )
 
@@ -340,7 +341,11 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 				matched, err = x.match(e)
 			}
 			if matched {
-				err = x.checkLargeValue(e)
+				err = x.joinValue(ctx, &e)
+			}
+			if matched && errs.Has[*wpd.TrimmedError](err) { // the beginning of a large value
+				matched = false
+				err = x.skip(ctx, &x.trimmed, Range{e.LSN, e.LSN + 1}, errTrimmed)
 			}
 			if err == nil && !matched {
 				r.From, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)

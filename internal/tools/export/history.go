@@ -57,12 +57,14 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, 
 	}
 	lsn := wpd.LSN(row[l.position].Int64()) + l.shift
 	for e, err := range x.cfg.Source.Read(ctx, Range{lsn, lsn + 1}) {
+		_, large := e.LargeValue() // its bytes are not worth reading again
+		sameData := large || bytes.Equal(e.Data, row[l.data].ByteArray())
 		switch {
 		case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err): // there is nothing to compare
 			return entryGone, nil
 		case err != nil:
 			return 0, err
-		case e.Time.UnixMicro() != row[l.time].Int64() || !bytes.Equal(e.Data, row[l.data].ByteArray()):
+		case e.Time.UnixMicro() != row[l.time].Int64() || !sameData:
 			return 0, l.restored(fmt.Sprintf("%s in %s is another entry than the log has there", l.name(lsn), x.dest.fileKey(f)))
 		default:
 			return agrees, nil

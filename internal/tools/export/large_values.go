@@ -1,23 +1,48 @@
 package export
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"io"
+	"iter"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
-// checkLargeValue is called for each entry that gets a row. The chunks of a large value are rows of
-// their own, so the export has all its bytes. A filter leaves chunks out, and so must select no large value.
-func (x *Exporter) checkLargeValue(e wpd.Entry) error {
-	size, large := e.LargeValue()
+// valueBytesMax bounds a large value, because a row is built in memory. A Kafka record can be as large.
+const valueBytesMax = fragment.KafkaRawBytesMax
+
+// joinValue gives the final entry of a large value the value's bytes and headers. It leaves other entries as they are.
+func (x *Exporter) joinValue(ctx context.Context, e *wpd.Entry) error {
+	value, large := largevalue.Of(e.Headers)
 	if !large {
 		return nil
 	}
-	where := x.dest.layout().name(e.LSN)
-	if x.cfg.Filter != nil {
-		return fmt.Errorf(`%w: --where selects the large value of %d bytes at %s, but not its chunks; export to a new destination without --where, or with && !("wpd.value" in headers)`,
-			wpd.ErrInvalid, size, where)
+	if value.Bytes > valueBytesMax {
+		return fmt.Errorf(`%w: %s is a large value of %d bytes, and a row has at most %d; go on after it with --from, or export to a new destination with --where '!("wpd.value" in headers)'`,
+			wpd.ErrInvalid, x.dest.layout().name(e.LSN), value.Bytes, valueBytesMax)
 	}
-	x.once("large values", fmt.Errorf("%s is a large value: its row has no data, which is in the rows of its chunks; docs/internals/format/logs.md#large-values says how to join them", where))
+	stored := largevalue.Stored{Value: value, Log: x.cfg.Identity.ID, LSN: e.LSN}
+	if err := stored.Check(); err != nil {
+		return err
+	}
+	next, stop := iter.Pull2(x.cfg.Source.Read(ctx, Range{value.First, e.LSN}))
+	defer stop()
+	content := largevalue.NewReader(stored, func() (fragment.Entry, error) {
+		chunk, err, ok := next()
+		if !ok {
+			return fragment.Entry{}, io.EOF
+		}
+		return fragment.Entry{Headers: chunk.Headers, Data: chunk.Data}, err
+	})
+	data := bytes.NewBuffer(make([]byte, 0, value.Bytes))
+	if _, err := content.WriteTo(data); err != nil {
+		return err
+	}
+	e.Headers = largevalue.OwnHeaders(e.Headers)
+	e.Data = data.Bytes()
 	return nil
 }

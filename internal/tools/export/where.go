@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -60,6 +61,10 @@ func matches(f *filter.Filter, e wpd.Entry) (bool, error) {
 
 // match reports whether an entry belongs in the export.
 func (x *Exporter) match(e wpd.Entry) (bool, error) {
+	if largevalue.IsChunk(e.Headers) {
+		x.unmatched.extend(Range{e.LSN, e.LSN + 1}, e.Time)
+		return false, nil
+	}
 	if x.cfg.Filter == nil {
 		return true, nil
 	}
