@@ -29,7 +29,7 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	if err != nil {
 		return err
 	}
-	open, convert := filter.Open, entriesTo
+	open, convert := filter.OpenEntries, entriesTo
 	if m.GetLargeValues() {
 		open, convert = filter.OpenValues, valuesTo
 	}
@@ -54,8 +54,12 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 		return err
 	}
 	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
+	open := filter.Open
+	if request.Where == "" && !request.CountOnly { // no filter leaves the chunks out
+		open = filter.OpenEntries
+	}
 	check := newTableCheck(stream.Context(), r, m.Strict, m.GetTombstonesFrom())
-	return x.s.scan(stream, filter.Open, request, check, func(p api.FilterPage) proto.Message {
+	return x.s.scan(stream, open, request, check, func(p api.FilterPage) proto.Message {
 		return &logv1.FilterEntriesResponse{
 			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
 			Counts: &logv1.FilterCounts{
@@ -165,6 +169,9 @@ func entriesTo(matches []api.Match) []*logv1.Entry {
 				header.Key, header.BinaryKey = "", []byte(h.Key)
 			}
 			m.Headers = append(m.Headers, header)
+		}
+		if value, large := largevalue.Of(e.Headers); large {
+			m.ValueBytes = uint64(value.Bytes)
 		}
 		entries[i] = m
 	}

@@ -38,6 +38,7 @@ type Scan struct {
 	matches   []api.Match
 	pending   error // comes after the last page
 	closed    bool
+	values    valueState
 
 	source     api.Stream       // nil: to be opened again
 	chunk      api.Chunk        // with the batches that are not opened yet
@@ -117,7 +118,8 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 		return ctx.Err()
 	case s.at < s.chunk.To:
 		return nil
-	case s.source == nil:
+	case s.source == nil, s.values.passedChunks && s.request.Limit != 0:
+		s.liftLimitForChunks()
 		r := s.request
 		r.From, r.Value = api.FromLSN, uint64(s.at)
 		r.Time = 0
@@ -167,7 +169,7 @@ func (s *Scan) fill(ctx context.Context) error {
 			break
 		}
 		m := api.Match{Entry: e, LSN: s.at, Time: rest.Time()}
-		matched, err := s.filter.Match(m)
+		matched, err := s.match(m)
 		if err != nil {
 			return err
 		}

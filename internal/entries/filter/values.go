@@ -3,7 +3,9 @@ package filter
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"math"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -28,6 +30,64 @@ func OpenValues(ctx context.Context, logs Logs, r api.FilterRequest) (*Scan, err
 		}
 	}
 	return open(ctx, logs, r, true)
+}
+
+// OpenEntries is Open for a reader that has not asked for large values. It passes over chunks, and ends with a
+// *largevalue.UnexpectedError before a final entry that matches. In a log without chunks it reads no more than Open.
+func OpenEntries(ctx context.Context, logs Logs, r api.FilterRequest) (*Scan, error) {
+	s, err := Open(ctx, logs, r)
+	if err != nil {
+		return nil, err
+	}
+	s.values.refused = true
+	switch {
+	case r.From != api.FromLast || s.at == 1:
+	case r.Follow:
+		s.CountedUpTo(s.at + fragment.LSN(min(r.Value, math.MaxInt64)))
+	default:
+		s.CountedUpTo(math.MaxInt64)
+	}
+	return s, nil
+}
+
+// valueState is what a Scan of OpenEntries knows of large values.
+type valueState struct {
+	refused      bool
+	passedChunks bool
+	countedTo    fragment.LSN // see CountedUpTo
+}
+
+// CountedUpTo says that the start of a Scan of OpenEntries was found by counting back from an LSN. If a chunk was
+// counted, the reader would get too few entries, so the scan fails there.
+func (s *Scan) CountedUpTo(end fragment.LSN) { s.values.countedTo = end }
+
+var errCountedChunks = fmt.Errorf("%w: the last entries of the log include chunks of a large value, which this read has counted; read with large_values", api.ErrInvalid)
+
+// match is Filter.Match with the rules of OpenEntries.
+func (s *Scan) match(m api.Match) (bool, error) {
+	if !s.values.refused || len(m.Headers) == 0 {
+		return s.filter.Match(m)
+	}
+	if largevalue.IsChunk(m.Headers) {
+		if m.LSN < s.values.countedTo {
+			return false, errCountedChunks
+		}
+		s.values.passedChunks = true
+		return false, nil
+	}
+	matched, err := s.filter.Match(m)
+	if err != nil || !matched {
+		return false, err
+	}
+	return true, largevalue.Refuse(m.LSN, m.Headers)
+}
+
+// liftLimitForChunks closes a source whose limit has counted chunks. The next one has no limit.
+func (s *Scan) liftLimitForChunks() {
+	if s.values.passedChunks {
+		s.Release()
+		s.request.Limit = 0
+	}
 }
 
 // visitHeaders passes over losses, which the read that follows reports.

@@ -223,7 +223,7 @@ func TestTransferCutOffNeverCounts(t *testing.T) {
 		require.ErrorAs(t, err, new(*api.BusyError))
 
 		require.Empty(t, p.info().Snapshots)
-		all, err := p.read(&logv1.ReadEntriesRequest{LargeValues: true}, 0)
+		all, err := p.read(&logv1.ReadEntriesRequest{}, 0)
 		require.NoError(t, err)
 		require.Empty(t, all)
 	})
@@ -276,7 +276,9 @@ func TestTransferValues(t *testing.T) {
 			}
 			return lsns
 		}
-		require.Len(t, lsns(&logv1.ReadEntriesRequest{}), 9)
+		before, err := p.read(&logv1.ReadEntriesRequest{}, 0)
+		require.ErrorContains(t, err, "LSN 8 is a large value")
+		require.Len(t, before, 1)
 		require.Equal(t, []uint64{1, 8, 9}, lsns(&logv1.ReadEntriesRequest{LargeValues: true}))
 		require.Equal(t, []uint64{1, 8}, lsns(&logv1.ReadEntriesRequest{LargeValues: true, Limit: 2}))
 		require.Equal(t, []uint64{1, 8, 9}, lsns(&logv1.ReadEntriesRequest{LargeValues: true, From: logv1.ReadFrom_READ_FROM_LAST, Value: 3}))

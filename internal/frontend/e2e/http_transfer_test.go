@@ -123,7 +123,6 @@ func TestValueRoutes(t *testing.T) {
 	require.Contains(t, text, fmt.Sprintf(`Z","value_bytes":%d}`, len(largeText)))
 	require.Empty(t, h.Get("Stream-Next-Offset"))
 	a.want(400, "POST", "entries/a", text)
-	a.says(200, "GET", "entries/a?from=2&limit=1", "", "wpd.chunk")
 
 	text, _ = a.want(200, "GET", "value/a?lsn=8&life="+h.Get("Log-Life"), "")
 	require.True(t, text == largeText)
@@ -135,6 +134,57 @@ func TestValueRoutes(t *testing.T) {
 	a.want(201, "PUT", "stream/typed", "", "Content-Type", "application/json")
 	a.says(400, "POST", "value/typed", "text", "not valid JSON")
 	a.says(200, "POST", "value/typed", "[1]", `"lsn":1`)
+}
+
+func TestReadsGetNoPartOfALargeValue(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	fail := func() {
+		require.Equal(t, 400, a.cutOff("POST /v1/value/a", "Content-Length: 9999999", largeText))
+	}
+	add := func(data string) (lsn, offset string) {
+		text, h := a.want(200, "POST", "value/a", data)
+		return values(t, text, "lsn"), h.Get(nextOffset)
+	}
+	fail()
+	first, afterFirst := add("first")
+	require.NotEqual(t, "1", first, "the failed append has left chunks")
+	long, _ := add(largeText[:300<<10]) // the headers are sent after it
+	fail()
+	third, _ := add("third")
+	fourth, afterFourth := add("fourth")
+
+	a.holds("a", "first"+largeText[:300<<10]+"thirdfourth")
+	text, _ := a.want(200, "GET", "entries/a", "")
+	all := []string{first, long, third, fourth}
+	require.Equal(t, all, strings.Fields(values(t, text, "lsn")))
+	text, h := a.want(200, "GET", "entries/a?limit=1", "")
+	require.Equal(t, first, values(t, text, "lsn"))
+	require.Equal(t, afterFirst, h.Get(nextOffset))
+	var paged []string
+	for from := "earliest"; from != afterFourth; from = h.Get(nextOffset) {
+		text, h = a.want(200, "GET", "entries/a?limit=3&from="+from, "")
+		paged = append(paged, strings.Fields(values(t, text, "lsn"))...)
+	}
+	require.Equal(t, all, paged)
+	text, _ = a.want(200, "GET", "entries/a?from=-2", "")
+	require.Equal(t, third+" "+fourth, values(t, text, "lsn"))
+	a.says(400, "GET", "entries/a?from=-3", "", "large_values")
+
+	value, afterValue := add(largeText)
+	add("last")
+	for _, path := range []string{"entries/a?from=", "stream/a?offset=", "stream/a?live=long-poll&offset=", "stream/a?live=sse&offset="} {
+		text, _ = a.want(400, "GET", path+afterFourth, "")
+		require.Contains(t, text, "LSN "+value+" is a large value", path)
+		require.Contains(t, text, "continues at offset "+afterValue, path)
+	}
+	text, h = a.want(200, "GET", "stream/a", "")
+	require.True(t, strings.HasSuffix(text, "fourth"))
+	require.Empty(t, h.Get("Stream-Up-To-Date"))
+	a.says(400, "GET", "stream/a?offset="+h.Get(nextOffset), "", "is a large value")
+	body, err := io.ReadAll(a.open(200, "GET", "entries/a?from="+fourth, "").Body)
+	require.Error(t, err, "the connection is broken off")
+	require.Contains(t, string(body), `"status":400,"next_lsn":`+value)
+	a.says(200, "GET", "stream/a?offset="+afterValue, "", "last")
 }
 
 func TestTransfersOfAPrimary(t *testing.T) {

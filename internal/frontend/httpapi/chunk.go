@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/admission/readquota"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -133,7 +134,8 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, q g
 		err = c.fill(ctx, s, st.ID, to)
 	}
 	// An error behind some entries is left for the next request to meet.
-	if err != nil && c.from == c.to {
+	beginsWithValue := len(c.pieces) == 0 && errs.Has[*largevalue.UnexpectedError](err)
+	if err != nil && c.from == c.to || beginsWithValue {
 		c.release()
 		return nil, st.explain(err)
 	}
@@ -223,6 +225,9 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 			continue
 		case lsn < c.to:
 			continue
+		case largevalue.IsChunk(e.Headers):
+			c.to = lsn + 1
+			continue
 		}
 		if c.filter != nil {
 			if !c.reserve(len(e.Data)) { // first, or the filter would count an entry that is not sent
@@ -234,6 +239,9 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 				c.to = lsn + 1
 				continue
 			}
+		}
+		if err := largevalue.Refuse(lsn, e.Headers); err != nil {
+			return err
 		}
 		// Other interfaces can append any bytes, which must not break the array. A batch does not
 		// say which interface it came through, so every entry is checked.

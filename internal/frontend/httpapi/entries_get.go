@@ -46,7 +46,7 @@ type entriesRequest struct {
 	follow bool
 	warner warner
 
-	largeValues bool // chunks are left out
+	largeValues bool // a large value is a line, and no error
 }
 
 // selects reports whether the read may leave out entries, so that its limit says nothing about its end.
@@ -142,7 +142,6 @@ type entriesRead struct {
 	toStable    bool  // the read was to go on where an open transaction ends it
 	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
 	headersSent bool
-	largeValues bool
 
 	hold  *listenerbudget.Hold
 	held  int
@@ -165,16 +164,18 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	if q.where != "" {
 		e.scan.SetQuota(auth.From(r.Context()).ReadQuota())
 	}
-	next := max(e.to, e.scan.Position())
-	if q.limit != 0 && !e.st.Compacted && !e.state.Skips { // otherwise e.to is the end of the limit
-		next = min(next, e.scan.Position()+fragment.LSN(q.limit))
-	}
+	next := e.end(q)
 	headOnly := r.Method == http.MethodHead
 	if headOnly {
 		e.left = 0
 	}
 	// An error before the first entry gets its status.
 	err = e.fill(r.Context(), openPartBytes)
+	namesEnd := !q.follow && (q.limit == 0 || !q.selects()) // else the end is not known yet
+	if namesEnd && !headOnly {
+		next = e.end(q) // later than before if fill has passed chunks
+		e.to = min(e.to, next)
+	}
 	if err == nil && e.done() {
 		err = e.checkCutShort()
 	}
@@ -183,7 +184,7 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	h := w.Header()
 	e.st.setLife(h)
-	if !q.follow && (q.limit == 0 || !q.selects()) { // else the end is not known yet
+	if namesEnd {
 		e.st.setPosition(h, next, e.state.Closed && next >= e.state.Tail)
 		h.Set("Stream-Next-Offset", e.warner.offset(e.st, next))
 	}
@@ -215,6 +216,15 @@ func (e *entriesRead) openComplete(r *http.Request, q entriesRequest) error {
 	return e.s.on(r.Context(), e.name, open)
 }
 
+// end returns the LSN at which the read ends, unless it leaves out further entries.
+func (e *entriesRead) end(q entriesRequest) fragment.LSN {
+	next := max(e.to, e.scan.Position())
+	if q.limit != 0 && !e.st.Compacted && !e.state.Skips { // otherwise e.to is the end of the limit
+		next = min(next, e.scan.Position()+fragment.LSN(e.left))
+	}
+	return next
+}
+
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
 	from := position{next: fragment.LSN(q.start.N), life: q.life}
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
@@ -243,15 +253,17 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	wantsMore := q.to == 0 || q.to > e.to
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	read.Memory = &e.memory
-	open := filter.Open
+	open := filter.OpenEntries
 	if q.largeValues {
 		open = filter.OpenValues
 	}
-	e.largeValues = q.largeValues
 	e.scan, err = open(ctx, e.s.cfg.Logs, read)
 	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
 		read.From, read.Value = api.FromEarliest, 0
 		e.scan, err = open(ctx, e.s.cfg.Logs, read)
+	}
+	if err == nil && q.start.From == api.FromLast && e.scan.Position() > st.First {
+		e.scan.CountedUpTo(e.state.Tail)
 	}
 	if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok && beyond.LSN <= e.state.Tail {
 		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
@@ -382,6 +394,10 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 			return err
 		}
 		for i, m := range page.Matches {
+			if m.LSN >= e.to { // chunks have taken some of the LSNs that the response has announced
+				e.scan.Rewind(i)
+				return nil
+			}
 			need := lineBytesMax(m.Entry)
 			large := need > largeLineBytes
 			if large {
@@ -404,7 +420,7 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 				e.large, e.left = new(entry), e.left-1
 				return nil
 			}
-			if err := encoder.Encode(lineOf(entry, e.largeValues)); err != nil {
+			if err := encoder.Encode(lineOf(entry)); err != nil {
 				return err
 			}
 			e.left--

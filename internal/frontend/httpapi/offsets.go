@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -196,6 +197,8 @@ func (st stream) explain(err error) error {
 		return &explainedError{err, "; what is left begins at offset " + st.offset(e.First)}
 	} else if e, ok := errors.AsType[*api.DataLossError](err); ok {
 		return &explainedError{err, "; the stream continues at offset " + st.offset(e.To)}
+	} else if e, ok := errors.AsType[*largevalue.UnexpectedError](err); ok {
+		return &explainedError{err, fmt.Sprintf("; GET /v1/value/NAME?lsn=%d returns it, and the stream continues at offset %s", e.LSN, st.offset(e.LSN+1))}
 	}
 	return err
 }

@@ -175,8 +175,8 @@ type valueLine struct {
 }
 
 // lineOf returns what to encode for an entry.
-func lineOf(e wpd.Entry, largeValues bool) any {
-	if value, large := lineOfValue(e); large && largeValues {
+func lineOf(e wpd.Entry) any {
+	if value, large := lineOfValue(e); large {
 		return value
 	}
 	return jsonlines.EntryOf(e)
