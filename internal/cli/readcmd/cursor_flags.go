@@ -10,7 +10,8 @@ import (
 )
 
 const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
-that were written to stdout. A start is used only if the cursor does not exist yet. A newer
+that were written to stdout. On Linux, entries in a pipe count only once they have left it,
+and the command waits for that. A start is used only if the cursor does not exist yet. A newer
 read of the cursor fences this one (exit code 4). After a crash, entries may come again.
 With --where, the cursor also moves past the entries that do not match. At lost entries,
 the read ends with exit code 7 and the cursor stays before them, unless --skip-lost is given.

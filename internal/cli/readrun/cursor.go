@@ -62,6 +62,7 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 	c.nodeLog = nodeLog{out: newReadOutput(s), log: log, stopsAtLoss: !cursor.SkipLost}
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one
 		c.out.takeValuesFrom(ctx, log)
+		c.out.pipe = newCursorPipe(c.out.w, s.Streams.Out)
 	}
 	opts := append(s.readerOptions(c.out), readopts.BeforeFetch(c.notePassed))
 	if cursor.SkipLost {
@@ -102,6 +103,7 @@ func (c *cursorRead) run(ctx context.Context) error {
 		}
 	})
 	err := c.readWith(reading, c.group, func(p page) error { return c.take(reading, p) })
+	err = cmp.Or(err, c.out.pipe.drain(reading))
 	cancel(nil)
 	background.Wait()
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
@@ -115,16 +117,15 @@ func (c *cursorRead) run(ctx context.Context) error {
 	return cmp.Or(err, failed)
 }
 
-// commit commits what was handed over. Only a follower outlasts a server that goes away.
+// commit commits what was handed over, and has left the pipe. Only a follower outlasts a server that goes away.
 func (c *cursorRead) commit(ctx context.Context) error {
 	c.commits.Lock()
 	defer c.commits.Unlock()
-	next := wpd.LSN(c.done.Load())
-	if next <= c.committed {
-		return nil
+	next, _, err := c.out.pipe.limit(wpd.LSN(c.done.Load()))
+	if err != nil || next <= c.committed {
+		return err
 	}
 	try := func() error { return c.r.CommitTo(ctx, next) }
-	var err error
 	if c.options.Follow {
 		err = retries.FollowerCommit.Call(ctx, try)
 	} else {
@@ -218,6 +219,9 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 		err = c.runCommand(entries)
 	} else if err = causeIfDone(ctx, c.out.write(entries)); err == nil {
 		err = c.out.w.Flush()
+	}
+	if err := c.out.pipe.publish(); err != nil {
+		return err
 	}
 	failed := slices.IndexFunc(entries, func(e wpd.Entry) bool { return e.LSN == c.out.values.failed })
 	if failed > 0 && c.out.w.Flush() == nil { // the entries before a large value that failed are handed over

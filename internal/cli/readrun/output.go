@@ -39,6 +39,7 @@ type readOutput struct {
 	incomplete error              // why a strict read fails at its end
 	lastNote   func()             // says what comes after the summary; may be nil
 
+	pipe     *cursorPipe // nil: no cursor waits for the reader of a pipe
 	values   largeValues
 	position string // in a read of a prefix: where it goes on, with all entries before it written
 
@@ -81,11 +82,13 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 			if err := o.writeLarge(e); err != nil {
 				return err
 			}
+			o.pipe.note(e.LSN)
 			continue
 		}
 		if err := o.entries.Write(e); err != nil {
 			return err
 		}
+		o.pipe.note(e.LSN)
 		o.bytes += int64(len(e.Data))
 		o.count++
 	}
