@@ -64,7 +64,7 @@ Formats:
   whole   the whole input is one entry
   value   the whole input is one value of up to 2 GiB, stored whole or not at all. If it
           is larger than an entry, it is stored in chunks. wpd read and Go programs get it
-          as one entry, and so do HTTP and gRPC reads with large_values; Kafka sees the chunks
+          as one entry, and so do HTTP and gRPC reads with large_values; Kafka gets an error
 
 ` + appendKeysLong + `The command prints a summary on stderr at the end. With -o json it prints each
 acknowledged batch on stdout immediately, as {"first_lsn":…,"count":…}. first_lsn is 0

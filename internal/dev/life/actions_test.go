@@ -468,7 +468,7 @@ func (l *life) trim(t *topic) {
 		return
 	}
 	if t.retention != shortRetention && l.oneIn(2) {
-		l.intoTrash(t, g, "log", "trim", g.name, "--before", fmt.Sprint(before))
+		l.intoTrash(t, g, "log", "trim", fsm.PartitionName(t.name, slices.Index(t.logs, g)), "--before", fmt.Sprint(before))
 	} else {
 		l.logf("  %s is trimmed before LSN %d", g.name, before)
 		l.must(l.handle(g).Trim(l.ctx(), before))

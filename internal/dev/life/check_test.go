@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
@@ -327,11 +328,11 @@ func (l *life) checkTrash() {
 // checkErased looks for erased entries in the cluster, the bucket and the backups.
 func (l *life) checkErased() {
 	for _, t := range l.erased {
-		for _, g := range t.logs {
+		for partition, g := range t.logs {
 			r, _ := l.read(g.name) // it should fail
 			found := strings.Join(slices.Collect(maps.Values(r.entries)), " ")
 			for _, dir := range append(l.existingBackups(), l.bucket) {
-				found += l.run(append([]string{"read", g.name, "--bucket", dir}, l.keyFlags()...)...).stdout
+				found += l.run(append([]string{"read", fsm.PartitionName(t.name, partition), "--bucket", dir}, l.keyFlags()...)...).stdout
 			}
 			if slices.ContainsFunc(g.entries, func(e *entry) bool { return strings.Contains(found, e.data) }) {
 				l.errorf("an erased entry can be read", "%s: %s", g.name, found)

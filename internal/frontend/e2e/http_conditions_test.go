@@ -132,10 +132,10 @@ func TestIfMatchAfterMarkersAndValues(t *testing.T) {
 			}
 			appendAfterRead(path)
 		}
-		_, err = w.AppendValue(t.Context(), strings.NewReader(strings.Repeat("v", 1200<<10)), nil)
-		require.NoError(t, err)
-		appendAfterRead(path)
 	}
+	_, err = w.AppendValue(t.Context(), strings.NewReader(strings.Repeat("v", 1200<<10)), nil)
+	require.NoError(t, err)
+	appendAfterRead("entries/a?large_values")
 	require.NoError(t, w.Close())
 }
 

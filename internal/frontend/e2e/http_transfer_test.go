@@ -138,8 +138,10 @@ func TestValueRoutes(t *testing.T) {
 
 func TestReadsGetNoPartOfALargeValue(t *testing.T) {
 	a := newLinesAPI(t, node.Config{})
-	fail := func() {
-		require.Equal(t, 400, a.cutOff("POST /v1/value/a", "Content-Length: 9999999", largeText))
+	fail := func() { // this is what a failed append leaves, at a known time
+		for index := range 4 {
+			a.want(200, "POST", "entries/a", fmt.Sprintf(`{"headers":{"wpd.chunk":"id=%032x index=%d"},"data":"chunk"}`, 1, index))
+		}
 	}
 	add := func(data string) (lsn, offset string) {
 		text, h := a.want(200, "POST", "value/a", data)
@@ -147,7 +149,6 @@ func TestReadsGetNoPartOfALargeValue(t *testing.T) {
 	}
 	fail()
 	first, afterFirst := add("first")
-	require.NotEqual(t, "1", first, "the failed append has left chunks")
 	long, _ := add(largeText[:300<<10]) // the headers are sent after it
 	fail()
 	third, _ := add("third")

@@ -31,7 +31,7 @@ type Entry struct {
 	// When it was appended.
 	TimeMicros int64 `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	// If not 0, the entry stands for a large value of that size, and has no data. TransferService.ReadValue
-	// returns its bytes. Only a read with large_values sets it.
+	// returns its bytes. Only a filter, or a read with large_values, sets it.
 	ValueBytes    uint64 `protobuf:"varint,5,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1097,7 +1097,7 @@ type ReadEntriesRequest struct {
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
-	// gaps. Otherwise the chunks come as entries, also those of values that were never finished.
+	// gaps. Otherwise the chunks are left out too, and the read fails with INVALID at a large value.
 	LargeValues bool `protobuf:"varint,11,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	// A strict read of a log that is compacted by key fails rather than give a wrong table: see MISSED_DELETIONS
 	// and REPLACED_VALUES in ErrorReason. If absent, it is true, except in a call with the metadata "wpd-cluster":

@@ -2,9 +2,10 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"io"
 	"testing"
-	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,6 +28,17 @@ func consumeUntilError(t *testing.T, c *kafkatest.Cluster, from int64) (values [
 	return values, nil
 }
 
+// failsAfterAChunk is an input that fails once the log has a second entry.
+type failsAfterAChunk struct {
+	ctx context.Context
+	log *wpd.Log
+}
+
+func (f failsAfterAChunk) Read([]byte) (int, error) {
+	_, err := f.log.Tail(f.ctx, wpd.AtLeast(2))
+	return 0, cmp.Or(err, io.ErrClosedPipe)
+}
+
 func TestConsumersGetNoPartOfALargeValue(t *testing.T) {
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		ctx := w.Context()
@@ -41,9 +53,9 @@ func TestConsumersGetNoPartOfALargeValue(t *testing.T) {
 		}
 		value := make([]byte, 3<<20)
 		add("first")
-		_, err = writer.AppendValue(ctx, io.MultiReader(bytes.NewReader(value), iotest.ErrReader(io.ErrClosedPipe)), nil)
+		_, err = writer.AppendValue(ctx, io.MultiReader(bytes.NewReader(value), failsAfterAChunk{ctx, log}), nil)
 		require.ErrorIs(w, err, io.ErrClosedPipe)
-		require.Greater(w, add("second"), wpd.LSN(3), "the failed append has left chunks")
+		require.Greater(w, add("second"), wpd.LSN(2), "the failed append has left chunks")
 		lsn, err := writer.AppendValue(ctx, bytes.NewReader(value), nil)
 		require.NoError(w, err)
 		add("last")
