@@ -37,7 +37,7 @@ func (e topicError) Unwrap() error { return e.error }
 // IsTopic reports whether Log or Partition failed because the name is a topic's.
 func IsTopic(err error) bool { return errs.Has[topicError](err) }
 
-// hasPartition reports whether name is a topic with that partition. Only advice depends on it, so a failure counts as no.
+// hasPartition reports whether name is a topic with that partition. A failure counts as no: see partitionCheckWait.
 func hasPartition(ctx context.Context, c *wpd.Client, name string, partition int) bool {
 	if fsm.CheckName(name) != nil { // such as clicks~0
 		return false

@@ -115,7 +115,7 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 			return &api.BusyError{What: "the console has too many large requests in progress", RetryAfter: time.Second}
 		}
 		defer close(received)
-		defer allowIncomplete(m)
+		defer adaptRead(m)
 		return readBody(w, r, bodyBytesMax, func(body []byte) error { return protojson.Unmarshal(body, m) })
 	}
 	if methods[method] == streaming {
@@ -136,11 +136,13 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 	writeJSON(w, http.StatusOK, body)
 }
 
-// allowIncomplete keeps a request for entries from being strict. The console shows any range of a log, and builds no table.
-func allowIncomplete(m proto.Message) {
+// adaptRead keeps a request for entries from failing at what the console can show: any range of a log, because it
+// builds no table, and a large value as one row.
+func adaptRead(m proto.Message) {
 	switch m := m.(type) {
 	case *logv1.ReadEntriesRequest:
 		m.Strict = new(false)
+		m.LargeValues = true
 	case *logv1.FilterEntriesRequest:
 		m.Strict = new(false)
 	}

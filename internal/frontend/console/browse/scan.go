@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -131,6 +132,9 @@ func (w *scanner) read(ctx context.Context, r *Range) error {
 }
 
 func (w *scanner) examine(partition int, e api.Match) error {
+	if largevalue.IsChunk(e.Headers) {
+		return nil
+	}
 	w.scanned++
 	if w.Key != nil {
 		if key, ok := e.Key(); !ok || !bytes.Equal(key, w.Key) {
