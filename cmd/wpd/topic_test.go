@@ -256,7 +256,9 @@ func TestTopicOverHTTP(t *testing.T) {
 	body, _ = get(200, "stream/orders~0")
 	require.Equal(t, want, body)
 	for _, path := range []string{"stream/orders", "entries/orders"} {
-		_, header = get(200, path)
+		body, _ = get(409, path)
+		require.Contains(t, body, "orders~0 to orders~2")
+		_, header = get(200, path+"?strict=false")
 		require.Equal(t, "3", header.Get("Topic-Partitions"))
 	}
 	w.OK("topic", "create", "t", "--partitions", "2")

@@ -226,6 +226,9 @@ func (e *entriesRead) end(q entriesRequest) fragment.LSN {
 }
 
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
+	if err := q.warner.checkPartitions(st); err != nil {
+		return err
+	}
 	from := position{next: fragment.LSN(q.start.N), life: q.life}
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
 		from = position{next: math.MaxInt64, life: life{log: q.life.log}}

@@ -83,6 +83,9 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	if err == nil {
 		_, err = s.locate(r.Context(), st, q.from)
 	}
+	if err == nil {
+		err = q.warner.checkPartitions(st)
+	}
 	switch {
 	case err != nil:
 		return err
