@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -104,10 +105,19 @@ func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
 
 		require.Regexp(t, `t~1 .*importing`, w.OK("log", "list"))
 		require.Regexp(t, `t2 .*importing`, w.OK("topic", "list"))
-		for _, args := range [][]string{
-			{"read", "t~1"}, {"topic", "read", "t"}, {"log", "fork", "t~0", "a"}, {"topic", "fork", "t", "b"},
-			{"export", "t~0", "--to", filepath.Join(t.TempDir(), "files")},
-		} {
+		time.Sleep(time.Minute) // for a checkpoint, on fake time
+		for _, w := range []*clitest.World{w, w.Offline()} {
+			for _, args := range [][]string{{"read", "t~1"}, {"topic", "read", "t"}, {"export", "t~0", "--to", t.TempDir()}} {
+				require.Contains(t, w.Fails(exit.Conflict, args...), "--strict=false", args)
+				require.Contains(t, w.Said(append(args, "--strict=false")...), "may be incomplete", args)
+			}
+		}
+		require.Contains(t, w.Fails(exit.Conflict, "log", "fork", "t~0", "a"), "wpd log promote t")
+		require.Contains(t, w.Fails(exit.Usage, "topic", "fork", "t", "b"), "wpd log promote t")
+
+		_, err := imports.Create(t.Context(), importing.Spec{Name: "m", Source: importing.MirrorSourcePrefix + "a", First: []wpd.LSN{1}, Topic: true})
+		require.NoError(t, err)
+		for _, args := range [][]string{{"read", "m"}, {"topic", "read", "m"}, {"log", "fork", "m", "a"}, {"topic", "fork", "m", "b"}} {
 			require.Contains(t, w.Said(args...), "may be incomplete", args)
 		}
 		require.NotContains(t, w.Said("read", "a"), "incomplete")

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
@@ -64,6 +65,9 @@ where flags say otherwise. -o json prints the new log.`,
 				return err
 			}
 			info, infoErr := logservice.KnownInfo(ctx, source)
+			if info.Importing && !importing.IsMirrored(info.ImportSource) { // nothing would mark the fork as incomplete
+				return lookup.UnfinishedRestore(args[0], "")
+			}
 			if flags.Given(cmd) {
 				if infoErr != nil {
 					return infoErr

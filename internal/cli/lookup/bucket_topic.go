@@ -63,7 +63,9 @@ func TopicInBucket(cmd *cobra.Command, b *offline.Bucket, name string) ([]*offli
 		partitions[p] = l
 	}
 	if first.Import.Active() {
-		warnOfImport(cmd, name)
+		if err := checkImport(cmd, name, first.Import.Source); err != nil {
+			return nil, err
+		}
 	}
 	if slices.ContainsFunc(partitions, func(l *offline.Log) bool { return l.MayBeIncomplete }) {
 		notice.OnlyInJournals(cmd.ErrOrStderr(), "topic "+LogName(name))

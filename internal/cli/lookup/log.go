@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -54,28 +55,35 @@ const partitionCheckWait = time.Second
 
 // Partition is Log for a command that covers one partition. A topic that began with one
 // partition has the same name as its partition 0, so that name is refused once the topic has grown.
-// It warns of an unfinished import.
+// It also applies checkImport.
 func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := Log(ctx, c, name)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, partitionCheckWait)
+	checking, cancel := context.WithTimeout(ctx, partitionCheckWait)
 	defer cancel()
-	if isImporting(ctx, c, name) {
-		warnOfImport(cmd, name)
-	}
-	if hasPartition(ctx, c, name, 1) {
+	importing := isImporting(checking, c, name)
+	if hasPartition(checking, c, name, 1) {
 		return nil, grownTopicError(cmd, name)
 	}
-	return log, nil
+	if !importing {
+		return log, nil
+	}
+	var info wpd.LogInfo
+	if mustReadAll(cmd) { // only then does the source matter
+		if info, err = logservice.KnownInfo(ctx, log); err != nil || !info.Importing {
+			return log, err
+		}
+	}
+	return log, checkImport(cmd, name, info.ImportSource)
 }
 
 // PartitionInBucket is Partition without a node.
 func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offline.Log, error) {
 	log, err := b.Find(ref)
 	if err == nil && log.Import.Active() {
-		warnOfImport(cmd, ref)
+		err = checkImport(cmd, ref, log.Import.Source)
 	}
 	if err == nil && log.MayBeIncomplete {
 		notice.OnlyInJournals(cmd.ErrOrStderr(), "log "+ref)

@@ -38,7 +38,7 @@ func Topic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) 
 		err = AdviseMissing(ctx, c, err, LogName(name), "wpd topic list shows what is there")
 	}
 	if err == nil && t.Info.Importing {
-		warnOfImport(cmd, name)
+		err = checkImport(cmd, name, t.Info.ImportSource)
 	}
 	return t, err
 }

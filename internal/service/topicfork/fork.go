@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
@@ -111,6 +112,10 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 	logs, err := c.logsOf(c.source)
 	if err != nil {
 		return nil, err
+	}
+	if from := logs[0].Import; from.Active() && !importing.IsMirrored(from.Source) { // nothing would mark the fork as incomplete
+		return nil, fmt.Errorf("%w: topic %q may be incomplete, because its restore has not finished: run the restore to its end, or keep what has arrived with wpd log promote %s",
+			api.ErrInvalid, c.source.Name, c.source.Log)
 	}
 	for _, l := range logs {
 		c.partitions = append(c.partitions, &partition{log: l})
