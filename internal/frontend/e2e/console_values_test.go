@@ -31,7 +31,8 @@ func TestConsoleShowsALargeValueAsOneRow(t *testing.T) {
 	records := w.call(200, "", "console/TopicRecords", fmt.Sprintf(`{"topic":"a","id":"%d"}`, log.ID()))["records"]
 	for _, rows := range []any{entries, records} {
 		require.Len(t, rows, 1)
-		require.Equal(t, fmt.Sprint(lsn), object{"rows": rows}.at("rows", 0, "lsn"))
+		row := rows.([]any)[0].(map[string]any)
+		require.Equal(t, fmt.Sprint(lsn), row["lsn"])
+		require.Equal(t, fmt.Sprint(size), row["valueBytes"])
 	}
-	require.Equal(t, fmt.Sprint(size), object{"rows": entries}.at("rows", 0, "valueBytes"))
 }

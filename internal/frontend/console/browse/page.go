@@ -6,6 +6,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -61,7 +62,10 @@ type Record struct {
 	Position
 	Headers []Header `json:"headers"`
 	Data    []byte   `json:"data"`
-	bytes   int
+	// ValueBytes is the size of the large value that the record stands for; 0: it is none.
+	ValueBytes int64 `json:"valueBytes,string,omitzero"`
+
+	bytes int
 }
 
 // Header has BinaryKey in place of a key that is not UTF-8.
@@ -112,7 +116,11 @@ func (p *Page) offer(partition int, e api.Match) {
 
 // copyOf copies the entry's bytes, which would keep their whole fragment in memory.
 func copyOf(at Position, e api.Match) *Record {
-	r := &Record{Position: at, Headers: make([]Header, len(e.Headers)), Data: append([]byte{}, e.Data...), bytes: len(e.Data)}
+	value, large := largevalue.Of(e.Headers)
+	if large {
+		e.Headers = largevalue.OwnHeaders(e.Headers)
+	}
+	r := &Record{Position: at, Headers: make([]Header, len(e.Headers)), Data: append([]byte{}, e.Data...), ValueBytes: value.Bytes, bytes: len(e.Data)}
 	for i, h := range e.Headers {
 		r.Headers[i].Value = append([]byte{}, h.Value...)
 		if utf8.ValidString(h.Key) {

@@ -15,6 +15,8 @@ export interface Entry {
   timeMicros: string;
   headers: Header[];
   data: string;
+  /** If above 0, the entry stands for a large value of this size, and has no data. */
+  valueBytes?: string;
 }
 
 export type Start =

@@ -36,7 +36,8 @@ export class EntryRow extends Component<Props> {
 
 function Row({ entry, name, format, showKey, showHeaders, showBothTimes }: Props) {
   const [all, setAll] = useState(false);
-  const bytes = byteLength(entry.data);
+  const valueBytes = Number(entry.valueBytes ?? 0);
+  const bytes = valueBytes || byteLength(entry.data);
   const [folded, setFolded] = useState<ReadonlySet<number>>(new Set());
   const toggle = (at: number) => setFolded(new Set(folded.has(at) ? [...folded].filter((x) => x !== at) : [...folded, at]));
   const data = previewData(entry.data, format, all, folded);
@@ -69,6 +70,8 @@ function Row({ entry, name, format, showKey, showHeaders, showBothTimes }: Props
       <td class="data">
         {nullValue && key !== undefined ? (
           <Badge tone="warn">tombstone</Badge>
+        ) : valueBytes > 0 ? (
+          <em class="muted">a large value, which wpd read prints</em>
         ) : bytes === 0 ? (
           <em class="muted">{nullValue ? "null" : "empty"}</em>
         ) : (
@@ -82,9 +85,11 @@ function Row({ entry, name, format, showKey, showHeaders, showBothTimes }: Props
             <button type="button" class="link" aria-expanded={all} onClick={() => setAll(!all)}>
               {all ? "Show less" : "Show all"}
             </button>
-            <button type="button" class="link" onClick={() => download(entry, [name, partition, from].filter(Boolean).join("-"))}>
-              Download
-            </button>
+            {valueBytes === 0 && (
+              <button type="button" class="link" onClick={() => download(entry, [name, partition, from].filter(Boolean).join("-"))}>
+                Download
+              </button>
+            )}
           </div>
         )}
       </td>
