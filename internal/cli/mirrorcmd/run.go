@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -168,8 +169,9 @@ func run(ctx context.Context, cmd *cobra.Command, m *mirror.Mirror, follow bool)
 	}
 	printErr := output.Result(cmd, s, func(w io.Writer, ink output.Ink) error { return printStatus(w, ink, s) })
 	switch {
-	case follow && cmd.Context().Err() != nil: // a signal is how a follower ends
-		err = nil
+	case follow && cmd.Context().Err() != nil: // a signal is how a follower ends, and the next one goes on with all but stopped topics
+		s.Topics = slices.DeleteFunc(s.Topics, func(t mirror.TopicStatus) bool { return t.State != mirror.Stopped })
+		err = shortfall(s, follow)
 	case err != nil:
 		err = explainPartial(err)
 	default:

@@ -1,9 +1,12 @@
 package mirrorcmd_test
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -27,6 +30,11 @@ func TestMirrorAndPromote(t *testing.T) {
 	produceWords(s.from, "trimmed", "b=2 c=3")
 	s.from.OK("log", "trim", "trimmed", "--before", "3", "--yes")
 	s.mirror(exit.DataLoss, "--topic trimmed --follow")
+	follower := s.to.Go("mirror", "--follow", "--topic", "t,trimmed", "--from", s.from.Node.KafkaAddr().String())
+	require.Eventually(t, func() bool { return strings.Contains(follower.Said(), "state=stopped") }, time.Minute, 5*time.Millisecond)
+	follower.Interrupt()
+	code, _ := follower.End()
+	assert.Equal(t, exit.DataLoss, code, follower.Said())
 	assert.Regexp(t, `stopped +partition 0: .*offsets 1 to 1 are gone`, s.to.OK("topic", "show", "trimmed"))
 	assert.Regexp(t, `stopped +partition 0: `, s.to.OK("log", "show", "trimmed"))
 	assert.Contains(t, s.to.OK("topic", "list"), "(mirror, stopped)")
