@@ -66,6 +66,49 @@ func TestInterruptedRebuildsFinish(t *testing.T) {
 	})
 }
 
+func TestReadersWithoutTheDeletedValueMissNothing(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0", "--tombstone-age", "0")
+		w.OK("append", "t", "--key-separator", "=", clitest.InputFile(t, "a=1\nb=2\nc=3\n"))
+		w.OK("append", "t", "--key", "c", "--tombstone")
+		time.Sleep(time.Second)
+		afterDeletion := time.Now().Format(time.RFC3339Nano)
+		time.Sleep(time.Second)
+		w.OK("append", "t", "--key", "d", clitest.InputFile(t, "4\n"))
+		for range 2 {
+			w.OK("gc", "run", "--wait")
+		}
+		w.OK("log", "trim", "t", "--before", "2", "--yes")
+		w.OK("gc", "run", "--wait") // its checkpoint tells the bucket
+		w.Fails(exit.Conflict, "read", "t", "--from", "3")
+
+		for _, from := range []*clitest.World{w, w.Offline()} {
+			for _, read := range [][]string{{"read", "t"}, {"topic", "read", "t"}} {
+				for start, want := range map[string]string{"earliest": "2\n4\n", "-10": "2\n4\n", afterDeletion: "4\n"} {
+					require.Equal(t, want, from.OK(append(read, "--from", start)...), "%s from %s", read, start)
+				}
+			}
+			from.OK("export", "t", "--to", t.TempDir())
+			from.OK("topic", "export", "t", "--to", t.TempDir())
+		}
+		w.OK("cursor", "set", "t", "since", afterDeletion)
+		require.Equal(t, "4\n", w.OK("read", "t", "--cursor", "since"))
+		require.Equal(t, 2, strings.Count(w.OK("read", "--prefix", "t"), "\n"))
+	})
+}
+
+func TestSlowRebuildWithAHoldFinishes(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0", "--tombstone-age", "0")
+		w.OK("append", "t", "--key-separator", "=", clitest.InputFile(t, "a=1\nb=2\nc=3\n"))
+		deleteKey(w, "c")
+		w.OK("cursor", "set", "t", "slow", "earliest", "--hold")
+		require.Equal(t, "1\n", w.OK("read", "t", "--cursor", "slow", "--limit", "1"))
+		deleteKey(w, "a")
+		require.Equal(t, "b=2\nafter c=after\na\nafter a=after\n", w.OK("read", "t", "--cursor", "slow", "--key-separator", "="))
+	})
+}
+
 func TestStoppedRebuildSaysHowToGoOn(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0", "--tombstone-age", "0")
@@ -104,5 +147,17 @@ func TestExportWaitsForOpenTransactions(t *testing.T) {
 				from.OK(append(args, "--strict=false")...)
 			}
 		}
+	})
+}
+
+func TestTrimmedMarkersAreNoGapInAnExport(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		w := newReadWorld(base)
+		w.openATransaction()
+		w.OK("transaction", "abort", "x")
+		export := []string{"topic", "export", "t", "--to", t.TempDir()}
+		w.OK(export...)
+		w.OK("log", "trim", "t~0", "--before", "7", "--yes") // the aborted record and its marker come last
+		require.Empty(t, w.Said(export...))
 	})
 }
