@@ -66,9 +66,9 @@ all runs; data always has the whole entry. The first run fixes a destination's c
 --where exports only the entries that match, as in wpd read. Every run for a destination
 must give the same expression.
 
-Entries that were trimmed or lost before they were exported are reported on stderr and in
-the result. Lost entries give exit code 7, and are added after a repair. If an interrupted
-run had begun their file, the export stops there, unless --skip-lost is given.
+A run exports what is left, and fails if entries were trimmed or lost before it read them.
+Lost entries give exit code 7, and are added after a repair. If an interrupted run had
+begun their file, the export stops there, unless --skip-lost is given.
 
 With --bucket and without --data-dir, the command reads the bucket directly, as wpd read does.`,
 		Example: `  wpd export orders --to orders-export --json-columns

@@ -40,8 +40,8 @@ what is missing there, also after a crash or beside another run. With --follow, 
 command adds new records and new partitions every --flush-interval. When it is
 interrupted, it exports what has arrived and ends.
 
-Records that were trimmed or lost before they were exported are reported on stderr and in
-the result, and so are tombstones that expired. Lost records give exit code 7.
+A run exports what is left, and fails if records were trimmed or lost, or tombstones
+expired, before it read them. Lost records give exit code 7.
 
 --json-columns, --where and --skip-lost work as in wpd export. With --bucket and without
 --data-dir, the command reads a bucket or a backup directly; --at chooses a run of the backup.`,
