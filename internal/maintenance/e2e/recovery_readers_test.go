@@ -67,7 +67,8 @@ func (r *readResult) lose(from, to wpd.LSN) error {
 }
 
 func (h *history) readOnNode(name string) (r readResult) {
-	for e, err := range h.log(name).Read(h.Context(), wpd.Earliest, wpd.AllowIncomplete()) {
+	// It ends before an open transaction, as a read of the bucket does.
+	for e, err := range h.log(name).Read(h.Context(), wpd.Earliest, wpd.AllowIncomplete(), wpd.AllowStale()) {
 		require.NoError(h, r.take(e, err), name)
 	}
 	return r
