@@ -5,7 +5,6 @@ package blobstore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -47,18 +46,14 @@ func openAzure(_ context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	if fromEnv.AccountName == "" {
 		fromEnv.AccountName = service.AccountName // the environment's token is for the URL's account then
 	}
-	at, err := azureblob.NewServiceURL(&service)
+	at, err := azureEndpoint(&service)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrURL, err)
+		return nil, err
 	}
 	if err := sameOrigin(fromEnv, at); err != nil {
 		return nil, err
 	}
-	containerURL, err := url.JoinPath(string(at), u.Host)
-	if err != nil {
-		return nil, err
-	}
-	if s.client, err = s.open(containerURL, service.AccountName, key, service.SASToken, log); err != nil {
+	if s.client, err = s.open(at.JoinPath(u.Host).String(), service.AccountName, key, service.SASToken, log); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -97,23 +92,41 @@ func azureParams(o *azureblob.ServiceURLOptions, q url.Values) error {
 	return nil
 }
 
+// azureEndpoint returns the URL of an account. gocloud's own function refuses private domains and most emulators.
+func azureEndpoint(o *azureblob.ServiceURLOptions) (*url.URL, error) {
+	protocol := cmp.Or(o.Protocol, "https")
+	if protocol != "http" && protocol != "https" {
+		return nil, fmt.Errorf("%w: protocol=%q: want http or https", ErrURL, protocol)
+	}
+	domain := cmp.Or(o.StorageDomain, "blob.core.windows.net")
+	emulated := o.IsLocalEmulator || strings.HasPrefix(domain, "127.0.0.1") || strings.HasPrefix(domain, "localhost")
+	address := o.AccountName + "." + domain
+	switch {
+	case emulated:
+		address = domain + "/" + o.AccountName
+	case o.IsCDN:
+		address = domain
+	}
+	at, err := url.Parse(protocol + "://" + address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrURL, err)
+	}
+	at.RawQuery = o.SASToken
+	return at, nil
+}
+
 // sameOrigin refuses to send the environment's SAS token to a different service that a bucket's URL names. The token is
 // part of the service's URL.
-func sameOrigin(fromEnv *azureblob.ServiceURLOptions, at azureblob.ServiceURL) error {
+func sameOrigin(fromEnv *azureblob.ServiceURLOptions, at *url.URL) error {
 	if fromEnv.SASToken == "" {
 		return nil
 	}
-	own, err := azureblob.NewServiceURL(fromEnv)
+	own, err := azureEndpoint(fromEnv)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrURL, err)
-	}
-	a, aerr := url.Parse(string(own))
-	b, berr := url.Parse(string(at))
-	if err := errors.Join(aerr, berr); err != nil {
 		return err
 	}
-	if !strings.EqualFold(a.Scheme, b.Scheme) || !strings.EqualFold(a.Host, b.Host) {
-		return fmt.Errorf("%w: parameters may not change the service (%s) while AZURE_STORAGE_SAS_TOKEN is set", ErrURL, a.Host)
+	if own.Scheme != at.Scheme || !strings.EqualFold(own.Host, at.Host) {
+		return fmt.Errorf("%w: parameters may not change the service (%s) while AZURE_STORAGE_SAS_TOKEN is set", ErrURL, own.Host)
 	}
 	return nil
 }
