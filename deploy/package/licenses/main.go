@@ -8,6 +8,7 @@
 package main
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,11 @@ var allowed = []string{"0BSD", "Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "CC
 // unknownMax is the number of bytes of a license file that may belong to no known license.
 // It leaves room for titles and copyright lines, but not for a paragraph of further terms.
 const unknownMax = 400
+
+// reviewed has the SHA-256 of the license files whose unknown text has been read, and adds no terms.
+var reviewed = []string{
+	"ff2fe52b8dfd2574c6ea7f0c407948c857f62672c2a3a9a17083ee10af8067ef", // arrow-go names the origins of three files
+}
 
 // A component is a Go module, an npm package or Go itself.
 type component struct {
@@ -79,7 +85,9 @@ func (c component) licenses() ([]string, error) {
 			ids = append(ids, m.ID)
 			known += m.End - m.Start
 		}
-		if unknown := len(f.text) - known; known == 0 || unknown > unknownMax {
+		unknown := len(f.text) - known
+		isReviewed := slices.Contains(reviewed, fmt.Sprintf("%x", sha256.Sum256([]byte(f.text))))
+		if known == 0 || unknown > unknownMax && !isReviewed {
 			return nil, fmt.Errorf("%s: %d bytes of %s belong to no known license", c.name, unknown, f.name)
 		}
 	}
