@@ -75,7 +75,7 @@ func newZstdWriter(level zstd.EncoderLevel, atOnce int) *zstdWriter {
 // zstdEncoder returns the encoder of a level. If the node has no memory for another one, it returns the
 // fastest, which reads need in any case.
 func zstdEncoder(level zstd.EncoderLevel) (*zstd.Encoder, error) {
-	w := zstdWriters[level]
+	w := zstdWriters[min(level, zstd.SpeedBestCompression)] // stronger ones take too much time and memory
 	if !w.used.Load() && !memlimit.HasRoom(zstdWriterBytes) {
 		w = zstdWriters[zstd.SpeedFastest]
 	}

@@ -34,7 +34,7 @@ func fetch(t testing.TB, batches ...fragment.Batch) ([]recordtest.Record, []int1
 			data, next = b.AppendKafka(data), b.To()
 			continue
 		}
-		g := Range{b, b.From(), b.To()}
+		g := Range{Batch: b, From: b.From(), To: b.To()}
 		var err error
 		data, next, err = g.Append(data, g.Codec(), math.MaxInt)
 		require.NoError(t, err)
@@ -62,7 +62,7 @@ func TestEveryCodecKeepsEveryField(t *testing.T) {
 		require.NoError(t, err)
 		fetch(t, d.Batches...)
 		require.True(t, bytes.Equal(sent, d.Batches[0].AppendKafka(nil)), "codec %d", codec)
-		cut, _, err := Range{d.Batches[0], 2, 2000}.Append(nil, Codec(codec), math.MaxInt)
+		cut, _, err := Range{Batch: d.Batches[0], From: 2, To: 2000}.Append(nil, Codec(codec), math.MaxInt)
 		require.NoError(t, err)
 		got, _, err = recordtest.Decode(cut)
 		require.NoError(t, err)
