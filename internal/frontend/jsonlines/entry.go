@@ -161,7 +161,11 @@ func (h *headersInput) UnmarshalJSON(b []byte) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if b[0] != '{' {
-		return d.Decode((*[]Header)(h))
+		err := d.Decode((*[]Header)(h))
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field == "" {
+			wrong.Field = "headers" // package json does not add the field to an Unmarshaler's error
+		}
+		return err
 	}
 	_, err := d.Token()
 	for err == nil && d.More() {
@@ -273,6 +277,9 @@ func entryJSONError(err error, example string) error {
 	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		what = "unexpected " + wrong.Value
+		if wrong.Err != nil { // the type is right, but the value is not
+			what = wrong.Err.Error()
+		}
 		if wrong.Field != "" {
 			what = wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:] + ": " + what
 		}
