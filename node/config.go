@@ -245,6 +245,9 @@ func (c *Config) validate() error {
 	if err := c.validateJournalBuckets(); err != nil {
 		return err
 	}
+	if err := c.validateOutlivesMachine(); err != nil {
+		return err
+	}
 	if err := c.TLS.validateVersion(); err != nil {
 		return err
 	}

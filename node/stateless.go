@@ -46,11 +46,14 @@ func (c *Config) validateStateless() error {
 	case inCluster:
 		return errors.New("a stateless node cannot join or found a cluster, because Raft needs a data directory: leave out join, expect, bootstrap and the addresses of Raft and gossip, or use wpd cluster convert")
 	}
-	return c.validateOutlivesMachine()
+	return nil
 }
 
 // validateOutlivesMachine refuses directories that a stateless node on a remote bucket would lose with its machine.
 func (c *Config) validateOutlivesMachine() error {
+	if !c.Stateless {
+		return nil
+	}
 	bucket := c.Bucket
 	if c.Store != nil {
 		bucket = c.Store.URL()

@@ -71,7 +71,7 @@ func TestJournalBucketsWithAnotherSeparatorAreRefused(t *testing.T) {
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "old ", "disk"), 0o700))
 	t.Chdir(dir)
 	validate := func(list string) error {
-		s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=" + list, "WPD_BUCKET=s3://main", "WPD_STATELESS=true"}, "")
+		s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=" + list, "WPD_BUCKET=./main", "WPD_STATELESS=true"}, "")
 		require.NoError(t, err)
 		return s.Config().Validate()
 	}
