@@ -59,6 +59,8 @@ type (
 	//		KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
 	//		Runs        uint64    `json:"runs"`         // how many runs the copy holds, including this one
 	//		ExpiredRuns uint64    `json:"expired_runs"` // how many runs this one removed from the history
+	//		// KeepIsDefault says that nobody has chosen the period, so the oldest runs go if the target is full.
+	//		KeepIsDefault bool `json:"keep_is_default,omitempty"`
 	//		// HeldRuns are older than the period. They are kept as long as runs find damage, and until
 	//		// HeldUntil after the backups have paused or the clock has jumped.
 	//		HeldRuns  uint64    `json:"held_runs"`

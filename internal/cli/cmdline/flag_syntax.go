@@ -37,6 +37,7 @@ func useCommonSyntax(cmd *cobra.Command) {
 			}
 		}
 	}
+	cmd.InitDefaultHelpFlag() // so that help shows it like the other switches
 	cmd.Flags().VisitAll(adapt)
 	cmd.PersistentFlags().VisitAll(adapt)
 	for _, sub := range cmd.Commands() {

@@ -131,6 +131,7 @@ func visible(flags *pflag.FlagSet) (all []flagHelp) {
 		one := pflag.NewFlagSet("", pflag.ContinueOnError)
 		one.AddFlag(f)
 		syntax, meaning, _ := strings.Cut(strings.TrimSpace(one.FlagUsages()), "  ")
+		syntax = strings.TrimSuffix(syntax, "[=true|false]")
 		all = append(all, flagHelp{f.Name, syntax, strings.Join(strings.Fields(meaning), " ")})
 	})
 	return all
