@@ -131,6 +131,7 @@ func TestStartOnEmptiedMainBucketFoundsNothing(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
 		s := crashedSite(t, w)
 		require.NoError(t, os.Rename(s.path("main"), s.path("unmounted")))
+		require.NoError(t, os.Mkdir(s.path("main"), 0o700)) // the mount point
 		_, err := node.Open(t.Context(), node.Config{Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ",")})
 		require.ErrorContains(t, err, "the main bucket has lost or changed its deployment")
 		require.NoFileExists(t, s.path("main", "cluster.json"))

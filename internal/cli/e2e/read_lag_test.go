@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// A node that is cut off serves what it has, unless --max-lag rules that out.
+// A node that is cut off serves what it has only as far as --max-lag or --linearizable=false accepts that.
 func TestReadMaxLag(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
@@ -26,6 +26,7 @@ func TestReadMaxLag(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		w.Fails(exit.Unavailable, "read", "a", "--max-lag", "1s")
 		w.OK("read", "a", "--max-lag", "1m")
-		w.OK("read", "a")
+		w.Fails(exit.Unavailable, "read", "a")
+		w.OK("read", "a", "--linearizable=false")
 	})
 }

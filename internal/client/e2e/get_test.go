@@ -110,7 +110,7 @@ func TestGetAtANodeThatLags(t *testing.T) {
 
 		lsn, err := w.Append(ctx, []byte("2"))
 		require.NoError(t, err)
-		tail, err := atOther.Tail(ctx)
+		tail, err := atOther.Tail(ctx, wpd.AllowStale())
 		require.NoError(t, err)
 		require.Equal(t, lsn, tail, "the node does not know of the entry yet")
 		wantGet(t, atOther, lsn, "2")

@@ -51,7 +51,7 @@ func errorsOf[I any](t *testing.T, service I, except ...string) map[string]error
 }
 
 // servedByRequired is the calls that the adapter serves with the methods of api.Service, or with nothing.
-var servedByRequired = []string{"TailAge", "TrimLog", "DeleteLog", "CloseProducer", "TryAppend"}
+var servedByRequired = []string{"TailAge", "TrimLog", "DeleteLog", "CloseProducer", "TryAppend", "ListConfirmed", "ListWritten"}
 
 func TestMissingCallsAreRefused(t *testing.T) {
 	service := logservice.Adapt(&bare{})
