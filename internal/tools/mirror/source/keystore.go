@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -70,12 +71,22 @@ func jksPassword(password string) (b []byte) {
 
 func loadJKS(b []byte, password string) (keystore.KeyStore, error) {
 	store := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	err := store.Load(bytes.NewReader(b), jksPassword(password))
-	// The password only protects a checksum at the end, which Java skips if there is no password.
-	if err == nil || password == "" && strings.Contains(err.Error(), "invalid digest") {
-		return store, nil
+	if password == "" {
+		b = withoutJKSPassword(b)
 	}
-	return store, fmt.Errorf("the password of the JKS store is wrong, or the file is damaged: %w", err)
+	if err := store.Load(bytes.NewReader(b), jksPassword(password)); err != nil {
+		return store, fmt.Errorf("the password of the JKS store is wrong, or the file is damaged: %w", err)
+	}
+	return store, nil
+}
+
+// withoutJKSPassword returns a store with the checksum of the empty password. The password only protects that
+// checksum at the end, which Java skips if there is no password. The library always checks it.
+func withoutJKSPassword(b []byte) []byte {
+	const salt = "Mighty Aphrodite" // fixed by the format
+	body := b[:max(len(b)-sha1.Size, 0)]
+	sum := sha1.Sum(slices.Concat([]byte(salt), body))
+	return slices.Concat(body, sum[:])
 }
 
 func pkcs12Error(err error) error {
