@@ -357,7 +357,7 @@ func TestChangesDuringCleaning(t *testing.T) {
 		c.during(func() {
 			fork = l.fork("fork")
 			_, err := node.Backup(ctx, c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
-			require.NoError(c, err)
+			require.ErrorIs(c, err, node.ErrBackupNotOneMoment, "it is committed, although the node's upload hangs")
 		})
 		l.stores(survivors(l.all))
 		fork.stores(l.all)

@@ -176,7 +176,9 @@ func TestARestoreThatIsNeverFinished(t *testing.T) {
 		w.log, err = w.Client().Log(w.ctx, "old")
 		require.NoError(w, err)
 		require.EqualValues(w, 1, w.info().First)
-		w.gc() // which empties the trash
+		_, err = w.Client().EmptyTrash(w.ctx)
+		require.NoError(w, err)
+		w.gc()
 		require.EqualValues(w, 4, w.info().First)
 		require.Equal(w, map[string]wpd.LSN{"billing": 4}, w.positions())
 	})

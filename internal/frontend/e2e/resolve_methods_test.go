@@ -13,7 +13,7 @@ import (
 // methodsWithoutLog has the methods that ask the service about no log, by the reason.
 var methodsWithoutLog = map[string][]string{
 	"it calls no service": {"Client.Close", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
-	"it takes a prefix":   {"Client.Logs", "Client.ReadPrefix", "Client.Trash", "Client.Usage"},
+	"it takes a prefix":   {"Client.KnownLogs", "Client.Logs", "Client.ReadPrefix", "Client.Trash", "Client.Usage"},
 	"it names a token":    {"Client.CreateToken", "Client.Tokens", "Client.RevokeToken", "Client.ResumeToken", "Client.SetToken"},
 	"it is about the cluster": {
 		"Client.GCStatus", "Client.SetGCPaused", "Client.RunGC", "Client.StartGC", "Client.PlanGC", "Client.ResumeRetention",

@@ -85,6 +85,8 @@ func TestTrashExpires(t *testing.T) {
 func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, s, logs := withTrash(t, 3, Config{})
+		_, err := s.Collect(t.Context(), logservice.Cycle{}) // the logs are dated in 1970, so the first cycle meets a gap
+		require.NoError(t, err)
 		deleteToTrash(w, logs[0])
 		time.Sleep(day)
 		deleteToTrash(w, logs[1])

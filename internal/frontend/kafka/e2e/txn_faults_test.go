@@ -226,7 +226,7 @@ func TestStableLSNWaitsForTheDurableMarker(t *testing.T) {
 		held := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Skip: 1, Hang: true})
 		w.ok(p.end(true), held.Wait(w.Context(), 1))
 		require.EqualValues(w, 1, must(log.Stable(w.Context(), wpd.Linearizable())))
-		require.Empty(w, w.read(log, wpd.Earliest))
+		require.Empty(w, w.read(log, wpd.Earliest, wpd.AllowStale()))
 		require.Equal(w, "PrepareCommit", must(w.state("x")).State)
 		at := conn.Fetch("t", 0, 2)
 		require.Equal(w, []int64{0, 2}, []int64{at.LastStableOffset, at.HighWatermark})

@@ -211,8 +211,8 @@ func TestOnlyCommittedEntriesReplaceOthers(t *testing.T) {
 			w.Helper()
 			time.Sleep(time.Second)
 			require.EqualValues(w, logs, must(w.Client().RunGC(w.Context())).CleanedLogs)
-			require.Equal(w, want, w.read(w.log("t~0"), wpd.Earliest))
-			require.Equal(w, want, w.read(w.log("t~0"), wpd.Last(2)))
+			require.Equal(w, want, w.read(w.log("t~0"), wpd.Earliest, wpd.AllowStale()))
+			require.Equal(w, want, w.read(w.log("t~0"), wpd.Last(2), wpd.AllowStale()))
 			require.Equal(w, want, w.offline(w.bucket(), "t~0", offline.ReadOptions{Last: 2}))
 		}
 		w.ok(p.send(0, "a0"), p.end(false))
