@@ -28,9 +28,12 @@ func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ err
 	}
 }
 
+// ReadFunc is api.Service.Read.
+type ReadFunc func(context.Context, api.ReadRequest) (api.Stream, error)
+
 // AwaitEnded waits as the default level does for the transactions that are open in the LSNs [from, to) of a log.
 // Errors: *readopts.OpenTransactionError, and those of read. A trim ends the wait.
-func AwaitEnded(ctx context.Context, read func(context.Context, api.ReadRequest) (api.Stream, error), log fragment.LogID, from, to fragment.LSN) error {
+func AwaitEnded(ctx context.Context, read ReadFunc, log fragment.LogID, from, to fragment.LSN) error {
 	level := api.Level{AtLeast: to - 1, ByDefault: true}
 	s, err := read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: level, KafkaBatches: true, Sparse: true})
 	if err == nil {

@@ -11,7 +11,7 @@ import (
 // ReadPrefix implements prefixread.Reader. Every node serves it itself.
 func (s *Router) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
 	return locally(ctx, s, func(l *wal.Service) (prefixread.Stream, error) {
-		stream, err := engine.Of(l).ReadPrefix(ctx, r, s.incarnation)
+		stream, err := engine.Of(l).ReadPrefix(ctx, r, s.incarnation, s.openRead)
 		if err != nil {
 			return nil, err
 		}

@@ -46,7 +46,8 @@ type prefixStream struct {
 	s      *Service
 	scope  prefixread.Scope
 	follow bool
-	waits  bool // for open transactions, before it has caught up
+	waits  bool         // for open transactions, before it has caught up
+	routed txn.ReadFunc // for that wait
 	strict bool
 
 	mu     sync.Mutex // against idle
@@ -91,7 +92,7 @@ const (
 )
 
 // ReadPrefix implements engine.Calls.ReadPrefix.
-func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error) {
+func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnation uint64, routed txn.ReadFunc) (prefixread.Stream, error) {
 	if err := cmp.Or(prefixread.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
 		return nil, err
 	}
@@ -100,6 +101,7 @@ func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnat
 		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]fsm.Range), catchingUp: firstRound, loader: newLoader(s),
 	}
 	st.waits = !r.Follow && !r.AllowStale
+	st.routed = routed
 	var err error
 	switch r.From {
 	case "", prefixread.Earliest:
@@ -402,7 +404,7 @@ func (st *prefixStream) awaitHeld(ctx context.Context) error {
 	calls, ctx := errgroup.WithContext(ctx)
 	calls.SetLimit(statesAtOnce)
 	for id, held := range st.held {
-		calls.Go(func() error { return unlessDeleted(txn.AwaitEnded(ctx, st.s.cfg.Read, id, held.From, held.To)) })
+		calls.Go(func() error { return unlessDeleted(txn.AwaitEnded(ctx, st.routed, id, held.From, held.To)) })
 	}
 	return calls.Wait()
 }

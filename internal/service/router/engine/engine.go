@@ -26,8 +26,9 @@ type Calls struct {
 	Topics    topics.Extended
 	Trash     Trash
 	Checker   txn.Checker
-	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have.
-	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64) (prefixread.Stream, error)
+	// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have. routed reads a
+	// journal log at its writer node, which has a transaction's marker long before the bucket does.
+	ReadPrefix func(ctx context.Context, r prefixread.Request, incarnation uint64, routed txn.ReadFunc) (prefixread.Stream, error)
 	// ListCurrent is api.Service.List by metadata that the leader has confirmed. Without the leader it sets TailUnconfirmed
 	// on all logs, and fails for an empty page. final says that no writer is to be asked.
 	ListCurrent func(ctx context.Context, prefix, after string, limit int) (page []api.LogInfo, final bool, _ error)
