@@ -24,7 +24,17 @@ func BackupTargets(s *State) []LastBackup {
 	return slices.Clone(s.backupTargets)
 }
 
-// NewForgetBackupTarget removes a target from BackupTargets, if it is there. State.LastBackup is then
+// KeyCopies is BackupTargets for the copies of the key store. They are kept for their mount points, and count as no backup.
+func KeyCopies(s *State) []LastBackup { return slices.Clone(s.keyCopies) }
+
+// NewRecordKeyCopy is NewRecordBackup for KeyCopies.
+func NewRecordKeyCopy(b LastBackup, now fragment.Micros) *fsmpb.Command {
+	c := NewRecordBackup(b, now)
+	c.GetRecordBackup().OfKeys = true
+	return c
+}
+
+// NewForgetBackupTarget removes a target from BackupTargets and KeyCopies, if it is there. State.LastBackup is then
 // the newest of the others.
 func NewForgetBackupTarget(target string) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_ForgetBackupTarget{ForgetBackupTarget: &fsmpb.ForgetBackupTarget{Target: target}}}
@@ -47,6 +57,7 @@ func withBackup(all []LastBackup, b LastBackup, now fragment.Micros) []LastBacku
 }
 
 func forgetBackupTarget(s *State, target string) {
+	s.keyCopies = withoutTarget(KeyCopies(s), target)
 	others := withoutTarget(BackupTargets(s), target)
 	if len(others) == 0 {
 		s.backupTargets = nil

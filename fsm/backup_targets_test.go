@@ -75,3 +75,23 @@ func TestBackupDetailsNeedLevel9(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []LastBackup{b}, BackupTargets(restored))
 }
+
+func TestKeyCopiesCountAsNoBackup(t *testing.T) {
+	b := LastBackup{Time: 100, Target: "file:///mnt/disk/keys", Incarnation: 1, MountPoint: "/mnt/disk"}
+	require.Equal(t, &LevelError{Need: 9, Have: 8}, newRecovering(t, 8).Proposable(NewRecordKeyCopy(LastBackup{}, 0)))
+
+	r := newRecovering(t, levelBackupDetails)
+	r.do(NewRecordKeyCopy(b, 1000))
+	require.Zero(t, r.LastBackup())
+	require.Empty(t, BackupTargets(r.State))
+	snapshot := snapshotOf(t, r.State)
+	golden, err := os.ReadFile("testdata/key_copies.hex")
+	require.NoError(t, err)
+	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot))
+	require.NoError(t, err)
+	require.Equal(t, []LastBackup{b}, KeyCopies(restored))
+
+	r.do(NewForgetBackupTarget(b.Target))
+	require.Empty(t, KeyCopies(r.State))
+}

@@ -12,7 +12,7 @@ import (
 // LevelLastBackup is the feature level at which the cluster remembers its last good backup.
 const LevelLastBackup uint64 = 6
 
-// levelBackupDetails is the feature level of LastBackup.MountPoint and LastBackup.Keep.
+// levelBackupDetails is the feature level of LastBackup.MountPoint, LastBackup.Keep and KeyCopies.
 const levelBackupDetails uint64 = 9
 
 // BackupTargetBytesMax bounds LastBackup.Target and LastBackup.MountPoint.
@@ -51,6 +51,10 @@ func (s *State) recordBackup(c *fsmpb.RecordBackup) error {
 	}
 	if err := b.check(); err != nil {
 		return err
+	}
+	if c.GetOfKeys() {
+		s.keyCopies = withBackup(KeyCopies(s), b, now)
+		return nil
 	}
 	if s.Require(levelBackupTargets) == nil {
 		s.backupTargets = withBackup(BackupTargets(s), b, now)

@@ -112,6 +112,7 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.record_backup":        LevelLastBackup,
 	"wpd.fsm.v1.Command.forget_backup_target": levelBackupTargets,
 	"wpd.fsm.v1.LastBackup.mount_point":       levelBackupDetails,
+	"wpd.fsm.v1.RecordBackup.of_keys":         levelBackupDetails,
 	"wpd.fsm.v1.LastBackup.keep_micros":       levelBackupDetails,
 
 	"wpd.fsm.v1.Command.set_topic_defaults": LevelTopicDefaults,

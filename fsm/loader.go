@@ -155,6 +155,9 @@ func (l *loader) head(h *fsmpb.Head) error {
 	for _, b := range h.GetBackupTargets() {
 		s.backupTargets = append(s.backupTargets, lastBackupOf(b))
 	}
+	for _, b := range h.GetKeyCopies() {
+		s.keyCopies = append(s.keyCopies, lastBackupOf(b))
+	}
 	s.topicDefaults = h.GetTopicDefaults()
 	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
 	s.trashSince = fragment.Micros(h.GetTrashSinceMicros())

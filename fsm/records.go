@@ -20,6 +20,9 @@ func (s *State) headProto() *fsmpb.Head {
 		TrashWindowMicros: int64(s.trashWindow), TrashSinceMicros: int64(s.trashSince),
 		LastBackup: s.lastBackup.proto(), TopicDefaults: s.topicDefaults,
 	}
+	for _, b := range s.keyCopies {
+		h.KeyCopies = append(h.KeyCopies, b.proto())
+	}
 	for _, b := range s.backupTargets {
 		h.BackupTargets = append(h.BackupTargets, b.proto())
 	}

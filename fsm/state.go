@@ -23,6 +23,7 @@ type State struct {
 	collection        Collection
 	lastBackup        LastBackup
 	backupTargets     []LastBackup // by target; replaced as a whole, never changed in place
+	keyCopies         []LastBackup // likewise
 	topicDefaults     string
 
 	nodes    tree[*Node]  // by identity

@@ -40,7 +40,8 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
 		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
 		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
-		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), BackupTargets: backupTargets(n.member), SickNodes: sickNodes(n.member),
+		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(), SickNodes: sickNodes(n.member),
+		BackupTargets: recordedTargets(n.member, fsm.BackupTargets), KeyCopies: recordedTargets(n.member, fsm.KeyCopies),
 	}
 	if err := cmp.Or(spaceRefusal(n), cluster.Stalled(n.member), drainRefusal(n)); err != nil {
 		s.Refusal = err.Error()

@@ -53,8 +53,8 @@ func shownTarget(url string) string {
 	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
 }
 
-// RecordBackup implements the call of the same name in wpd.admin.v1.BackupService. It is used by Backup and
-// wpd backup forget.
+// RecordBackup implements the call of the same name in wpd.admin.v1.BackupService. It is used by Backup,
+// wpd key backup and wpd backup forget.
 func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
 	if err := n.writable(); err != nil {
 		return err
@@ -76,7 +76,11 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 			last.Keep = 0
 		}
 	})
-	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, now))
+	record := fsm.NewRecordBackup
+	if r.GetOfKeys() {
+		record = fsm.NewRecordKeyCopy
+	}
+	_, err := n.member.Propose(ctx, record(last, now))
 	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
 		return fmt.Errorf("%w: record the backup: %v", api.ErrInvalid, err)
 	}
@@ -85,7 +89,7 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 
 // knownSpelling returns the name under which the cluster has a target already, or else the given one.
 func knownSpelling(m *cluster.Member, target string) string {
-	for _, b := range backupTargets(m) {
+	for _, b := range recordedTargets(m, fsm.BackupTargets) {
 		if bucketurl.Equal(b.GetTarget(), target) {
 			return b.GetTarget()
 		}
@@ -110,9 +114,9 @@ func backupProto(b fsm.LastBackup) *adminv1.LastBackup {
 	}
 }
 
-func backupTargets(m *cluster.Member) (all []*adminv1.LastBackup) {
+func recordedTargets(m *cluster.Member, of func(*fsm.State) []fsm.LastBackup) (all []*adminv1.LastBackup) {
 	m.View(func(s *fsm.State) {
-		for _, b := range fsm.BackupTargets(s) {
+		for _, b := range of(s) {
 			all = append(all, backupProto(b))
 		}
 	})
@@ -132,7 +136,7 @@ func (backupCollector) Describe(descs chan<- *prometheus.Desc) { descs <- backup
 
 // Collect implements prometheus.Collector.
 func (c backupCollector) Collect(metrics chan<- prometheus.Metric) {
-	for _, b := range backupTargets(c.member) {
+	for _, b := range recordedTargets(c.member, fsm.BackupTargets) {
 		metrics <- prometheus.MustNewConstMetric(backupTargetDesc, prometheus.GaugeValue, float64(b.TimeMicros)/1e6, b.Target)
 	}
 }

@@ -5581,6 +5581,7 @@ type RecordBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Backup        *LastBackup            `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
 	NowMicros     int64                  `protobuf:"varint,2,opt,name=now_micros,json=nowMicros,proto3" json:"now_micros,omitempty"` // the proposer's time
+	OfKeys        bool                   `protobuf:"varint,3,opt,name=of_keys,json=ofKeys,proto3" json:"of_keys,omitempty"`          // feature level 9; it goes only into Head.key_copies
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5627,6 +5628,13 @@ func (x *RecordBackup) GetNowMicros() int64 {
 		return x.NowMicros
 	}
 	return 0
+}
+
+func (x *RecordBackup) GetOfKeys() bool {
+	if x != nil {
+		return x.OfKeys
+	}
+	return false
 }
 
 // ForgetBackupTarget removes the record of the backups to a target, if there is one.
@@ -6712,6 +6720,7 @@ type Head struct {
 	TrashSinceMicros  int64                  `protobuf:"varint,190,opt,name=trash_since_micros,json=trashSinceMicros,proto3" json:"trash_since_micros,omitempty"`    // feature level 6; see SetTrashWindow
 	LastBackup        *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                         // feature level 6; absent if there was none
 	BackupTargets     []*LastBackup          `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`                // feature level 7; sorted by target
+	KeyCopies         []*LastBackup          `protobuf:"bytes,201,rep,name=key_copies,json=keyCopies,proto3" json:"key_copies,omitempty"`                            // feature level 9; sorted by target
 	TopicDefaults     string                 `protobuf:"bytes,230,opt,name=topic_defaults,json=topicDefaults,proto3" json:"topic_defaults,omitempty"`                // feature level 6; see SetTopicDefaults
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -6827,6 +6836,13 @@ func (x *Head) GetLastBackup() *LastBackup {
 func (x *Head) GetBackupTargets() []*LastBackup {
 	if x != nil {
 		return x.BackupTargets
+	}
+	return nil
+}
+
+func (x *Head) GetKeyCopies() []*LastBackup {
+	if x != nil {
+		return x.KeyCopies
 	}
 	return nil
 }
@@ -8941,11 +8957,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\vRequestCuts\":\n" +
 	"\bCutsDone\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\arequest\x18\x02 \x01(\x04R\arequest\"]\n" +
+	"\arequest\x18\x02 \x01(\x04R\arequest\"v\n" +
 	"\fRecordBackup\x12.\n" +
 	"\x06backup\x18\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\x06backup\x12\x1d\n" +
 	"\n" +
-	"now_micros\x18\x02 \x01(\x03R\tnowMicros\",\n" +
+	"now_micros\x18\x02 \x01(\x03R\tnowMicros\x12\x17\n" +
+	"\aof_keys\x18\x03 \x01(\bR\x06ofKeys\",\n" +
 	"\x12ForgetBackupTarget\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\"\xa9\x01\n" +
 	"\n" +
@@ -9022,7 +9039,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\flost_entries\x18\xf1\x01 \x01(\v2\x17.wpd.fsm.v1.LostEntriesH\x00R\vlostEntriesB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"\xa5\x04\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\xdd\x04\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -9039,7 +9056,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\x12trash_since_micros\x18\xbe\x01 \x01(\x03R\x10trashSinceMicros\x128\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\n" +
 	"lastBackup\x12>\n" +
-	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\rbackupTargets\x12&\n" +
+	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\rbackupTargets\x126\n" +
+	"\n" +
+	"key_copies\x18\xc9\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\tkeyCopies\x12&\n" +
 	"\x0etopic_defaults\x18\xe6\x01 \x01(\tR\rtopicDefaults\"\xcc\x01\n" +
 	"\n" +
 	"Collection\x12\x16\n" +
@@ -9441,25 +9460,26 @@ var file_fsm_proto_depIdxs = []int32{
 	78,  // 124: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
 	66,  // 125: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
 	66,  // 126: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	12,  // 127: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	81,  // 128: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	6,   // 129: wpd.fsm.v1.Chain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
-	55,  // 130: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	12,  // 131: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	13,  // 132: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	95,  // 133: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	85,  // 134: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	15,  // 135: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	84,  // 136: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	27,  // 137: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	92,  // 138: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	92,  // 139: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	97,  // 140: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	141, // [141:141] is the sub-list for method output_type
-	141, // [141:141] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	66,  // 127: wpd.fsm.v1.Head.key_copies:type_name -> wpd.fsm.v1.LastBackup
+	12,  // 128: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	81,  // 129: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	6,   // 130: wpd.fsm.v1.Chain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
+	55,  // 131: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	12,  // 132: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	13,  // 133: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	95,  // 134: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	85,  // 135: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	15,  // 136: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	84,  // 137: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	27,  // 138: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	92,  // 139: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	92,  // 140: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	97,  // 141: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	142, // [142:142] is the sub-list for method output_type
+	142, // [142:142] is the sub-list for method input_type
+	142, // [142:142] is the sub-list for extension type_name
+	142, // [142:142] is the sub-list for extension extendee
+	0,   // [0:142] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }

@@ -26,8 +26,8 @@ alert ends. The copy stays as it is, and another backup to it adds the target ag
 The cluster also forgets the target's mount point and period.
 Once the last target is forgotten, no alert says that backups are missing.
 
-Give the target as wpd status shows it, or as wpd backup got it. The exit code is 3 if the
-cluster does not know it.`,
+Give the target as wpd status shows it, or as wpd backup or wpd key backup got it. The exit
+code is 3 if the cluster does not know it.`,
 		Example: `  wpd backup forget s3://our-old-backup`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runForget(cmd, args[0]) },
@@ -59,7 +59,7 @@ func runForget(cmd *cobra.Command, given string) (err error) {
 	if err := a.RecordBackup(ctx, request); err != nil {
 		return err
 	}
-	if len(status.GetBackupTargets()) == 1 {
+	if all := status.GetBackupTargets(); len(all) == 1 && all[0].GetTarget() == target {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: that was the only target, so the cluster now knows of no backup, and the alert WpdBackupOld stays silent until the next one")
 	}
 	return output.Result(cmd, forgottenJSON{target}, func(w io.Writer, _ output.Ink) error {
@@ -71,7 +71,7 @@ func runForget(cmd *cobra.Command, given string) (err error) {
 // findTarget returns a target's name as the cluster has recorded it.
 func findTarget(status *adminv1.GetStatusResponse, given string) (string, error) {
 	var known []string
-	for _, b := range status.GetBackupTargets() {
+	for _, b := range slices.Concat(status.GetBackupTargets(), status.GetKeyCopies()) {
 		known = append(known, b.GetTarget())
 	}
 	if slices.Contains(known, given) { // it may be no valid URL, for example if it was cut short

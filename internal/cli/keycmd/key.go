@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 // NewCommand returns wpd key.
@@ -87,7 +88,7 @@ that were erased since, and the master keys that a rotation has removed. It dele
 nothing else, and no master key from the key store that the cluster uses. The exit code
 is 6 if some keys are damaged and were left out. With a server's address, it is also 6 if
 the copy lacks a key that the cluster needs, or if the server cannot say which those are.
-A directory is refused if /etc/fstab or a backup beside it shows that its volume is not mounted.`,
+A directory is refused if its volume is not mounted, which the server or /etc/fstab shows.`,
 		Example: `  wpd key backup --key-store s3://our-wal-keys --master-key-file master.key --to /mnt/backup/keys`,
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return backUpKeys(cmd, to) },
@@ -121,14 +122,19 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	}
 	// The server is asked first, because the copy rightly lacks a key that is created later.
 	var use keysInUse
+	var status *adminv1.GetStatusResponse
 	var unchecked error
 	volume := emptytarget.Run{URL: to, Logger: output.Warnings(cmd.ErrOrStderr())}
 	namesServer := fromServer || t.NamesServer(cmd)
 	if namesServer {
 		unchecked = withKeysInUse(cmd, e, func(ctx context.Context, _ *keystore.Store, u keysInUse) error {
 			use = u
-			status, err := u.admin.Status(ctx)
+			var err error
+			status, err = u.admin.Status(ctx)
 			volume = volume.WithStatus(status)
+			for _, b := range status.GetKeyCopies() {
+				volume.Targets = append(volume.Targets, emptytarget.LastBackupOf(b))
+			}
 			return err
 		})
 	}
@@ -147,8 +153,28 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 		err := fmt.Errorf("the key store is copied, but %s: %w", uncompared, unchecked)
 		return exit.Advise(exit.WithCode(exit.Unknown, err), "run it again once the server answers; without a server's address, the command only copies")
 	}
+	if use.remembersCopies {
+		if err := rememberVolume(cmd, status, to); err != nil {
+			volume.Logger.Warn("the cluster could not record the copy's mount point, so a later run may not notice that its volume is not mounted", "err", err)
+		}
+	}
 	e.KeyStore = to
 	return withKeyStore(cmd.Context(), e, use.checkCopy)
+}
+
+// rememberVolume has the cluster record the mount point of a copy, if it has one.
+func rememberVolume(cmd *cobra.Command, status *adminv1.GetStatusResponse, to string) error {
+	point, err := emptytarget.MountPoint(to)
+	if err != nil || point == "" {
+		return err
+	}
+	ctx, a, done, err := connect.Admin(cmd)
+	if err != nil {
+		return err
+	}
+	copied := &adminv1.LastBackup{TimeMicros: status.GetNowMicros(), Target: to, Incarnation: status.GetIncarnation(), MountPoint: point}
+	err = a.RecordBackup(ctx, &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: copied, OfKeys: true})
+	return errors.Join(err, done())
 }
 
 // checkCopy fails if a copy of the key store lacks a key that the server needed.

@@ -81,6 +81,8 @@ that no log uses: those of logs that were deleted without --erase, and have left
 
 // keysInUse is what a server says of a key store. It is zero if none was asked.
 type keysInUse struct {
+	remembersCopies bool // the cluster's feature level has fsm.KeyCopies
+
 	admin  *client.Admin
 	server *adminv1.GetKeyStoreResponse // nil from an older server
 	logs   map[keys.ID][]string         // that need each key, by its current metadata; those in the trash come last
@@ -108,6 +110,7 @@ func withKeysInUse(cmd *cobra.Command, e node.EncryptionConfig, f func(context.C
 			return exit.Advise(fmt.Errorf("read the server's metadata: %v", err), "use the cluster's version of wpd")
 		}
 		use := keysInUse{admin: a, server: server}
+		use.remembersCopies = state.Proposable(fsm.NewRecordKeyCopy(fsm.LastBackup{}, 0)) == nil
 		use.find(state)
 		return f(ctx, store, use)
 	})

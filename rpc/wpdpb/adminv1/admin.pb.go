@@ -113,6 +113,8 @@ type GetStatusResponse struct {
 	LastBackup *LastBackup `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
 	// The last good backup to each target, sorted by target. Below feature level 7 it has only last_backup.
 	BackupTargets []*LastBackup `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`
+	// The last copy of the key store to each directory on a mounted volume. It needs feature level 9.
+	KeyCopies []*LastBackup `protobuf:"bytes,201,rep,name=key_copies,json=keyCopies,proto3" json:"key_copies,omitempty"`
 	// The cluster's sick nodes by name, perhaps this one too, as it last heard from the leader.
 	SickNodes []*SickNode `protobuf:"bytes,171,rep,name=sick_nodes,json=sickNodes,proto3" json:"sick_nodes,omitempty"`
 	// The time and the counters of requests, one to six minutes ago, or at the end of the node's start.
@@ -385,6 +387,13 @@ func (x *GetStatusResponse) GetLastBackup() *LastBackup {
 func (x *GetStatusResponse) GetBackupTargets() []*LastBackup {
 	if x != nil {
 		return x.BackupTargets
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetKeyCopies() []*LastBackup {
+	if x != nil {
+		return x.KeyCopies
 	}
 	return nil
 }
@@ -2529,7 +2538,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\x1a\x19wpd/admin/v1/backup.proto\x1a\x1awpd/admin/v1/cluster.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x9c\v\n" +
+	"\x10GetStatusRequest\"\xd6\v\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2572,7 +2581,9 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\tread_only\x18F \x01(\v2\x16.wpd.admin.v1.ReadOnlyR\breadOnly\x12:\n" +
 	"\vlast_backup\x18\xaa\x01 \x01(\v2\x18.wpd.admin.v1.LastBackupR\n" +
 	"lastBackup\x12@\n" +
-	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x18.wpd.admin.v1.LastBackupR\rbackupTargets\x126\n" +
+	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x18.wpd.admin.v1.LastBackupR\rbackupTargets\x128\n" +
+	"\n" +
+	"key_copies\x18\xc9\x01 \x03(\v2\x18.wpd.admin.v1.LastBackupR\tkeyCopies\x126\n" +
 	"\n" +
 	"sick_nodes\x18\xab\x01 \x03(\v2\x16.wpd.admin.v1.SickNodeR\tsickNodes\x12?\n" +
 	"\x10earlier_requests\x18\xd3\x01 \x01(\v2\x13.wpd.admin.v1.StatsR\x0fearlierRequests\"Z\n" +
@@ -2816,37 +2827,38 @@ var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
 	2,  // 8: wpd.admin.v1.GetStatusResponse.read_only:type_name -> wpd.admin.v1.ReadOnly
 	31, // 9: wpd.admin.v1.GetStatusResponse.last_backup:type_name -> wpd.admin.v1.LastBackup
 	31, // 10: wpd.admin.v1.GetStatusResponse.backup_targets:type_name -> wpd.admin.v1.LastBackup
-	32, // 11: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
-	14, // 12: wpd.admin.v1.GetStatusResponse.earlier_requests:type_name -> wpd.admin.v1.Stats
-	10, // 13: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	9,  // 14: wpd.admin.v1.Journals.buckets:type_name -> wpd.admin.v1.JournalBucket
-	8,  // 15: wpd.admin.v1.Journals.unsealable:type_name -> wpd.admin.v1.UnsealableChain
-	12, // 16: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	16, // 17: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	15, // 18: wpd.admin.v1.Stats.journal_buckets:type_name -> wpd.admin.v1.JournalBucketCounts
-	16, // 19: wpd.admin.v1.JournalBucketCounts.requests:type_name -> wpd.admin.v1.RequestCounts
-	14, // 20: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	21, // 21: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	28, // 22: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 23: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	17, // 24: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	19, // 25: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	22, // 26: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	24, // 27: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	26, // 28: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	29, // 29: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 30: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	18, // 31: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	20, // 32: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	23, // 33: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	25, // 34: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	27, // 35: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	30, // 36: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	30, // [30:37] is the sub-list for method output_type
-	23, // [23:30] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	31, // 11: wpd.admin.v1.GetStatusResponse.key_copies:type_name -> wpd.admin.v1.LastBackup
+	32, // 12: wpd.admin.v1.GetStatusResponse.sick_nodes:type_name -> wpd.admin.v1.SickNode
+	14, // 13: wpd.admin.v1.GetStatusResponse.earlier_requests:type_name -> wpd.admin.v1.Stats
+	10, // 14: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	9,  // 15: wpd.admin.v1.Journals.buckets:type_name -> wpd.admin.v1.JournalBucket
+	8,  // 16: wpd.admin.v1.Journals.unsealable:type_name -> wpd.admin.v1.UnsealableChain
+	12, // 17: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	16, // 18: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	15, // 19: wpd.admin.v1.Stats.journal_buckets:type_name -> wpd.admin.v1.JournalBucketCounts
+	16, // 20: wpd.admin.v1.JournalBucketCounts.requests:type_name -> wpd.admin.v1.RequestCounts
+	14, // 21: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	21, // 22: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	28, // 23: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 24: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	17, // 25: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	19, // 26: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	22, // 27: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	24, // 28: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	26, // 29: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	29, // 30: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 31: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	18, // 32: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	20, // 33: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	23, // 34: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	25, // 35: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	27, // 36: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	30, // 37: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	31, // [31:38] is the sub-list for method output_type
+	24, // [24:31] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }

@@ -28,7 +28,10 @@ type RecordBackupRequest struct {
 	Backup    *LastBackup `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
 	// Remove the record of backup.target instead, if there is one. It needs feature level 7. Leave
 	// the other fields of backup unset, so that a node which does not know this field refuses the call.
-	ForgetTarget  bool `protobuf:"varint,200,opt,name=forget_target,json=forgetTarget,proto3" json:"forget_target,omitempty"`
+	ForgetTarget bool `protobuf:"varint,200,opt,name=forget_target,json=forgetTarget,proto3" json:"forget_target,omitempty"`
+	// Record a copy of the key store instead, which counts as no backup. Set it only at feature level 9,
+	// because a node of an earlier release ignores this field.
+	OfKeys        bool `protobuf:"varint,201,opt,name=of_keys,json=ofKeys,proto3" json:"of_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -80,6 +83,13 @@ func (x *RecordBackupRequest) GetBackup() *LastBackup {
 func (x *RecordBackupRequest) GetForgetTarget() bool {
 	if x != nil {
 		return x.ForgetTarget
+	}
+	return false
+}
+
+func (x *RecordBackupRequest) GetOfKeys() bool {
+	if x != nil {
+		return x.OfKeys
 	}
 	return false
 }
@@ -207,12 +217,13 @@ var File_wpd_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x19wpd/admin/v1/backup.proto\x12\fwpd.admin.v1\"\x8c\x01\n" +
+	"\x19wpd/admin/v1/backup.proto\x12\fwpd.admin.v1\"\xa6\x01\n" +
 	"\x13RecordBackupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
 	"\x06backup\x18\x02 \x01(\v2\x18.wpd.admin.v1.LastBackupR\x06backup\x12$\n" +
-	"\rforget_target\x18\xc8\x01 \x01(\bR\fforgetTarget\"\x16\n" +
+	"\rforget_target\x18\xc8\x01 \x01(\bR\fforgetTarget\x12\x18\n" +
+	"\aof_keys\x18\xc9\x01 \x01(\bR\x06ofKeys\"\x16\n" +
 	"\x14RecordBackupResponse\"\xa9\x01\n" +
 	"\n" +
 	"LastBackup\x12\x1f\n" +
