@@ -330,7 +330,7 @@ func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.Options) (En
 		return e, err
 	}
 	// The LSN is at this node's tail, but the node may lag. A read beyond its tail makes it catch up.
-	r, err := l.Reader(ctx, From(lsn+1), To(lsn+1), AllowStale())
+	r, err := l.Reader(ctx, From(lsn+1), To(lsn+1), AllowStale(), AllowIncomplete())
 	if err == nil {
 		err = r.Close()
 	}

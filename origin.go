@@ -62,7 +62,7 @@ func (l *Log) origin(ctx context.Context) (origin, error) {
 		return origin{}, err
 	}
 	o := origin{cluster: cluster, log: l.id}
-	r, err := l.Reader(ctx, Tail, AllowStale(), readopts.WithIncarnation(&o.incarnation))
+	r, err := l.Reader(ctx, Tail, AllowStale(), AllowIncomplete(), readopts.WithIncarnation(&o.incarnation))
 	if err != nil {
 		return origin{}, err
 	}

@@ -66,6 +66,9 @@ type Reader struct {
 func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
 	r := o.Request
 	r.Log, r.From, r.Value = l.id, p.from, p.value
+	if !o.AllowIncomplete {
+		r = readopts.Whole(r, l.name)
+	}
 	switch p.from {
 	case api.FromLSN:
 		if p.value == 0 {

@@ -59,11 +59,15 @@ type MissedDeletionsError = readopts.MissedDeletionsError
 // Strict ends a read with an *OpenTransactionError, an *UnconfirmedTailError, a *MissedDeletionsError or a
 // *ReplacedValuesError if it lacks entries. The reader's position stays before those. It is the default,
 // except that AllowStale and AtLeast accept the first two.
+//
+// A strict read also fails with ErrInvalid if the Log has the name of a topic that has grown from one partition: open
+// each partition, as in "views~0". Without Follow, so does one of a log whose restore has not finished.
 func Strict() ReadOption {
 	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = true, false }
 }
 
-// AllowIncomplete turns the errors of Strict into warnings. It is for a reader that builds no state from the log.
+// AllowIncomplete turns the errors of Strict into warnings, and reads what there is of a grown topic's partition 0 or of an
+// unfinished restore. It is for a reader that builds no state from the log.
 // It does not shorten the wait for open transactions, or accept its failure: AllowStale does.
 func AllowIncomplete() ReadOption {
 	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = false, true }

@@ -22,9 +22,10 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
+// updatesOf also reads a log whose import has not finished.
 func updatesOf(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) []update {
 	all := []update{}
-	for e, err := range log.Read(t.Context(), from, append(opts, wpd.Linearizable())...) {
+	for e, err := range log.Read(t.Context(), from, append(opts, wpd.Linearizable(), wpd.AllowIncomplete())...) {
 		require.NoError(t, err)
 		all = append(all, updateOf(e.LSN, microsOf(e.Time), fragment.Entry{Headers: e.Headers, Data: e.Data}))
 	}
@@ -135,7 +136,7 @@ func TestImportedTopicServesKafkaAndHTTP(t *testing.T) {
 		web := &streamCluster{Cluster: k.Cluster, t: t, handlers: make(map[*node.Node]http.Handler)}
 		require.Contains(t, web.want(400, 0, "POST", "topic~1", "x", "Content-Type", "application/octet-stream").Body.String(), "is being imported")
 		page := httptest.NewRecorder()
-		web.handler(0).ServeHTTP(page, httptest.NewRequest("GET", "http://localhost/v1/entries/topic~0?from=earliest&limit=6", nil))
+		web.handler(0).ServeHTTP(page, httptest.NewRequest("GET", "http://localhost/v1/entries/topic~0?from=earliest&limit=6&strict=false", nil))
 		require.Equal(t, 6, strings.Count(page.Body.String(), "\n"), page.Body.String())
 		require.Contains(t, page.Body.String(), fmt.Sprintf(`"lsn":%d,`, s.all[5].LSN))
 		require.Equal(t, s.all[6:7], updatesOf(t, web.log("topic~0"), wpd.Earliest, wpd.Where(fmt.Sprint("lsn == ", s.all[6].LSN))))

@@ -262,3 +262,20 @@ func (t *trial) wantCursor(log *wpd.Log, next wpd.LSN) {
 	require.NoError(t, err)
 	require.Equal(t, next, cursor.Next, "the cursor's position")
 }
+
+func readGrownTopic(t *trial) {
+	t.useOwnCluster(1)
+	stored, err := t.cluster.Client.Create(t.ctx, "views", wpd.LogConfig{})
+	require.NoError(t, err)
+	t.store(stored, "a")
+	client := t.connect(nil)
+	log := t.openLog(client, stored)
+	_, err = t.cluster.Admin.GrowTopic(t.ctx, "views", 2)
+	require.NoError(t, err)
+
+	t.wantRefusal(t.readAll(log, nil).Error, "INVALID")
+	t.wantRead(t.readAll(log, fields{"strict": false}), "a")
+	first, err := t.cluster.Client.Log(t.ctx, "views~0")
+	require.NoError(t, err)
+	t.wantRead(t.readAll(t.openLog(client, first), nil), "a")
+}

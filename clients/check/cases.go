@@ -39,6 +39,7 @@ var cases = []testCase{
 	{name: "reader: ranges and positions", run: readRanges},
 	{name: "reader: an append just before or after the call", run: readOwnAppends},
 	{name: "reader: a compacted log", run: readCompactedLog},
+	{name: "reader: a topic that has grown", run: readGrownTopic},
 	{name: "reader: broken connections", run: readThroughCuts},
 	{name: "reader: overtaken by a trim", run: readTrimmedLog},
 	{name: "reader: the log is deleted and created again", run: readReplacedLog},

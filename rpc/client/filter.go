@@ -124,6 +124,7 @@ func (st *filterStream) begin(ctx context.Context, c *conn) (logv1.FilterService
 	in, err := logv1.NewFilterServiceClient(c.ClientConn).FilterEntries(ctx, &logv1.FilterEntriesRequest{
 		LogId: r.GetLogId(), From: r.GetFrom(), Value: r.GetValue(), TimeMicros: r.GetTimeMicros(), ToLsn: r.GetToLsn(), UntilMicros: r.GetUntilMicros(),
 		Limit: r.GetLimit(), Follow: r.GetFollow(), Level: r.GetLevel(), Where: st.r.Where, CountOnly: st.r.CountOnly,
+		WholeLog: r.GetWholeLog(), WholeTopic: r.GetWholeTopic(),
 		Strict: new(false), // package wpd checks the pages, as it does those of an embedded node
 	}, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {

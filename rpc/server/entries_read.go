@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -25,7 +26,7 @@ import (
 )
 
 func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.EntryService_ReadEntriesServer) error {
-	r, err := x.s.readOf(stream.Context(), m, false)
+	r, err := x.s.readOf(stream.Context(), m, m.Strict, false)
 	if err != nil {
 		return err
 	}
@@ -49,10 +50,11 @@ type filterService struct {
 }
 
 func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv1.FilterService_FilterEntriesServer) error {
-	r, err := x.s.readOf(stream.Context(), m, m.GetFrom() == logv1.ReadFrom_READ_FROM_LSN)
+	r, err := x.s.readOf(stream.Context(), m, m.Strict, m.GetFrom() == logv1.ReadFrom_READ_FROM_LSN)
 	if err != nil {
 		return err
 	}
+	r.WholeLog = r.WholeLog || m.GetWholeLog()
 	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
 	open := filter.Open
 	if request.Where == "" && !request.CountOnly { // no filter leaves the chunks out
@@ -83,19 +85,23 @@ type entriesRequest interface {
 	GetLimit() uint64
 	GetFollow() bool
 	GetLevel() *logv1.Level
+	GetWholeTopic() bool
 }
 
 // readOf checks a request, and finds its log. timeAllowed permits a time together with a position other than FromTime.
-func (s *Server) readOf(ctx context.Context, m entriesRequest, timeAllowed bool) (api.ReadRequest, error) {
+func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, timeAllowed bool) (api.ReadRequest, error) {
 	r, err := rpc.ReadFrom(&logv1.ReadRequest{
 		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
-		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: m.GetLevel(),
+		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: m.GetLevel(), WholeTopic: m.GetWholeTopic(),
 	})
 	if err != nil {
 		return r, err
 	}
 	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 && !timeAllowed {
 		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
+	}
+	if isStrict(ctx, strict) {
+		r = readopts.Whole(r, m.GetLog())
 	}
 	r.Log, err = logcall.Resolve(ctx, s.logs, targetOf(m))
 	return r, err

@@ -64,6 +64,12 @@ type ReadRequest struct {
 	// (fragment.Batch.Marker). Otherwise the stream skips aborted entries and markers. At an open transaction
 	// it ends, or waits if it follows or its Level promises later entries.
 	Uncommitted bool
+	// WholeLog makes a read without Follow fail with ErrInvalid if the log's restore has not finished.
+	WholeLog bool
+	// WholeTopic makes the read fail with ErrInvalid if the log is one of several partitions. It is for a caller that has
+	// named no partition: a topic that has grown from one has the name of its partition 0. A follower fails when it
+	// notices the growth.
+	WholeTopic bool
 	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
 	Memory *readmem.Options
 }

@@ -22,7 +22,10 @@ export interface ReadOptions extends CallOptions {
    * up to the first open transaction. `true` waits for open transactions without a limit, also before it follows.
    */
   linearizable?: boolean | undefined;
-  /** `false` accepts that compaction by key has removed deletions or values which the reader needs. */
+  /**
+   * `false` accepts that compaction by key has removed deletions or values which the reader needs, that the log's restore
+   * has not finished, and that the name of a topic that has grown gives only its partition 0.
+   */
   strict?: boolean | undefined;
   /** Starts at this cursor, which is created if necessary. That fences the cursor's earlier readers. */
   cursor?: string | undefined;
@@ -140,7 +143,8 @@ export class Reader extends PageIterator<Entry> {
   #request(): DeepPartial<wire.ReadEntriesRequest> {
     const position = this.#position;
     const level = { ...this.#freshness(), incarnation: position?.incarnation ?? 0n };
-    const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true, strict: this.#strict };
+    const wholeTopic = this.#strict && !this.#log.name.includes("~");
+    const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true, strict: this.#strict, wholeTopic };
     if (!position) return { ...request, logId: this.#log.id, from: this.#start };
     const { nextLsn, tombstonesFrom } = position;
     return { ...request, ...targetOf(this.#log, position), from: ReadFrom.READ_FROM_LSN, value: nextLsn, tombstonesFrom };

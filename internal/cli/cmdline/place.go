@@ -80,7 +80,7 @@ func (p Place) LSNIn(ctx context.Context, log *wpd.Log) (wpd.LSN, error) {
 	if p.Kind != PlaceTime {
 		return wpd.LSN(p.N), nil
 	}
-	r, err := log.Reader(ctx, p.Position(), wpd.Linearizable())
+	r, err := log.Reader(ctx, p.Position(), wpd.Linearizable(), wpd.AllowIncomplete())
 	if err != nil {
 		return 0, err
 	}

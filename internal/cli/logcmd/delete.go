@@ -157,7 +157,7 @@ func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
 
 // lsnAt returns the LSN of the first entry appended at t or later, or else the tail.
 func lsnAt(ctx context.Context, log *wpd.Log, t time.Time) (wpd.LSN, error) {
-	r, err := log.Reader(ctx, wpd.At(t), wpd.Linearizable())
+	r, err := log.Reader(ctx, wpd.At(t), wpd.Linearizable(), wpd.AllowIncomplete())
 	if err != nil {
 		return 0, err
 	}

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/wpd-io/wpd/fragment"
 )
 
 // MirrorSourcePrefix begins the import source of every copy that a mirror creates. docs/internals/format.md specifies the rest.
@@ -11,6 +13,9 @@ const MirrorSourcePrefix = "Kafka cluster "
 
 // IsMirrored reports whether an import source is a mirror's.
 func IsMirrored(source string) bool { return strings.HasPrefix(source, MirrorSourcePrefix) }
+
+// IsRestoring reports whether a log's import is an unfinished restore. A mirror's copy is meant to be read while it is behind.
+func IsRestoring(i *fragment.Import) bool { return i.Active() && !IsMirrored(i.Source) }
 
 // MirrorState is fsm.MirrorState.
 type MirrorState struct {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
@@ -375,7 +376,7 @@ func (r reading) hasLost(lsn wpd.LSN) bool {
 // read reads a log from its start, and past lost entries.
 func (l *life) read(name string) (reading, error) {
 	r := reading{entries: map[wpd.LSN]string{}}
-	h, err := l.server.Client().Log(l.ctx(), name)
+	h, err := l.server.Client().Log(l.ctx(), fsm.PartitionName(fsm.SplitPartition(name))) // the topic may have grown
 	if err != nil {
 		return r, err
 	}

@@ -226,7 +226,7 @@ func (e *entriesRead) end(q entriesRequest) fragment.LSN {
 }
 
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
-	if err := q.warner.checkPartitions(st); err != nil {
+	if err := q.warner.checkWhole(st, q.follow); err != nil {
 		return err
 	}
 	from := position{next: fragment.LSN(q.start.N), life: q.life}

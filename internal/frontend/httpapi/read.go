@@ -84,7 +84,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 		_, err = s.locate(r.Context(), st, q.from)
 	}
 	if err == nil {
-		err = q.warner.checkPartitions(st)
+		err = q.warner.checkWhole(st, q.live != "")
 	}
 	switch {
 	case err != nil:

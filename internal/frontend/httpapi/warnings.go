@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -40,14 +39,16 @@ func parseStrict(query url.Values) (bool, error) {
 	return parseSwitch(query, "strict")
 }
 
-// checkPartitions refuses a strict read under the name of a topic that has grown. That name is also its partition 0's.
-func (w *warner) checkPartitions(st stream) error {
-	topic, _ := fsm.SplitPartition(st.name)
-	if !w.strict || st.Partitions <= 1 || topic != st.name {
+// checkWhole refuses a strict read under the name of a topic that has grown, or of an unfinished restore.
+func (w *warner) checkWhole(st stream, follow bool) error {
+	if !w.strict {
 		return nil
 	}
-	return conflict("%s is a topic with %d partitions, and a read covers only one: read %s to %s, or accept partition 0 with strict=false",
-		topic, st.Partitions, fsm.PartitionName(topic, 0), fsm.PartitionName(topic, st.Partitions-1))
+	r := readopts.Whole(api.ReadRequest{Follow: follow}, st.name)
+	if err := readopts.CheckWhole(r, st.name, st.Partitions, st.Restoring); err != nil {
+		return conflict("%v", err)
+	}
+	return nil
 }
 
 // checkDeletions is called before a response takes the entries from an LSN on.

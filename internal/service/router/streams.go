@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -76,12 +77,20 @@ func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string)
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
 	l = streams.Log{ID: m.ID, Created: m.Created, First: m.Start(), EntryBytesMax: int(m.Config.EntryBytesMax), Origin: m.Fork, Encrypted: !m.Config.Key.IsZero()}
 	l.Partitions = m.Partitions()
+	l.Restoring = importing.IsRestoring(m.Import)
 	l.Compacted = m.Config.Compaction.Enabled
 	if m.Base != nil {
 		l.Compacted, l.CleanedTo = true, m.Base.To
 	}
 	l.Attributes, err = streams.ParseAttributes(m.Config.Attributes)
 	return l, err
+}
+
+// reachesLeader reports whether a confirmation succeeds within a second.
+func (s *Streams) reachesLeader(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return s.router.meta.Confirm(ctx) == nil
 }
 
 // Find implements httpapi.Logs.
@@ -105,6 +114,8 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 			gone = fresh && m == nil && st.DeletedSource(name)
 		})
 		switch {
+		case m != nil && !fresh && importing.IsRestoring(m.Import) && s.reachesLeader(ctx): // the restore may just have finished
+			continue
 		case m != nil && level >= fsm.LevelStreams:
 			l, err := streamLogOf(m)
 			l.Cluster = cluster

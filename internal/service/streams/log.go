@@ -30,6 +30,7 @@ type Log struct {
 	Origin     *fragment.Fork // nil: it is no fork
 	Encrypted  bool
 	Partitions int          // of its topic
+	Restoring  bool         // its restore has not finished
 	Compacted  bool         // by key: it has a cleaned part, or may get one
 	CleanedTo  fragment.LSN // the end of that part; 0: none
 

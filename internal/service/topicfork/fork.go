@@ -113,7 +113,7 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 	if err != nil {
 		return nil, err
 	}
-	if from := logs[0].Import; from.Active() && !importing.IsMirrored(from.Source) { // nothing would mark the fork as incomplete
+	if importing.IsRestoring(logs[0].Import) { // nothing would mark the fork as incomplete
 		return nil, fmt.Errorf("%w: topic %q may be incomplete, because its restore has not finished: run the restore to its end, or keep what has arrived with wpd log promote %s",
 			api.ErrInvalid, c.source.Name, c.source.Log)
 	}

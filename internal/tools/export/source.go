@@ -73,7 +73,7 @@ func (*logSource) MayLag() bool { return false }
 func (*logSource) MayBeIncomplete() bool { return false }
 
 func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
-	r, err := s.log.Reader(ctx, wpd.Tail, wpd.AllowStale(), readopts.WithIncarnation(&id))
+	r, err := s.log.Reader(ctx, wpd.Tail, wpd.AllowStale(), wpd.AllowIncomplete(), readopts.WithIncarnation(&id))
 	if err != nil {
 		return 0, err
 	}

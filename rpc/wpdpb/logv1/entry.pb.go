@@ -1102,12 +1102,16 @@ type ReadEntriesRequest struct {
 	// A strict read of a log that is compacted by key fails rather than give a wrong table: see MISSED_DELETIONS
 	// and REPLACED_VALUES in ErrorReason. If absent, it is true, except in a call with the metadata "wpd-cluster":
 	// the clients of 0.8.0 that send it check cleaned themselves. A node of an earlier release is never strict.
+	// Without follow, a strict read also fails with INVALID if the log's restore has not finished.
 	Strict *bool `protobuf:"varint,12,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	// For READ_FROM_LSN: that of the response or the cursor which gave the LSN. With 0, the node assumes that
 	// the reader holds any earlier value, and a first pass that was interrupted may fail with MISSED_DELETIONS.
 	TombstonesFrom uint64 `protobuf:"varint,13,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Fail with INVALID if the log is one of several partitions, as after a topic has grown. Set it if log_id came
+	// from a name without "~". A strict read whose log is such a name has it anyway.
+	WholeTopic    bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadEntriesRequest) Reset() {
@@ -1229,6 +1233,13 @@ func (x *ReadEntriesRequest) GetTombstonesFrom() uint64 {
 		return x.TombstonesFrom
 	}
 	return 0
+}
+
+func (x *ReadEntriesRequest) GetWholeTopic() bool {
+	if x != nil {
+		return x.WholeTopic
+	}
+	return false
 }
 
 // ReadEntriesResponse has about 64 KiB of entries at most, or a single larger one.
@@ -1437,7 +1448,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x15\n" +
-	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xa3\x03\n" +
+	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xc4\x03\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -1453,7 +1464,9 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12!\n" +
 	"\flarge_values\x18\v \x01(\bR\vlargeValues\x12\x1b\n" +
 	"\x06strict\x18\f \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
-	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFromB\t\n" +
+	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFrom\x12\x1f\n" +
+	"\vwhole_topic\x18\x0e \x01(\bR\n" +
+	"wholeTopicB\t\n" +
 	"\a_strict\"\xc9\x02\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +

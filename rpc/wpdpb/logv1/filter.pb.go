@@ -50,8 +50,12 @@ type FilterEntriesRequest struct {
 	Strict *bool `protobuf:"varint,13,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	// As in ReadEntriesRequest.
 	TombstonesFrom uint64 `protobuf:"varint,14,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// As in ReadRequest. A strict read has it anyway.
+	WholeLog bool `protobuf:"varint,15,opt,name=whole_log,json=wholeLog,proto3" json:"whole_log,omitempty"`
+	// As in ReadEntriesRequest.
+	WholeTopic    bool `protobuf:"varint,16,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FilterEntriesRequest) Reset() {
@@ -180,6 +184,20 @@ func (x *FilterEntriesRequest) GetTombstonesFrom() uint64 {
 		return x.TombstonesFrom
 	}
 	return 0
+}
+
+func (x *FilterEntriesRequest) GetWholeLog() bool {
+	if x != nil {
+		return x.WholeLog
+	}
+	return false
+}
+
+func (x *FilterEntriesRequest) GetWholeTopic() bool {
+	if x != nil {
+		return x.WholeTopic
+	}
+	return false
 }
 
 // FilterEntriesResponse has about 64 KiB of entries at most, or a single larger one.
@@ -405,7 +423,7 @@ var File_wpd_log_v1_filter_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/filter.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xb7\x03\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xf5\x03\n" +
 	"\x14FilterEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -423,7 +441,10 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"count_only\x18\f \x01(\bR\tcountOnly\x12\x1b\n" +
 	"\x06strict\x18\r \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
-	"\x0ftombstones_from\x18\x0e \x01(\x04R\x0etombstonesFromB\t\n" +
+	"\x0ftombstones_from\x18\x0e \x01(\x04R\x0etombstonesFrom\x12\x1b\n" +
+	"\twhole_log\x18\x0f \x01(\bR\bwholeLog\x12\x1f\n" +
+	"\vwhole_topic\x18\x10 \x01(\bR\n" +
+	"wholeTopicB\t\n" +
 	"\a_strict\"\x95\x03\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +

@@ -3577,7 +3577,11 @@ type ReadRequest struct {
 	Sparse bool `protobuf:"varint,11,opt,name=sparse,proto3" json:"sparse,omitempty"`
 	// Also return open and aborted transactions, and their markers. Otherwise aborted entries and
 	// markers come as a sparse batch or, without sparse, as empty entries with the header "wpd.skipped".
-	Uncommitted   bool `protobuf:"varint,12,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	Uncommitted bool `protobuf:"varint,12,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	// Without follow, fail with ERROR_REASON_INVALID if the log's restore has not finished.
+	WholeLog bool `protobuf:"varint,13,opt,name=whole_log,json=wholeLog,proto3" json:"whole_log,omitempty"`
+	// As in ReadEntriesRequest.
+	WholeTopic    bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3692,6 +3696,20 @@ func (x *ReadRequest) GetSparse() bool {
 func (x *ReadRequest) GetUncommitted() bool {
 	if x != nil {
 		return x.Uncommitted
+	}
+	return false
+}
+
+func (x *ReadRequest) GetWholeLog() bool {
+	if x != nil {
+		return x.WholeLog
+	}
+	return false
+}
+
+func (x *ReadRequest) GetWholeTopic() bool {
+	if x != nil {
+		return x.WholeTopic
 	}
 	return false
 }
@@ -4341,7 +4359,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
-	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xf5\x02\n" +
+	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xb3\x03\n" +
 	"\vReadRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12(\n" +
 	"\x04from\x18\x02 \x01(\x0e2\x14.wpd.log.v1.ReadFromR\x04from\x12\x14\n" +
@@ -4356,7 +4374,10 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\rkafka_batches\x18\n" +
 	" \x01(\bR\fkafkaBatches\x12\x16\n" +
 	"\x06sparse\x18\v \x01(\bR\x06sparse\x12 \n" +
-	"\vuncommitted\x18\f \x01(\bR\vuncommitted\"\xb3\x01\n" +
+	"\vuncommitted\x18\f \x01(\bR\vuncommitted\x12\x1b\n" +
+	"\twhole_log\x18\r \x01(\bR\bwholeLog\x12\x1f\n" +
+	"\vwhole_topic\x18\x0e \x01(\bR\n" +
+	"wholeTopic\"\xb3\x01\n" +
 	"\fReadResponse\x12-\n" +
 	"\x05start\x18\x01 \x01(\v2\x15.wpd.log.v1.ReadStartH\x00R\x05start\x12-\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.wpd.log.v1.ReadChunkH\x00R\x05chunk\x12\x14\n" +

@@ -61,6 +61,9 @@ type stream struct {
 
 // Read opens a stream. With redirects, it is wal.Service.ReadUntilMoved.
 func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects bool) (api.Stream, error) {
+	if err := s.admitWhole(ctx, l.id, r); err != nil {
+		return nil, err
+	}
 	r.Level.Stable = false
 	if !r.KafkaBatches {
 		r.Memory = r.Memory.Holding() // see expander
@@ -81,6 +84,9 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		r.Level.Linearizable = false
 	}
 	m, err := s.meta.Log(l.id)
+	if err == nil {
+		err = checkWhole(m, r) // the confirmation may have shown that the topic has grown
+	}
 	if err == nil {
 		err = unlessSparse(m, r, start)
 	}
@@ -168,6 +174,9 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 			return api.Chunk{OpenTransaction: st.held}, io.EOF
 		}
 		m, err := st.s.meta.Log(st.l.id)
+		if err == nil && st.r.Follow {
+			err = checkWhole(m, st.r) // the topic may have grown
+		}
 		if err != nil {
 			return api.Chunk{}, err
 		}

@@ -132,12 +132,14 @@ class Log:
 
         By default, the read has all entries that were acknowledged before it, or it fails. linearizable=False accepts what the
         node knows, up to the first open transaction. True waits for open transactions without a limit, also before it follows.
-        strict=False accepts that compaction by key has removed deletions or values which the reader needs.
+        strict=False accepts that compaction by key has removed deletions or values which the reader needs, that the log's restore
+        has not finished, and that the name of a topic that has grown gives only its partition 0.
 
         With a cursor, the read starts where that is, and fences the cursor's earlier readers. A new cursor is created at start.
         """
         level = _level(linearizable, follow)
         request = pb.ReadEntriesRequest(log_id=self.id, follow=follow, large_values=True, level=level, strict=strict)
+        request.whole_topic = strict and "~" not in self.name
         if start in ("earliest", "tail"):
             request.from_ = pb.READ_FROM_TAIL if start == "tail" else pb.READ_FROM_EARLIEST
         elif isinstance(start, str):

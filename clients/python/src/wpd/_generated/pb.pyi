@@ -800,7 +800,7 @@ class AppendIfResponse(_message.Message):
     def __init__(self, from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., incarnation: _Optional[int] = ..., log_id: _Optional[int] = ...) -> None: ...
 
 class ReadEntriesRequest(_message.Message):
-    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from")
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from", "whole_topic")
     LOG_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
@@ -814,6 +814,7 @@ class ReadEntriesRequest(_message.Message):
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_TOPIC_FIELD_NUMBER: _ClassVar[int]
     log: str
     log_id: int
     from_: ReadFrom
@@ -827,7 +828,8 @@ class ReadEntriesRequest(_message.Message):
     large_values: bool
     strict: bool
     tombstones_from: int
-    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
+    whole_topic: bool
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
     __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from")

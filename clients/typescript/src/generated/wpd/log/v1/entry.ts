@@ -120,6 +120,7 @@ export interface ReadEntriesRequest {
   largeValues: boolean;
   strict?: boolean | undefined;
   tombstonesFrom: bigint;
+  wholeTopic: boolean;
 }
 
 export interface ReadEntriesResponse {
@@ -1536,6 +1537,7 @@ function createBaseReadEntriesRequest(): ReadEntriesRequest {
     largeValues: false,
     strict: undefined,
     tombstonesFrom: 0n,
+    wholeTopic: false,
   };
 }
 
@@ -1600,6 +1602,9 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
         throw new globalThis.Error("value provided for field message.tombstonesFrom of type uint64 too large");
       }
       writer.uint32(104).uint64(message.tombstonesFrom);
+    }
+    if (message.wholeTopic !== false) {
+      writer.uint32(112).bool(message.wholeTopic);
     }
     return writer;
   },
@@ -1721,6 +1726,14 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
             message.tombstonesFrom = reader.uint64() as bigint;
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.wholeTopic = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1757,6 +1770,7 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
     message.tombstonesFrom = (object.tombstonesFrom !== undefined && object.tombstonesFrom !== null)
       ? BigInt(object.tombstonesFrom)
       : 0n;
+    message.wholeTopic = object.wholeTopic ?? false;
     return message;
   },
 };

@@ -375,6 +375,8 @@ export interface ReadRequest {
   kafkaBatches: boolean;
   sparse: boolean;
   uncommitted: boolean;
+  wholeLog: boolean;
+  wholeTopic: boolean;
 }
 
 export interface ReadResponse {
@@ -5296,6 +5298,8 @@ function createBaseReadRequest(): ReadRequest {
     kafkaBatches: false,
     sparse: false,
     uncommitted: false,
+    wholeLog: false,
+    wholeTopic: false,
   };
 }
 
@@ -5354,6 +5358,12 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     }
     if (message.uncommitted !== false) {
       writer.uint32(96).bool(message.uncommitted);
+    }
+    if (message.wholeLog !== false) {
+      writer.uint32(104).bool(message.wholeLog);
+    }
+    if (message.wholeTopic !== false) {
+      writer.uint32(112).bool(message.wholeTopic);
     }
     return writer;
   },
@@ -5467,6 +5477,22 @@ export const ReadRequest: MessageFns<ReadRequest> = {
             message.uncommitted = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.wholeLog = reader.bool();
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.wholeTopic = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5500,6 +5526,8 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     message.kafkaBatches = object.kafkaBatches ?? false;
     message.sparse = object.sparse ?? false;
     message.uncommitted = object.uncommitted ?? false;
+    message.wholeLog = object.wholeLog ?? false;
+    message.wholeTopic = object.wholeTopic ?? false;
     return message;
   },
 };
