@@ -48,13 +48,20 @@ var ErrSnapshotGone = errors.New("the snapshot was replaced or deleted while it 
 // snapshotWait bounds the wait for a node that lags behind the commit of a snapshot.
 const snapshotWait = time.Minute
 
-// Snapshots lists the log's snapshots, the newest last. It makes no request to the object store. Errors:
-// ErrDeleted.
+// Snapshots lists the log's snapshots, the newest last. Errors: ErrDeleted; ErrUnavailable if no leader confirms the list.
 func (l *Log) Snapshots(ctx context.Context) ([]SnapshotInfo, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
 	return l.client.service.ListSnapshots(ctx, l.id)
+}
+
+// KnownSnapshots is Snapshots with what the node knows, as AllowStale is for a read.
+func (l *Log) KnownSnapshots(ctx context.Context) ([]SnapshotInfo, error) {
+	if err := l.client.check(); err != nil {
+		return nil, err
+	}
+	return l.client.service.KnownSnapshots(ctx, l.id)
 }
 
 // DeleteSnapshot removes the snapshot with that SnapshotInfo.ID. Forks keep it. If the log is trimmed and has no
@@ -83,10 +90,10 @@ func (l *Log) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
 }
 
 // openNewestSnapshot opens the newest snapshot whose Next is at most to, unless that is 0. It returns nil if there is none.
-// chosen is called before each attempt.
+// chosen is called before each attempt. It needs no leader: an older snapshot and the entries after it give the same state.
 func (l *Log) openNewestSnapshot(ctx context.Context, to LSN, chosen func(SnapshotInfo)) (*Snapshot, error) {
 	for {
-		all, err := l.Snapshots(ctx)
+		all, err := l.KnownSnapshots(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -162,7 +169,7 @@ func (s *Snapshot) explain(err error) error {
 	}
 	// If a fork still has the snapshot, the data log stays, but this log's token no longer covers it.
 	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrNotAllowed) {
-		all, failed := s.log.Snapshots(s.ctx)
+		all, failed := s.log.KnownSnapshots(s.ctx)
 		if failed != nil {
 			return failed
 		}

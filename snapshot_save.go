@@ -242,7 +242,7 @@ func (s *snapshotSave) explain(ctx context.Context, err error) error {
 	if g := s.request.Generation; g != 0 {
 		err = s.log.trimFenced(ctx, g, 0) // this trims nothing
 	} else {
-		_, err = s.log.Snapshots(ctx)
+		_, err = s.log.KnownSnapshots(ctx)
 	}
 	switch {
 	case errors.Is(err, ErrUncertain):

@@ -57,7 +57,7 @@ func (t transfers) OpenSnapshot(ctx context.Context, c logservice.Transfer, id L
 
 // openSnapshotByID is openNewestSnapshot for one snapshot. Errors: ErrNotFound.
 func (l *Log) openSnapshotByID(ctx context.Context, id LogID, chosen func(SnapshotInfo)) (*Snapshot, error) {
-	all, err := l.Snapshots(ctx)
+	all, err := l.KnownSnapshots(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -74,13 +74,23 @@ const (
 )
 
 // Trash lists the items of the trash whose names start with prefix, the oldest first. It omits an
-// item if the caller has no permission on its name, and ends after an error.
+// item if the caller has no permission on its name, and ends after an error, such as ErrUnavailable if no leader
+// confirms the list.
 func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
+	return c.listTrash(ctx, prefix, c.service.ListTrash)
+}
+
+// KnownTrash is Trash with what the node knows, as AllowStale is for a read.
+func (c *Client) KnownTrash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
+	return c.listTrash(ctx, prefix, c.service.KnownTrash)
+}
+
+func (c *Client) listTrash(ctx context.Context, prefix string, list func(context.Context, string, uint64) ([]TrashItem, error)) iter.Seq2[TrashItem, error] {
 	return pages(func(after uint64) ([]TrashItem, error) {
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		return c.service.ListTrash(ctx, prefix, after)
+		return list(ctx, prefix, after)
 	}, func(item TrashItem) uint64 { return item.ID })
 }
 

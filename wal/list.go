@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -44,13 +43,13 @@ func (l lister) listCurrent(ctx context.Context, prefix, after string, limit int
 		return page, true, err
 	}
 	called := time.Now()
-	unconfirmed := s.meta.Confirm(ctx)
+	unconfirmed := s.meta.ConfirmListing(ctx)
 	page, err := describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
 	if err != nil || unconfirmed == nil {
 		return page, false, err
 	}
 	if len(page) == 0 {
-		return nil, true, readopts.OfferStale(unconfirmed)
+		return nil, true, unconfirmed
 	}
 	for i := range page {
 		page[i].TailUnconfirmed = true

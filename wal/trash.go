@@ -57,6 +57,11 @@ type trashCalls struct {
 
 func trashCallsOf(s *Service) trashCalls { return trashCalls{Trash: s.undo, Finisher: s.undo, s: s} }
 
+// KnownTrash implements logservice.Trash.
+func (t trashCalls) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	return t.s.undo.KnownTrash(ctx, prefix, after)
+}
+
 // TrimLog implements logservice.Trash.
 func (t trashCalls) TrimLog(ctx context.Context, r logservice.Trim) error {
 	_, err := t.s.trim(ctx, r.Log, r.Before, r.Keep, func(*log, fragment.LSN) (fragment.LSN, error) { return r.Before, nil })

@@ -55,8 +55,17 @@ func (s *Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) e
 }
 
 // ListSnapshots implements api.Snapshots.
-func (s *Service) ListSnapshots(ctx context.Context, log fragment.LogID) (all []api.SnapshotInfo, err error) {
-	a, err := ask(ctx, s.pool, idempotent, &logv1.ListSnapshotsRequest{LogId: uint64(log)}, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
+func (s *Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	return s.listSnapshots(ctx, &logv1.ListSnapshotsRequest{LogId: uint64(log)})
+}
+
+// KnownSnapshots implements logservice.Snapshots.
+func (s calls) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	return s.listSnapshots(ctx, &logv1.ListSnapshotsRequest{LogId: uint64(log), AllowStale: true})
+}
+
+func (s *Service) listSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (all []api.SnapshotInfo, err error) {
+	a, err := ask(ctx, s.pool, idempotent, r, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
 	for _, m := range a.GetSnapshots() {
 		all = append(all, rpc.SnapshotFrom(m))
 	}

@@ -34,8 +34,17 @@ func (a *Admin) FirstLog(ctx context.Context, prefix string) (string, error) {
 }
 
 // Topics returns the topics whose names have a prefix, by name.
-func (a *Admin) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, _ error) {
-	for r := (&logv1.ListTopicsRequest{Prefix: sendable(prefix)}); ; {
+func (a *Admin) Topics(ctx context.Context, prefix string) ([]*logv1.Topic, error) {
+	return a.listTopics(ctx, &logv1.ListTopicsRequest{Prefix: sendable(prefix)})
+}
+
+// KnownTopics is Topics, but returns what the node knows if no leader confirms that, where Topics fails with ErrUnavailable.
+func (a *Admin) KnownTopics(ctx context.Context, prefix string) ([]*logv1.Topic, error) {
+	return a.listTopics(ctx, &logv1.ListTopicsRequest{Prefix: sendable(prefix), AllowStale: true})
+}
+
+func (a *Admin) listTopics(ctx context.Context, r *logv1.ListTopicsRequest) (all []*logv1.Topic, _ error) {
+	for {
 		m, err := ask(ctx, poolOf(a.pool), idempotent, r, topicsOf, logv1.TopicServiceClient.ListTopics)
 		if err != nil || len(m.GetTopics()) == 0 {
 			return all, err

@@ -31,8 +31,17 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 }
 
 // ListTrash implements api.Trash.
-func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) (page []api.TrashItem, _ error) {
-	a, err := ask(ctx, s.pool, idempotent, &logv1.ListTrashRequest{Prefix: prefix, After: after}, trashOf, logv1.TrashServiceClient.ListTrash)
+func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	return s.listTrash(ctx, &logv1.ListTrashRequest{Prefix: prefix, After: after})
+}
+
+// KnownTrash implements logservice.Trash.
+func (s calls) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	return s.listTrash(ctx, &logv1.ListTrashRequest{Prefix: prefix, After: after, AllowStale: true})
+}
+
+func (s *Service) listTrash(ctx context.Context, r *logv1.ListTrashRequest) (page []api.TrashItem, _ error) {
+	a, err := ask(ctx, s.pool, idempotent, r, trashOf, logv1.TrashServiceClient.ListTrash)
 	for _, m := range a.GetItems() {
 		page = append(page, rpc.TrashItemFrom(m))
 	}

@@ -44,7 +44,11 @@ func (s *snapshotService) AbortSnapshot(ctx context.Context, r *logv1.AbortSnaps
 }
 
 func (s *snapshotService) ListSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (*logv1.ListSnapshotsResponse, error) {
-	all, err := s.logs.ListSnapshots(ctx, fragment.LogID(r.GetLogId()))
+	list := s.logs.ListSnapshots
+	if r.GetAllowStale() {
+		list = s.logs.KnownSnapshots
+	}
+	all, err := list(ctx, fragment.LogID(r.GetLogId()))
 	answer := &logv1.ListSnapshotsResponse{}
 	for _, x := range all {
 		answer.Snapshots = append(answer.Snapshots, rpc.SnapshotTo(x))

@@ -16,7 +16,7 @@ import (
 // trashService is wpd.log.v1.TrashService.
 type trashService struct {
 	logv1.UnimplementedTrashServiceServer
-	trash api.Trash
+	trash logservice.Trash
 }
 
 func trimFrom(r *logv1.TrimLogRequest) logservice.Trim {
@@ -39,7 +39,11 @@ func (s *trashService) SetTrashWindow(ctx context.Context, r *logv1.SetTrashWind
 }
 
 func (s *trashService) ListTrash(ctx context.Context, r *logv1.ListTrashRequest) (*logv1.ListTrashResponse, error) {
-	page, err := s.trash.ListTrash(ctx, r.GetPrefix(), r.GetAfter())
+	list := s.trash.ListTrash
+	if r.GetAllowStale() {
+		list = s.trash.KnownTrash
+	}
+	page, err := list(ctx, r.GetPrefix(), r.GetAfter())
 	answer := &logv1.ListTrashResponse{}
 	for _, item := range page {
 		answer.Items = append(answer.Items, rpc.TrashItemTo(item))

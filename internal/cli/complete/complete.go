@@ -46,7 +46,7 @@ func Trash(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.Sh
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return askServer(cmd, func(ctx context.Context, c *wpd.Client) (names []string) {
-		for item, err := range c.Trash(ctx, prefix) {
+		for item, err := range c.KnownTrash(ctx, prefix) {
 			if err != nil || len(names) == completeMax {
 				break
 			}

@@ -31,10 +31,7 @@ func TestListingsFailWithoutTheLeader(t *testing.T) {
 		c.Kill(0, 2)
 		for command, row := range rows {
 			args := strings.Fields(command)
-			code, stdout, stderr := cli.Run(args...)
-			require.Equal(t, exit.Unavailable, code, "%s: %s", command, stderr)
-			require.Contains(t, stdout, row, command)
-			require.Contains(t, stderr, "--linearizable=false", command)
+			require.Contains(t, cli.Fails(exit.Unavailable, args...), "--linearizable=false", command)
 			require.Contains(t, cli.OK(append(args, "--linearizable=false")...), row, command)
 		}
 	})

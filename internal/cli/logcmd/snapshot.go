@@ -60,12 +60,13 @@ next LSN. With -o json each snapshot is one line.`,
 	}
 	lookup.AddListingFlag(cmd)
 	return snapshotCommand(cmd, 1, func(ctx context.Context, log *wpd.Log) error {
-		return lookup.Listing(ctx, cmd, log, func() error { return listSnapshots(ctx, cmd, log) })
+		return listSnapshots(ctx, cmd, log)
 	})
 }
 
 func listSnapshots(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error {
-	all, err := log.Snapshots(ctx)
+	list := lookup.Listing(cmd, log.Snapshots, log.KnownSnapshots)
+	all, err := list(ctx)
 	if err != nil {
 		return err
 	}

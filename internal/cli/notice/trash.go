@@ -39,7 +39,7 @@ func TrashKeepsSpace(ctx context.Context, stderr io.Writer, c *wpd.Client, info 
 	defer cancel()
 	topic, _ := fsm.SplitPartition(info.Name)
 	expires := make(map[string]time.Time)
-	for item, err := range c.Trash(ctx, topic) {
+	for item, err := range c.KnownTrash(ctx, topic) {
 		named := item.Name == topic || item.Name == info.Name
 		// Items and logs take their ids from one series, so a lower id is that of an earlier log's item.
 		if err == nil && named && item.ID > uint64(info.ID) && item.Reason != wpd.TrashDeleted {

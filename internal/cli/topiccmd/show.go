@@ -165,13 +165,11 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: complete.Topics,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, c, a, done, err := connect.ClientAndAdmin(cmd)
+			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
 				return err
 			}
-			prefix := strings.ReplaceAll(cmd.Flags().Arg(0), "..", "/")
-			err = lookup.Listing(ctx, cmd, c, func() error { return listTopics(ctx, cmd, a, prefix) })
-			return connect.JoinDone(err, done)
+			return connect.JoinDone(listTopics(ctx, cmd, a, strings.ReplaceAll(cmd.Flags().Arg(0), "..", "/")), done)
 		},
 	}
 	lookup.AddListingFlag(cmd)
@@ -180,7 +178,8 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 }
 
 func listTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, prefix string) error {
-	all, err := a.Topics(ctx, prefix)
+	list := lookup.Listing(cmd, a.Topics, a.KnownTopics)
+	all, err := list(ctx, prefix)
 	if err != nil {
 		return err
 	}

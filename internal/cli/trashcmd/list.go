@@ -37,9 +37,7 @@ A token sees only the names on which it has a permission.`,
 		ValidArgsFunction: complete.Trash,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error {
-			return lookup.Listing(ctx, cmd, c, func() error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
-		})
+		return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
 	}
 	lookup.AddListingFlag(cmd)
 	connect.AddFlags(cmd)
@@ -51,7 +49,7 @@ func list(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix string)
 	if err != nil {
 		return err
 	}
-	items, err := withPrefix(ctx, c, prefix)
+	items, err := withPrefix(ctx, lookup.Listing(cmd, c.Trash, c.KnownTrash), prefix)
 	if err != nil {
 		return err
 	}

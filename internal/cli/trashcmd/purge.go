@@ -133,7 +133,7 @@ func (p *purge) name(ctx context.Context, name string, id uint64) error {
 }
 
 func (p *purge) all(ctx context.Context) error {
-	items, err := withPrefix(ctx, p.client, "")
+	items, err := withPrefix(ctx, p.client.Trash, "")
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func adviseOnItem(err error, item wpd.TrashItem, as string) error {
 // adviseMissing says where else to look for a name that the trash does not have.
 func adviseMissing(ctx context.Context, c *wpd.Client, err error, name string) error {
 	topic, _ := fsm.SplitPartition(name)
-	related, _ := withPrefix(ctx, c, topic) // without them, the advice is only less exact
+	related, _ := withPrefix(ctx, c.Trash, topic) // without them, the advice is only less exact
 	for _, item := range related {
 		if of, _ := fsm.SplitPartition(item.Name); of == topic {
 			return exit.Advise(err, fmt.Sprintf("%s shows what it has of that name, such as item %d of %s", output.ShellWords("wpd", "trash", "list", topic), item.ID, item.Name))

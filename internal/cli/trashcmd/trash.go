@@ -3,6 +3,7 @@ package trashcmd
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strings"
 
@@ -46,10 +47,10 @@ func onCluster(cmd *cobra.Command, readOnly bool, run func(context.Context, *wpd
 }
 
 // withPrefix returns the items whose names start with prefix, which may be in Kafka's spelling. The oldest comes first.
-func withPrefix(ctx context.Context, c *wpd.Client, prefix string) (items []wpd.TrashItem, _ error) {
+func withPrefix(ctx context.Context, list func(context.Context, string) iter.Seq2[wpd.TrashItem, error], prefix string) (items []wpd.TrashItem, _ error) {
 	common, _, _ := strings.Cut(prefix, "..")
 	withSlashes := strings.ReplaceAll(prefix, "..", "/")
-	for item, err := range c.Trash(ctx, common) {
+	for item, err := range list(ctx, common) {
 		if err != nil {
 			return nil, err
 		}
@@ -62,7 +63,7 @@ func withPrefix(ctx context.Context, c *wpd.Client, prefix string) (items []wpd.
 
 // named returns the items that a name and --id select, the oldest first. They all have the same Name.
 func named(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string, id uint64) ([]wpd.TrashItem, error) {
-	items, err := withPrefix(ctx, c, name)
+	items, err := withPrefix(ctx, c.Trash, name)
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func setWindow(ctx context.Context, cmd *cobra.Command, c *wpd.Client, window ti
 // expiredBy returns the items that have outlived a shorter window. It goes by their expiry, because a recovery
 // restarts the window. A window of 0 takes every item, even if a node's clock is ahead of this machine's.
 func expiredBy(ctx context.Context, c *wpd.Client, earlier, window time.Duration) ([]wpd.TrashItem, error) {
-	items, err := withPrefix(ctx, c, "")
+	items, err := withPrefix(ctx, c.Trash, "")
 	stays := func(item wpd.TrashItem) bool { return window != 0 && time.Until(item.Expires) > earlier-window }
 	return slices.DeleteFunc(items, stays), err
 }

@@ -189,6 +189,14 @@ func (a *adaptedLogs) ListWritten(ctx context.Context, r Written) ([]api.LogInfo
 	return a.List(ctx, r.Prefix, r.After, r.Limit)
 }
 
+func (a *adaptedLogs) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	return a.ListSnapshots(ctx, log)
+}
+
+func (a *adaptedLogs) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	return a.ListTrash(ctx, prefix, after)
+}
+
 func (a *adaptedLogs) TrimLog(ctx context.Context, r Trim) error {
 	return a.Trim(options{keep: r.Keep}.into(ctx), r.Log, r.Before)
 }

@@ -124,6 +124,8 @@ type Retention interface {
 type Snapshots interface {
 	api.Snapshots
 
+	// KnownSnapshots is ListSnapshots, but answers with what the node knows if no leader confirms that.
+	KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error)
 	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
 	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
 	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
@@ -133,6 +135,8 @@ type Snapshots interface {
 type Trash interface {
 	api.Trash
 
+	// KnownTrash is ListTrash, but answers with what the node knows if no leader confirms that.
+	KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error)
 	TrimLog(ctx context.Context, r Trim) error
 	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
 	DeleteLog(ctx context.Context, r Delete) error

@@ -15,7 +15,7 @@ const TransactionWait = 20 * time.Second
 
 // acceptStale ends the errors of calls at the default level. Every client prints them.
 const acceptStale = "accept a result that may lack acknowledged entries with --linearizable=false " +
-	"(in Go: AllowStale or KnownLogs; in a library: linearizable: false; in gRPC: allow_stale; over HTTP: strict=false)"
+	"(in Go: AllowStale, or a method such as KnownLogs; in a library: linearizable: false; in gRPC: allow_stale; over HTTP: strict=false)"
 
 // DefaultLevel is the level of a caller that has asked for none.
 func DefaultLevel() api.Level { return api.Level{Linearizable: true, ByDefault: true} }

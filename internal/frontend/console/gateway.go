@@ -136,8 +136,8 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 	writeJSON(w, http.StatusOK, body)
 }
 
-// adaptRead keeps a request for entries from failing at what the console can show: any range of a log, because it
-// builds no table, and a large value as one row.
+// adaptRead keeps a request from failing at what the console can show: any range of a log, because it
+// builds no table, and a large value as one row. The trash is also shown without a leader, which the page reports.
 func adaptRead(m proto.Message) {
 	switch m := m.(type) {
 	case *logv1.ReadEntriesRequest:
@@ -145,6 +145,8 @@ func adaptRead(m proto.Message) {
 		m.LargeValues = true
 	case *logv1.FilterEntriesRequest:
 		m.Strict = new(false)
+	case *logv1.ListTrashRequest:
+		m.AllowStale = true
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // methodsWithoutLog has the methods that ask the service about no log, by the reason.
 var methodsWithoutLog = map[string][]string{
 	"it calls no service": {"Client.Close", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
-	"it takes a prefix":   {"Client.KnownLogs", "Client.Logs", "Client.ReadPrefix", "Client.Trash", "Client.Usage"},
+	"it takes a prefix":   {"Client.Logs", "Client.KnownLogs", "Client.ReadPrefix", "Client.Trash", "Client.KnownTrash", "Client.Usage"},
 	"it names a token":    {"Client.CreateToken", "Client.Tokens", "Client.RevokeToken", "Client.ResumeToken", "Client.SetToken"},
 	"it is about the cluster": {
 		"Client.GCStatus", "Client.SetGCPaused", "Client.RunGC", "Client.StartGC", "Client.PlanGC", "Client.ResumeRetention",
@@ -158,6 +158,9 @@ var methodCalls = []logCall{
 	}},
 	{name: "Log.Snapshots", by: byID, method: func(c goCall) error {
 		return errOf(c.log.Snapshots(c.ctx))
+	}},
+	{name: "Log.KnownSnapshots", by: byID, method: func(c goCall) error {
+		return errOf(c.log.KnownSnapshots(c.ctx))
 	}},
 	{name: "Log.OpenSnapshot", by: byID, method: func(c goCall) error {
 		return errOfClosing(c.log.OpenSnapshot(c.ctx))

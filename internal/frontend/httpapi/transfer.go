@@ -17,11 +17,11 @@ import (
 type transferRoutes struct {
 	server    *Server
 	transfers logservice.Transfers
-	snapshots api.Snapshots
+	snapshots logservice.Snapshots
 }
 
 // HandleTransfers adds the routes of snapshots and values.
-func (s *Server) HandleTransfers(transfers logservice.Transfers, snapshots api.Snapshots) {
+func (s *Server) HandleTransfers(transfers logservice.Transfers, snapshots logservice.Snapshots) {
 	x := transferRoutes{s, transfers, snapshots}
 	s.Handle("PUT /v1/snapshot/{name...}", x.putSnapshot, ifWriter)
 	s.Handle("GET /v1/snapshot/{name...}", x.getSnapshot)

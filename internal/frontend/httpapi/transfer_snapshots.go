@@ -152,12 +152,21 @@ func (x transferRoutes) deleteSnapshot(w http.ResponseWriter, r *http.Request) e
 }
 
 func (x transferRoutes) listSnapshots(w http.ResponseWriter, r *http.Request) error {
-	if _, err := parseParameters(r.URL.RawQuery); err != nil {
+	query, err := parseParameters(r.URL.RawQuery, "strict")
+	if err != nil {
 		return err
 	}
+	strict, err := parseStrict(query)
+	if err != nil {
+		return err
+	}
+	list := x.snapshots.KnownSnapshots
+	if strict {
+		list = x.snapshots.ListSnapshots
+	}
 	var body bytes.Buffer
-	err := x.server.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
-		all, err := x.snapshots.ListSnapshots(ctx, st.ID)
+	err = x.server.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
+		all, err := list(ctx, st.ID)
 		if err != nil {
 			return err
 		}

@@ -42,6 +42,13 @@ func (s *Router) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.S
 	})
 }
 
+// KnownSnapshots implements logservice.Snapshots.
+func (s *Router) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	return locally(ctx, s, func(l *wal.Service) ([]api.SnapshotInfo, error) {
+		return engine.Of(l).Snapshots.KnownSnapshots(ctx, log)
+	})
+}
+
 // DeleteSnapshot implements api.Snapshots.
 func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {

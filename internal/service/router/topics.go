@@ -153,9 +153,9 @@ func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
 }
 
 // Walk implements topics.Walker.
-func (t *Topics) Walk(ctx context.Context, prefix, after string, yield func(*topics.Topic) bool) error {
+func (t *Topics) Walk(ctx context.Context, listing topics.Listing, yield func(*topics.Topic) bool) error {
 	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Topics.Walk(ctx, prefix, after, yield)
+		return nothing{}, engine.Of(l).Topics.Walk(ctx, listing, yield)
 	})
 	return err
 }

@@ -171,6 +171,13 @@ func (s *Router) ListTrash(ctx context.Context, prefix string, after uint64) ([]
 	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) { return engine.Of(l).Trash.ListTrash(ctx, prefix, after) })
 }
 
+// KnownTrash implements logservice.Trash.
+func (s *Router) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) {
+		return engine.Of(l).Trash.KnownTrash(ctx, prefix, after)
+	})
+}
+
 // RestoreTrash implements api.Trash.
 func (s *Router) RestoreTrash(ctx context.Context, r api.TrashRestore) (api.TrashRestored, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.TrashRestored, error) { return engine.Of(l).Trash.RestoreTrash(ctx, r) })

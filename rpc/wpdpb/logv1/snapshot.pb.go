@@ -367,8 +367,10 @@ func (*AbortSnapshotResponse) Descriptor() ([]byte, []int) {
 }
 
 type ListSnapshotsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// Accept what the node knows. Otherwise the call fails with ERROR_REASON_UNAVAILABLE if no leader confirms the list.
+	AllowStale    bool `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -408,6 +410,13 @@ func (x *ListSnapshotsRequest) GetLogId() uint64 {
 		return x.LogId
 	}
 	return 0
+}
+
+func (x *ListSnapshotsRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
 }
 
 type ListSnapshotsResponse struct {
@@ -662,9 +671,11 @@ const file_wpd_log_v1_snapshot_proto_rawDesc = "" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vsnapshot_id\x18\x02 \x01(\x04R\n" +
 	"snapshotId\"\x17\n" +
-	"\x15AbortSnapshotResponse\"-\n" +
+	"\x15AbortSnapshotResponse\"N\n" +
 	"\x14ListSnapshotsRequest\x12\x15\n" +
-	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"K\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
+	"\vallow_stale\x18\x02 \x01(\bR\n" +
+	"allowStale\"K\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.wpd.log.v1.SnapshotR\tsnapshots\"O\n" +
 	"\x15DeleteSnapshotRequest\x12\x15\n" +

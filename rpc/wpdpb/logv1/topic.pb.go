@@ -626,7 +626,9 @@ type ListTopicsRequest struct {
 	// Only topics whose names begin with it.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Only topics whose names come after it.
-	After         string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	// Accept what the node knows. Otherwise the call fails with ERROR_REASON_UNAVAILABLE if no leader confirms the list.
+	AllowStale    bool `protobuf:"varint,3,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +675,13 @@ func (x *ListTopicsRequest) GetAfter() string {
 		return x.After
 	}
 	return ""
+}
+
+func (x *ListTopicsRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
 }
 
 type ListTopicsResponse struct {
@@ -1097,10 +1106,12 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\bcleaning\x18\b \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\x12\x19\n" +
 	"\bfork_lsn\x18\t \x01(\x04R\aforkLsn\x12)\n" +
 	"\x10tail_unconfirmed\x18\n" +
-	" \x01(\bR\x0ftailUnconfirmed\"A\n" +
+	" \x01(\bR\x0ftailUnconfirmed\"b\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\tR\x05after\"?\n" +
+	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1f\n" +
+	"\vallow_stale\x18\x03 \x01(\bR\n" +
+	"allowStale\"?\n" +
 	"\x12ListTopicsResponse\x12)\n" +
 	"\x06topics\x18\x01 \x03(\v2\x11.wpd.log.v1.TopicR\x06topics\"\xc7\x01\n" +
 	"\x15ConfigureTopicRequest\x12\x12\n" +

@@ -319,7 +319,9 @@ type ListTrashRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Prefix string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// The id of the last item of the page before.
-	After         uint64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	After uint64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	// Accept what the node knows. Otherwise the call fails with ERROR_REASON_UNAVAILABLE if no leader confirms the list.
+	AllowStale    bool `protobuf:"varint,3,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,6 +368,13 @@ func (x *ListTrashRequest) GetAfter() uint64 {
 		return x.After
 	}
 	return 0
+}
+
+func (x *ListTrashRequest) GetAllowStale() bool {
+	if x != nil {
+		return x.AllowStale
+	}
+	return false
 }
 
 type ListTrashResponse struct {
@@ -767,10 +776,12 @@ const file_wpd_log_v1_trash_proto_rawDesc = "" +
 	"\rwindow_micros\x18\x01 \x01(\x03R\fwindowMicros\"<\n" +
 	"\x15SetTrashWindowRequest\x12#\n" +
 	"\rwindow_micros\x18\x01 \x01(\x03R\fwindowMicros\"\x18\n" +
-	"\x16SetTrashWindowResponse\"@\n" +
+	"\x16SetTrashWindowResponse\"a\n" +
 	"\x10ListTrashRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\x04R\x05after\"@\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x1f\n" +
+	"\vallow_stale\x18\x03 \x01(\bR\n" +
+	"allowStale\"@\n" +
 	"\x11ListTrashResponse\x12+\n" +
 	"\x05items\x18\x01 \x03(\v2\x15.wpd.log.v1.TrashItemR\x05items\"T\n" +
 	"\x13RestoreTrashRequest\x12\x12\n" +

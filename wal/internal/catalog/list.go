@@ -14,7 +14,7 @@ const topicsAtOnce = 256
 
 // List returns all topics.
 func (c *Catalog) List(ctx context.Context) (all []*topics.Topic, err error) {
-	err = c.Walk(ctx, "", "", func(t *topics.Topic) bool {
+	err = c.Walk(ctx, topics.Listing{}, func(t *topics.Topic) bool {
 		all = append(all, t)
 		return true
 	})
@@ -22,13 +22,17 @@ func (c *Catalog) List(ctx context.Context) (all []*topics.Topic, err error) {
 }
 
 // Walk implements topics.Walker.
-func (c *Catalog) Walk(ctx context.Context, prefix, after string, yield func(*topics.Topic) bool) (err error) {
-	if err := c.Meta.Refresh(ctx); err != nil {
+func (c *Catalog) Walk(ctx context.Context, l topics.Listing, yield func(*topics.Topic) bool) (err error) {
+	refresh := c.Meta.Refresh
+	if l.Confirmed {
+		refresh = c.Meta.ConfirmListing
+	}
+	if err := refresh(ctx); err != nil {
 		return err
 	}
 	for {
 		var page []*topics.Topic
-		c.Meta.View(func(s *fsm.State) { page, err = c.page(s, prefix, after) })
+		c.Meta.View(func(s *fsm.State) { page, err = c.page(s, l.Prefix, l.After) })
 		if err != nil {
 			return err
 		}
@@ -36,7 +40,7 @@ func (c *Catalog) Walk(ctx context.Context, prefix, after string, yield func(*to
 			if !yield(t) {
 				return nil
 			}
-			after = t.Log
+			l.After = t.Log
 		}
 		if len(page) < topicsAtOnce {
 			return nil

@@ -45,7 +45,7 @@ func TestWalkGivesEachTopicOnceAndInOrder(t *testing.T) {
 					want = append(want, name)
 				}
 			}
-			require.NoError(t, n.Walk(t.Context(), prefix, after, func(topic *topics.Topic) bool {
+			require.NoError(t, n.Walk(t.Context(), topics.Listing{Prefix: prefix, After: after}, func(topic *topics.Topic) bool {
 				got = append(got, topic.Log)
 				return true
 			}))

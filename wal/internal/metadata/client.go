@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -145,6 +146,11 @@ func (s *Client) Refresh(ctx context.Context) error {
 	}
 	s.CatchUp(ctx)
 	return nil
+}
+
+// ConfirmListing is Confirm for a listing at the default level. Its error names the way to accept less.
+func (s *Client) ConfirmListing(ctx context.Context) error {
+	return readopts.OfferStale(s.Confirm(ctx))
 }
 
 // WatchShare is the ratio of pause to work for a watcher that examines every log. It keeps the watcher below a tenth of

@@ -193,6 +193,18 @@ func (s Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) er
 
 // ListSnapshots implements api.Snapshots.
 func (s Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+	if err := s.Meta.ConfirmListing(ctx); err != nil {
+		return nil, err
+	}
+	m, err := s.Meta.Log(log)
+	if err != nil {
+		return nil, err
+	}
+	return Describe(m), nil
+}
+
+// KnownSnapshots implements logservice.Snapshots.
+func (s Service) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
 	m, err := s.freshLog(ctx, log)
 	if err != nil {
 		return nil, err

@@ -73,9 +73,20 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 }
 
 // ListTrash implements api.Trash. It leaves out the items that the caller may not see.
-func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) (page []api.TrashItem, _ error) {
-	caller := auth.From(ctx)
+func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+	if err := s.Meta.ConfirmListing(ctx); err != nil {
+		return nil, err
+	}
+	return s.page(auth.From(ctx), prefix, after), nil
+}
+
+// KnownTrash implements logservice.Trash.
+func (s *Service) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
 	s.Meta.CatchUp(ctx)
+	return s.page(auth.From(ctx), prefix, after), nil
+}
+
+func (s *Service) page(caller *auth.Call, prefix string, after uint64) (page []api.TrashItem) {
 	s.Meta.View(func(m *fsm.State) {
 		for item := range m.Trash() {
 			if len(page) == pageMax {
@@ -86,7 +97,7 @@ func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) (p
 			}
 		}
 	})
-	return page, nil
+	return page
 }
 
 var reasons = map[fsm.TrashReason]api.TrashReason{
