@@ -15,7 +15,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
@@ -237,12 +236,14 @@ func (w *world) pauseGC() {
 	w.notef("the nodes still read in the background, so the next GETs are too many")
 }
 
-// runGC does what wpd gc run does.
+// runGC does what wpd gc run --keep-trash=false does.
 func (w *world) runGC() {
 	require.NoError(w.t, w.operator().SetGCPaused(w.ctx, false))
 	before := w.meter.total()
 	took, gets := w.traced(func() {
-		_, err := w.operator().RunGC(logservice.WithCycle(w.ctx, logservice.EmptyingCycle))
+		_, err := w.operator().EmptyTrash(w.ctx)
+		require.NoError(w.t, err)
+		_, err = w.operator().RunGC(w.ctx)
 		require.NoError(w.t, err)
 	})
 	written := w.meter.total().minus(before)[byNodes][packs][put]
