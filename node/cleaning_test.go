@@ -351,6 +351,11 @@ func TestChangesDuringCleaning(t *testing.T) {
 		})
 		l.has(l.all[1:])
 
+		// With transactions, a backup gives up on the hanging upload before the cleaner does.
+		part := wpd.Part{Log: c.create("atomic", api.LogConfig{}).log(), Entries: []wpd.Entry{{Data: []byte("x")}}}
+		other := wpd.Part{Log: c.create("other", api.LogConfig{}).log(), Entries: part.Entries}
+		_, err := c.node.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{part, other}})
+		require.NoError(c, err)
 		l = next("forked")
 		var fork *keyedLog
 		backup := blobtest.NewMem()

@@ -112,13 +112,19 @@ func TestStatelessShortLivesExpireAndClean(t *testing.T) {
 		require.ErrorIs(t, errOf(in.Client().Log(ctx, "s")), wpd.ErrNotFound)
 		status, err := in.Client().GCStatus(ctx)
 		require.NoError(t, err)
-		require.Zero(t, status.TrashItems)
+		require.EqualValues(t, 2, status.TrashItems, "after so long a gap, the trash keeps the log and the stream for a window")
 		require.NoError(t, in.Close())
 
 		time.Sleep(24 * time.Hour)
 		in = b.start()
 		time.Sleep(30 * time.Second)
 		require.EqualValues(t, 1, in.Logs().Scrub().Passes)
+		require.NoError(t, in.Close())
+
+		in = b.start()
+		status, err = in.Client().GCStatus(ctx)
+		require.NoError(t, err)
+		require.Zero(t, status.TrashItems)
 		require.NoError(t, in.Close())
 	})
 }

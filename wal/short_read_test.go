@@ -66,15 +66,15 @@ func (e *entities) appendRounds(n, entryBytes int) {
 	}
 }
 
-// roundTrips reads a whole log. It is safe for concurrent use.
-func (e *entities) roundTrips(i int) float64 {
+// roundTrips reads a whole log, without a confirmation unless opts ask for one. It is safe for concurrent use.
+func (e *entities) roundTrips(i int, opts ...wpd.ReadOption) float64 {
 	began := time.Now()
 	log, err := e.p.Client().Log(e.t.Context(), fmt.Sprint(i))
 	if !assert.NoError(e.t, err) {
 		return 0
 	}
 	entries := 0
-	for _, err := range log.Read(e.t.Context(), wpd.From(1)) {
+	for _, err := range log.Read(e.t.Context(), wpd.From(1), append([]wpd.ReadOption{wpd.AllowStale()}, opts...)...) {
 		assert.NoError(e.t, err)
 		entries++
 	}
@@ -93,6 +93,7 @@ func TestShortReadMakesItsRequestsAtOnce(t *testing.T) {
 		trips := e.roundTrips(0)
 		require.GreaterOrEqual(t, trips, 2.0)
 		require.LessOrEqual(t, trips, 4.0, "the tail, all indexes, the first slice, and the others")
+		require.Equal(t, e.roundTrips(0)+1, e.roundTrips(0, wpd.Linearizable()), "a confirmation takes one more")
 	})
 }
 

@@ -57,7 +57,7 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, rounds, failuresMax, "what the others left")
 	require.Contains(t, s.Failures[0].Again, "-seed 1011 -cloud=true")
-	left, err := filepath.Glob(filepath.Join(s.Failures[0].Left, "_artifacts", "*", "left"))
+	left, err := filepath.Glob(filepath.Join(s.Failures[0].Left, "_artifacts", "testcluster", "soak", "TestRound", "*", "left"))
 	require.NoError(t, err)
 	require.Len(t, left, 1)
 }
