@@ -6,6 +6,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 _LOG_NAME = re.compile(r"[A-Za-z0-9._/-]{1,255}")
+_PARTITION = re.compile(r"~[0-9]+\Z")
 _CURSOR_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}")
 
 
@@ -42,6 +43,12 @@ def log_name(name: str) -> str:
     valid = _LOG_NAME.fullmatch(instance("a log's name", name, str)) and not {"", ".", ".."} & set(name.split("/"))
     if not valid:
         raise ValueError(f"a log's name has 1 to 255 of A-Z a-z 0-9 . _ / -, and no part that is empty, '.' or '..'; got {name!r}")
+    return name
+
+
+def log_or_partition(name: str) -> str:
+    """Also takes the name of a topic's partition, such as views~0."""
+    log_name(_PARTITION.sub("", instance("a log's name", name, str)))
     return name
 
 

@@ -74,7 +74,7 @@ class Client:
 
     async def open_log(self, name: str) -> Log:
         """Returns the handle of an existing log."""
-        request = pb.GetLogRequest(name=check.log_name(name), id_only=True)
+        request = pb.GetLogRequest(name=check.log_or_partition(name), id_only=True)
         return Log(self._nodes, (await self._nodes.ask(f"open log {name!r}", calls.GET_LOG, request)).log, self._writers)
 
     def list_logs(self, prefix: str = "", *, linearizable: bool = True) -> AsyncIterator[LogInfo]:
