@@ -33,9 +33,9 @@ var contextValues = map[string]struct {
 	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
 	"internal/tools/mirror/source/sasl.go":      {1, "package oauth2 takes its HTTP client this way"},
 	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
-	"node/tls.go":          {1, "net/http hands over the connection this way"},
-	"rpc/server/call.go":   {1, "through gRPC to the handlers"},
-	"rpc/server/invoke.go": {1, "the same, for a call within the process"},
+	"node/tls.go":                               {1, "net/http hands over the connection this way"},
+	"rpc/server/call.go":                        {1, "through gRPC to the handlers"},
+	"rpc/server/invoke.go":                      {1, "the same, for a call within the process"},
 
 	// A released signature lies between the two ends.
 	"internal/storage/blobcore/storecall/arrival.go":  {2, "a read's progress, from behind blobstore.Raw"},

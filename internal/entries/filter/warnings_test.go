@@ -14,12 +14,12 @@ func TestWarnings(t *testing.T) {
 	entries := []string{`{"n":1,"s":"1","mixed":1}`, `text`, `{"mixed":"1","u":{"id":7},"items":[{},{"qty":2}],"tags":["a"],"nil":null}`}
 	for expression, want := range map[string]string{
 		`json.n == 1 || json.s == "1" || json.u.id > 1.5 || json.nil == null || headers.region == "eu"`: "",
-		`json.mixed == 1 || json.mixed == "1"`:                                                          "",
-		`type(json.mixed) == int && json.mixed > 0`:                                                     "",
-		`int(json.mixed) == 1 && "a" in json.tags && "id" in json.u`:                                    "",
-		`json.u.exists(k, k == "id") && json.items[1].qty == 2`:                                         "",
-		`[{"x":1}].exists(json, json.x == 1)`:                                                           "",
-		`lsn > 9 && json.never_decoded == 1`:                                                            "",
+		`json.mixed == 1 || json.mixed == "1"`:                       "",
+		`type(json.mixed) == int && json.mixed > 0`:                  "",
+		`int(json.mixed) == 1 && "a" in json.tags && "id" in json.u`: "",
+		`json.u.exists(k, k == "id") && json.items[1].qty == 2`:      "",
+		`[{"x":1}].exists(json, json.x == 1)`:                        "",
+		`lsn > 9 && json.never_decoded == 1`:                         "",
 
 		`json.amuont > 1`:                    lacks + "json.amuont",
 		`json.n == 1 || has(json.x)`:         lacks + "json.x",

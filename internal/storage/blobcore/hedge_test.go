@@ -104,11 +104,11 @@ func TestHedge(t *testing.T) {
 // and both have ended.
 func TestHedgeLost(t *testing.T) {
 	for name, c := range map[string]struct{ first, second blobtest.Fault }{
-		"the first was stored, slowly":              {blobtest.Fault{Delay: time.Second}, blobtest.Fault{Delay: 2 * time.Second}},
-		"the second was stored":                     {blobtest.Fault{Hang: true}, blobtest.Fault{}},
-		"the second failed, the first was stored":   {blobtest.Fault{Delay: time.Second}, blobtest.Fault{Before: errReply}},
-		"the second was stored, its reply was lost": {blobtest.Fault{Delay: time.Second}, blobtest.Fault{After: errReply}},
-		"both failed": {blobtest.Fault{Delay: time.Second, Before: errReply}, blobtest.Fault{Before: errReply}},
+		"the first was stored, slowly":                {blobtest.Fault{Delay: time.Second}, blobtest.Fault{Delay: 2 * time.Second}},
+		"the second was stored":                       {blobtest.Fault{Hang: true}, blobtest.Fault{}},
+		"the second failed, the first was stored":     {blobtest.Fault{Delay: time.Second}, blobtest.Fault{Before: errReply}},
+		"the second was stored, its reply was lost":   {blobtest.Fault{Delay: time.Second}, blobtest.Fault{After: errReply}},
+		"both failed":                                 {blobtest.Fault{Delay: time.Second, Before: errReply}, blobtest.Fault{Before: errReply}},
 		"both hang, and the next attempt is answered": {blobtest.Fault{Hang: true}, blobtest.Fault{Hang: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
