@@ -2,6 +2,7 @@ package logservice
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,6 +23,9 @@ func Describe(ctx context.Context, s api.Service, log fragment.LogID) (api.LogIn
 	confirming, cancel := context.WithTimeout(ctx, describeWait)
 	defer cancel()
 	tail, unconfirmed := s.Tail(confirming, log, readopts.DefaultLevel())
+	if errors.Is(unconfirmed, api.ErrClosed) || errors.Is(unconfirmed, context.Canceled) { // as at a superseded node
+		return api.LogInfo{}, unconfirmed
+	}
 	info, err := s.Info(ctx, log)
 	if err != nil {
 		return api.LogInfo{}, err
