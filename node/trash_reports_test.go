@@ -145,6 +145,10 @@ func TestRecoveryRestartsTheWindowOfTheTrash(t *testing.T) {
 				require.Len(c, c.trashed(), 1)
 				_, err := c.node.Client().ResumeRetention(ctx)
 				require.NoError(c, err)
+				c.gcBesideTrash()
+				require.Len(c, c.trashed(), 1)
+				require.Equal(c, "expiring", c.trashed()[0].Name, "what expires soon after a recovery passes through the trash")
+				time.Sleep(window)
 			}
 			c.gcBesideTrash()
 			require.Empty(c, c.trashed())
