@@ -119,6 +119,47 @@ func TestPrefixReadWarnsOfMissedDeletions(t *testing.T) {
 	})
 }
 
+// The reader is away from before the first cleaning of a tombstone until that has expired.
+func TestPrefixReaderThatHasPassedATombstoneGoesOn(t *testing.T) {
+	for name, from := range map[string]string{"read": "earliest", "tail": "tail"} {
+		t.Run(name, func(t *testing.T) {
+			inCleaning(t, trashCycle, func(c *cleaning) {
+				t := c.T
+				config := api.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin, TombstoneAge: time.Second}}
+				l, other := c.create("p/table", config), c.create("p/other", config)
+				expire := func() {
+					c.gc()
+					time.Sleep(time.Minute)
+					l.put("c", "1")
+					c.gc()
+					c.collectInBackground()
+				}
+				l.put("a", "1", "b", "1", "a", "", "c", "1")
+				_, position := prefixLSNs(t, c.node.Client(), from)
+				other.put("a", "1")
+				_, position = prefixLSNs(t, c.node.Client(), position) // this stream does not meet the table
+				expire()
+				require.EqualValues(t, 3, l.info().Cleaning.DroppedTombstone)
+				got, later := prefixLSNs(t, c.node.Client(), position)
+				require.Contains(t, got["p/table"], wpd.LSN(5))
+
+				l.put("b", "", "c", "1")
+				expire()
+				require.EqualValues(t, 6, l.info().Cleaning.DroppedTombstone)
+				for _, position := range []string{position, later} {
+					r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: position})
+					require.NoError(t, err)
+					for err == nil {
+						_, err = r.Next(t.Context())
+					}
+					require.ErrorContains(t, err, "missed deletions in log p/table: tombstones up to LSN 6")
+					require.NoError(t, r.Close())
+				}
+			})
+		})
+	}
+}
+
 func TestPrefixReadThroughTrimsForksAndTheTrash(t *testing.T) {
 	inCleaning(t, trashCycle, func(c *cleaning) {
 		t := c.T

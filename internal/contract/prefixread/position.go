@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -52,7 +53,18 @@ type Position struct {
 	LSN fragment.LSN
 	// NeededFrom is that of readopts.Deletions for Log, so that a rebuild in pages is not warned of old tombstones.
 	NeededFrom fragment.LSN
+
+	// Passed has, for at most PassedMax logs that are compacted by key, an LSN up to which the reader needs no
+	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelPassed.
+	Passed map[fragment.LogID]fragment.LSN
 }
+
+const (
+	// PassedMax keeps a position below about 1 kB.
+	PassedMax = 128
+	// LevelPassed is the feature level from which all nodes decode Position.Passed.
+	LevelPassed = 9
+)
 
 // Scope is what a position belongs to.
 type Scope struct {
@@ -63,6 +75,8 @@ type Scope struct {
 
 const (
 	positionVersion = 1
+	// passedVersion has Position.Passed after the scope.
+	passedVersion = 2
 	// positionCharsMax is far above what the largest cluster needs.
 	positionCharsMax = 64 << 10
 	checksumBytes    = 4
@@ -77,7 +91,13 @@ func (s Scope) ids() (cluster, prefix uint64) {
 // Encode returns a position as text. Users store that, so every later release must decode it.
 func (s Scope) Encode(p Position) string {
 	cluster, prefix := s.ids()
-	b := appendNumbers(make([]byte, 0, 64), positionVersion, cluster, s.Incarnation, prefix)
+	b := make([]byte, 0, 64)
+	if len(p.Passed) == 0 {
+		b = appendNumbers(b, positionVersion, cluster, s.Incarnation, prefix)
+	} else {
+		b = appendNumbers(b, passedVersion, cluster, s.Incarnation, prefix)
+		b = appendPassed(b, p.Passed)
+	}
 	b = appendPoint(b, p.From)
 	if p.Log != 0 {
 		b = appendPoint(b, p.To)
@@ -85,6 +105,16 @@ func (s Scope) Encode(p Position) string {
 	}
 	b = binary.LittleEndian.AppendUint32(b, fragment.Checksum(b))
 	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+func appendPassed(b []byte, passed map[fragment.LogID]fragment.LSN) []byte {
+	b = appendNumbers(b, uint64(len(passed)))
+	var previous fragment.LogID
+	for _, log := range slices.Sorted(maps.Keys(passed)) {
+		b = appendNumbers(b, uint64(log-previous), uint64(passed[log]))
+		previous = log
+	}
+	return b
 }
 
 func appendPoint(b []byte, p Point) []byte {
@@ -107,13 +137,14 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 // Decode is the inverse of Encode. Errors: api.ErrInvalid, also for a position of another scope.
 func (s Scope) Decode(text string) (Position, error) {
 	d := newDecoder(text)
-	if version := d.number(); !d.failed && version != positionVersion {
+	version := d.number()
+	if !d.failed && version != positionVersion && version != passedVersion {
 		return Position{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", api.ErrInvalid, version)
 	}
 	cluster := d.number()
 	incarnation := d.number()
 	prefix := d.number()
-	p := d.position()
+	p := d.position(version)
 	ownCluster, ownPrefix := s.ids()
 	switch {
 	case d.failed:
@@ -167,7 +198,10 @@ func (d *decoder) number() uint64 {
 	return n
 }
 
-func (d *decoder) position() (p Position) {
+func (d *decoder) position(version uint64) (p Position) {
+	if version == passedVersion {
+		p.Passed = d.passed()
+	}
 	p.From = d.point()
 	if len(d.rest) > 0 {
 		p.To = d.point()
@@ -177,6 +211,18 @@ func (d *decoder) position() (p Position) {
 		d.require(p.Log != 0 && len(d.rest) == 0)
 	}
 	return p
+}
+
+func (d *decoder) passed() map[fragment.LogID]fragment.LSN {
+	passed := make(map[fragment.LogID]fragment.LSN)
+	var previous fragment.LogID
+	for left := d.number(); left > 0 && !d.failed; left-- {
+		log := previous + fragment.LogID(d.number())
+		passed[log] = fragment.LSN(d.number())
+		d.require(previous < log)
+		previous = log
+	}
+	return passed
 }
 
 func (d *decoder) point() (p Point) {

@@ -16,6 +16,7 @@ var (
 	scope   = Scope{Cluster: fragment.ClusterID{1, 2, 3}, Incarnation: 1, Prefix: "account/"}
 	between = Position{From: Point{Epoch: 9, Open: []ChainEnd{{7, 1200}, {9, 1}}, Log: 30000, Base: 29000}}
 	inside  = Position{From: between.From, To: Point{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5, NeededFrom: 9}
+	passed  = Position{From: between.From, Passed: map[fragment.LogID]fragment.LSN{17: 11, 300: 70000}}
 )
 
 // Users store positions, so these texts must keep their meaning.
@@ -24,6 +25,7 @@ func TestPositionsAreStable(t *testing.T) {
 		"AdylopsIAc688eDv2_dkAAAAAOWmeuk":                              {},
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQwfN6g":                  between,
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQqU6wGU6wEBCkYRBQmc7WHK": inside,
+		"AtylopsIAc688eDv2_dkAhELmwLwogQJsOoByOIBAgewCQIBjT0KVQ":       passed,
 	} {
 		require.Equal(t, text, scope.Encode(p))
 		decoded, err := scope.Decode(text)
@@ -66,7 +68,7 @@ func TestMalformedPositionWithAChecksumIsRefused(t *testing.T) {
 		_, err := scope.Decode(withChecksum(appendNumbers(appendNumbers(nil, positionVersion, cluster, 1, prefix), numbers...)))
 		require.ErrorContains(t, err, "is not a position", "%v", numbers)
 	}
-	_, err := scope.Decode(withChecksum([]byte{positionVersion + 1}))
+	_, err := scope.Decode(withChecksum([]byte{passedVersion + 1}))
 	require.ErrorContains(t, err, "upgrade the node")
 }
 

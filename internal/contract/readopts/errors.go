@@ -18,10 +18,12 @@ type MissedDeletionsError struct {
 
 func (e *MissedDeletionsError) Error() string {
 	text := "the read may have missed deletions"
-	if e.Log != "" {
+	switch {
+	case e.Tombstone == 0 && e.Log != "": // a node of 0.8.0 names only the log of a prefix
 		text += " in log " + e.Log
-	}
-	if e.Tombstone != 0 { // a node of 0.8.0 names only the log of a prefix
+	case e.Log != "": // the reader of a prefix may have been further than LSN
+		text += fmt.Sprintf(" in log %s: tombstones up to LSN %d have expired", e.Log, e.Tombstone)
+	case e.Tombstone != 0:
 		text += fmt.Sprintf(": it was at LSN %d, and tombstones up to LSN %d have expired", e.LSN, e.Tombstone)
 	}
 	return text + "; build the table anew from the earliest entry, " + acceptLess

@@ -338,8 +338,9 @@ func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
 // endRound reports whether the stream has caught up with this round.
 func (st *prefixStream) endRound() bool {
 	st.dropScan()
-	st.at = prefixread.Position{From: st.at.To}
+	st.at = prefixread.Position{From: st.at.To, Passed: st.at.Passed}
 	st.inRound = false
+	st.forgetPassed()
 	st.forgetDeleted()
 	switch {
 	case st.catchingUp == caughtUp:

@@ -193,7 +193,7 @@ func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, 
 	if isNew := !seen && p.m.ID > st.at.From.Log; isNew {
 		st.deletions.Start(api.FromEarliest)
 	} else if !seen {
-		st.deletions.NeededFrom = st.s.cleanedBefore(p.m.ID, st.at.From)
+		st.deletions.NeededFrom = st.neededFrom(p.m.ID)
 	}
 	if !seen {
 		if next, err = st.startOf(ctx, r); err != nil || next == 0 {
@@ -263,6 +263,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 				page.bytes += itemBytes + len(r.m.Name)
 			}
 			st.advance(id, found.Next)
+			st.notePassed(r.m, lastTombstone(r.m, found))
 		case lost:
 			loss.Log = id
 			return false, &prefixread.LossError{Name: r.m.Name, Loss: loss}

@@ -45,7 +45,8 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 	}
 	if !st.follow {
 		st.catchingUp = atTail
-	} else if err := st.noteEnds(ctx); err != nil {
+	}
+	if err := st.noteEnds(ctx); err != nil {
 		return err
 	}
 	scan, err := st.newScan(ctx, true)
@@ -57,10 +58,15 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 }
 
 // noteEnds notes where each log ends. Once compaction has passed the stream's point, nothing else tells that.
-// It must come before the point is taken, so that no end lies after it.
+// It must come before the point is taken, so that no end lies after it. A stream that does not follow needs only
+// the ends that its position keeps.
 func (st *prefixStream) noteEnds(ctx context.Context) error {
 	var logs []*fsm.Log
-	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) { logs = append(logs, m) })
+	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
+		if st.follow || compactedByKey(m) && len(logs) < prefixread.PassedMax {
+			logs = append(logs, m)
+		}
+	})
 	var mu sync.Mutex
 	lookUps, looking := errgroup.WithContext(ctx)
 	lookUps.SetLimit(statesAtOnce)
@@ -69,10 +75,15 @@ func (st *prefixStream) noteEnds(ctx context.Context) error {
 			end, err := st.s.knownEnd(looking, m.ID, 0)
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil {
-				st.next[m.ID] = visibility.Stable(end.txns, m.First, end.lsn)
+			if err != nil {
+				return unlessDeleted(err)
 			}
-			return unlessDeleted(err)
+			next := visibility.Stable(end.txns, m.First, end.lsn)
+			st.next[m.ID] = next
+			if compactedByKey(m) {
+				st.notePassed(m, max(next, 1)-1)
+			}
+			return nil
 		})
 	}
 	return lookUps.Wait()

@@ -8,8 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -49,26 +47,6 @@ func (st *prefixStream) startOf(ctx context.Context, r *partReader) (fragment.LS
 		}
 	}
 	return st.heldFrom(ctx, r)
-}
-
-// cleanedBefore returns how far a log was cleaned before a point. A reader at that point has passed all tombstones
-// below the result, even if it gets a newer base from its start.
-func (s *Service) cleanedBefore(id fragment.LogID, point prefixread.Point) (lsn fragment.LSN) {
-	s.meta.View(func(state *fsm.State) {
-		m, ok := state.Log(id)
-		if !ok {
-			return
-		}
-		if m.Import != nil { // this log never had the tombstones that expired in its source
-			lsn = m.Import.Cleaned.Dropped + 1
-		}
-		if m.Base != nil && m.Base.Log <= point.Base {
-			lsn = max(lsn, m.Base.To)
-		} else if stored, ok := state.Log(m.Base.ID()); ok {
-			lsn = max(lsn, lost.EarlierEnd(stored.Config.Attributes, point.Base))
-		}
-	})
-	return lsn
 }
 
 // scanHasSeen reports whether the row with an LSN lies before the end of the scan. If the row exists, a new scan sees it.
