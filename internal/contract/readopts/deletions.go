@@ -11,6 +11,9 @@ import (
 // HoldsNothing is the NeededFrom of a reader that has no entry yet.
 const HoldsNothing fragment.LSN = math.MaxUint64
 
+// LevelFirstPass is the feature level from which a cursor and the HTTP header Log-Life keep a NeededFrom.
+const LevelFirstPass = 9
+
 // Deletions follows one read of a log, and notices tombstones that expire before it gets to them.
 // The zero value is for a reader that resumes, and so may hold any earlier value.
 //

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -25,7 +26,9 @@ type cursorJSON struct {
 }
 
 func (r cursorRequest) cursorTo(c api.Cursor) cursorJSON {
-	return cursorJSON{Name: c.Name, Offset: r.stream.offset(c.Next), Epoch: c.Epoch, Hold: c.Hold, Updated: c.Updated.UTC()}
+	// An offset cannot say that its reader holds nothing, but that reader gets this cleaned part or a later one.
+	reader := warner{deletions: readopts.Deletions{NeededFrom: min(c.TombstonesFrom, r.stream.CleanedTo)}}
+	return cursorJSON{Name: c.Name, Offset: reader.offset(r.stream, c.Next), Epoch: c.Epoch, Hold: c.Hold, Updated: c.Updated.UTC()}
 }
 
 func (r cursorRequest) cursorWithLag(c api.Cursor) cursorJSON {

@@ -1,11 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
+	"net/http"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -55,11 +58,25 @@ func (e *entriesRead) checkOvertaken(ctx context.Context) error {
 	return err
 }
 
+// setLife gives Log-Life the ending of warner.offset, for a client that goes on at a plain LSN. That may follow any
+// line, so the ending is that of the first page, even if the read has left the cleaned part since.
+func (e *entriesRead) setLife(h http.Header) {
+	e.st.setLife(h)
+	if e.st.Level >= readopts.LevelFirstPass {
+		const lowestResume = 2
+		ending := cmp.Or(e.firstPage, &e.warner.deletions).Ending(lowestResume)
+		h.Set("Log-Life", h.Get("Log-Life")+ending)
+	}
+}
+
 // checkDeletions is that of the warner. Once the headers are sent, only the last line can warn the client.
 func (e *entriesRead) checkDeletions(at fragment.LSN, part api.CleanedPart) error {
 	warned := e.warner.deletions.Missed != 0
 	if err := e.warner.checkDeletions(at, part); err != nil {
 		return err
+	}
+	if e.firstPage == nil {
+		e.firstPage = new(e.warner.deletions)
 	}
 	if missed := e.warner.deletions.Missed; missed != 0 && !warned && e.headersSent {
 		return conflict("the read may have missed deletions: tombstones up to LSN %d have expired during it; "+

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
@@ -68,6 +69,9 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 	} else if query.Has("from") {
 		if q.start, err = syntax.ParseStart(from, now.UTC()); err != nil {
 			return q, badRequest("from is %.80q; %s; or a Stream-Next-Offset. In a URL, + is written %%2B", from, strings.Replace(err.Error(), "local time", "UTC", 1))
+		}
+		if q.start.From == api.FromLSN {
+			_, q.warner.deletions.NeededFrom = cutNeededFrom(query.Get("life"))
 		}
 	}
 	to, err := parseCount(query, "to", 1)
@@ -142,6 +146,7 @@ type entriesRead struct {
 	toStable    bool  // the read was to go on where an open transaction ends it
 	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
 	headersSent bool
+	firstPage   *readopts.Deletions // those of warner after the first page; nil before it
 
 	hold  *listenerbudget.Hold
 	held  int
@@ -183,7 +188,7 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 		return e.st.explain(err)
 	}
 	h := w.Header()
-	e.st.setLife(h)
+	e.setLife(h)
 	if namesEnd {
 		e.st.setPosition(h, next, e.state.Closed && next >= e.state.Tail)
 		h.Set("Stream-Next-Offset", e.warner.offset(e.st, next))

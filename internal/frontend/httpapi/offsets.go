@@ -10,7 +10,9 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -189,7 +191,7 @@ type explainedError struct {
 func (e *explainedError) Error() string { return e.error.Error() + e.advice }
 func (e *explainedError) Unwrap() error { return e.error }
 
-// explain adds that offset to an error about trimmed or lost entries.
+// explain adds that offset to an error about trimmed or lost entries, and advice to one about missed deletions.
 func (st stream) explain(err error) error {
 	if _, ok := errors.AsType[*explainedError](err); ok {
 		return err
@@ -199,6 +201,16 @@ func (st stream) explain(err error) error {
 		return &explainedError{err, "; the stream continues at offset " + st.offset(e.To)}
 	} else if e, ok := errors.AsType[*largevalue.UnexpectedError](err); ok {
 		return &explainedError{err, fmt.Sprintf("; GET /v1/value/NAME?lsn=%d returns it, and the stream continues at offset %s", e.LSN, st.offset(e.LSN+1))}
+	} else if errs.Has[*readopts.MissedDeletionsError](err) {
+		return &explainedError{err, st.pagingAdvice()}
 	}
 	return err
+}
+
+// pagingAdvice says how a rebuild in several requests avoids a MissedDeletionsError.
+func (st stream) pagingAdvice() string {
+	if st.Level < readopts.LevelFirstPass {
+		return "; a rebuild in pages must pass on Stream-Next-Offset, and one with LSNs or a cursor needs wpd cluster upgrade first"
+	}
+	return "; a rebuild in pages must pass on Stream-Next-Offset, or give Log-Life as life beside an LSN"
 }

@@ -57,6 +57,7 @@ func lifeIn(query url.Values) (life, error) {
 	if text == "" {
 		return life{}, badRequest("life is empty; want the Log-Life of an earlier response, or leave it out")
 	}
+	text, _ = cutNeededFrom(text)
 	l, ok := parseLife(text)
 	if !ok {
 		return life{}, errOtherLife

@@ -9,9 +9,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// levelFirstPass is the feature level from which a record stores its firstPass.
-const levelFirstPass = 9
-
 // firstPass keeps old tombstones from stopping a cursor that builds a table from a compacted log, however often its
 // reader is interrupted. It is zero for a cursor whose readers may hold any earlier value.
 type firstPass struct {
@@ -63,7 +60,7 @@ func (s *Service) cleanedTo(log fragment.LogID) (end fragment.LSN, compacted boo
 func (s *Service) put(r *record, p place) {
 	r.next = p.next
 	r.updated = now()
-	r.pass = firstPass{unread: p.unread != nil && s.shards.Require(levelFirstPass) == nil}
+	r.pass = firstPass{unread: p.unread != nil && s.shards.Require(readopts.LevelFirstPass) == nil}
 }
 
 // beginRead updates a record for a new reader, and returns that reader's api.Cursor.TombstonesFrom.
@@ -75,7 +72,7 @@ func (s *Service) beginRead(r *record) fragment.LSN {
 	if !r.pass.unread && r.next > 1 {
 		return min(r.pass.neededFrom, cleanedTo) // a recovery may have undone cleanings
 	}
-	if s.shards.Require(levelFirstPass) == nil {
+	if s.shards.Require(readopts.LevelFirstPass) == nil {
 		r.pass.neededFrom = cleanedTo
 	}
 	return readopts.HoldsNothing
