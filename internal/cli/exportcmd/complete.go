@@ -55,7 +55,7 @@ func (c *exportCommand) finish(ctx context.Context, x exporter) error {
 	case errors.Is(err, export.ErrGap):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "all that is left was exported; one run with --strict=false accepts the gap for good")
 	case errors.Is(err, export.ErrMissedDeletions):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "for a table, start anew with another --to; --strict=false accepts the old values")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "for a table, start anew with another --to; one run with --strict=false accepts the old values for good")
 	case err != nil || c.held == nil:
 		return err
 	}

@@ -104,7 +104,7 @@ func (c *exportCommand) define(cmd *cobra.Command, run func(cmd *cobra.Command, 
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.BoolVar(&c.acceptRecovery, "accept-recovery", false, "go on after a recovery that has kept all exported entries, if the last one can no longer be compared")
-	f.BoolVar(&c.strict, "strict", true, "exit with 4 if a trim has left a gap, tombstones have expired, or a transaction stays open for 20 s; --strict=false warns, and accepts a gap for good")
+	f.BoolVar(&c.strict, "strict", true, "exit with 4 if a trim has left a gap, tombstones have expired, or a transaction stays open for 20 s; --strict=false warns, and accepts the first two for good")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
 	connect.AddKeyFlags(cmd)

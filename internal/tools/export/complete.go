@@ -63,11 +63,11 @@ func (h *holes) unread(r Range) Range {
 // Finish ends a run whose last pass has succeeded. It returns ErrGap or ErrMissedDeletions if the files lack entries that
 // no later run can add, unless Config.AllowIncomplete is set. Lost entries are only in the Report.
 func (x *Exporter) Finish(ctx context.Context) error {
-	if err := x.recordHoles(ctx); err != nil || x.cfg.AllowIncomplete {
+	if err := x.recordHoles(ctx); err != nil {
 		return err
 	}
-	if x.dest.expired.missed > 0 {
-		return ErrMissedDeletions
+	if err := x.checkMissed(ctx); err != nil || x.cfg.AllowIncomplete {
+		return err
 	}
 	if gaps := x.gaps(); len(gaps) > 0 {
 		return fmt.Errorf("%w: %s were trimmed, and no run has recorded that it read them", ErrGap, x.dest.layout().nameRange(gaps[0]))

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
 )
 
 // finish makes a whole run.
@@ -60,4 +62,32 @@ func TestPassedEntriesAreNoGap(t *testing.T) {
 	r, err := w.finish(where(t, yes))
 	require.ErrorIs(t, err, ErrGap)
 	require.Equal(t, []Range{{7, 8}}, r.Trimmed)
+}
+
+func TestMissedDeletionsFailUntilTheyAreAccepted(t *testing.T) {
+	w := newWorld(t, logOf("a", "b"))
+	w.completes(Config{})
+	for _, tombstone := range []wpd.LSN{3, 5} {
+		w.log.add(noon, "tombstone")
+		w.log.add(noon, "left")
+		w.log.cleaned.add(Range{tombstone, tombstone + 1})
+		w.log.dropped = tombstone
+		for range 2 {
+			_, err := w.finish(Config{})
+			require.ErrorIs(t, err, ErrMissedDeletions)
+		}
+		w.completes(Config{AllowIncomplete: true})
+		require.True(t, w.completes(Config{}).MissedDeletions)
+	}
+}
+
+func TestFirstExportNeedsNoTombstoneOfTheCleanedPart(t *testing.T) {
+	w := newWorld(t, logOf("a", "b", "tombstone", "replaced", "c"))
+	w.log.cleaned = ranges{{4, 5}}
+	w.log.onRead = func(wpd.LSN) {
+		w.log.cleaned.add(Range{3, 4})
+		w.log.dropped = 3
+	}
+	require.False(t, w.completes(Config{}).MissedDeletions)
+	require.Equal(t, ranges{{1, 3}, {5, 6}}, w.exported())
 }

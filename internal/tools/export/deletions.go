@@ -13,11 +13,12 @@ import (
 // The destination remembers that, so that every later run says it too:
 //
 //	_wpd/expired/missed-LSN     tombstones up to this LSN may be missing
-//	_wpd/expired/before-LSN     those up to this LSN had expired before the first file, with their values
+//	_wpd/expired/accepted-LSN   the user has accepted that, up to this LSN
+//	_wpd/expired/before-LSN     those up to this LSN were cleaned before the first file, so it has none of their values
 const expiredPrefix = "_wpd/expired/"
 
 // expired has the highest LSN of each kind of record.
-type expired struct{ before, missed wpd.LSN }
+type expired struct{ before, missed, accepted wpd.LSN }
 
 func (x *Exporter) listExpired(ctx context.Context) error {
 	if x.dest.claims == 0 {
@@ -37,6 +38,8 @@ func (x *Exporter) listExpired(ctx context.Context) error {
 			e.before = max(e.before, wpd.LSN(n))
 		case kind == "missed":
 			e.missed = max(e.missed, wpd.LSN(n))
+		case kind == acceptedKind:
+			e.accepted = max(e.accepted, wpd.LSN(n))
 		}
 	}
 	x.warnOfDeletions()
@@ -50,7 +53,7 @@ func (x *Exporter) checkingDeletions(ctx context.Context, r Range, write func() 
 		if dropped < r.From || dropped <= max(e.before, *highest) {
 			return nil
 		}
-		if err := x.dest.mark(ctx, fmt.Sprintf("%s%s-%020d", expiredPrefix, kind, dropped)); err != nil {
+		if err := x.markExpired(ctx, kind, dropped); err != nil {
 			return err
 		}
 		*highest = dropped
@@ -58,15 +61,19 @@ func (x *Exporter) checkingDeletions(ctx context.Context, r Range, write func() 
 		return nil
 	}
 	before, err := x.cfg.Source.Cleaned(ctx)
-	if err == nil && before.DroppedTombstone >= r.From {
+	gone := before.DroppedTombstone
+	if len(x.dest.files) == 0 && before.To > 0 {
+		gone = max(gone, before.To-1) // a cleaned part has no value before a tombstone
+	}
+	if err == nil && gone >= r.From {
 		err = x.dest.checkCurrent(ctx) // another run may have read them in time
 	}
 	switch {
 	case err != nil:
 	case len(x.dest.files) == 0:
-		err = note("before", &e.before, before.DroppedTombstone)
+		err = note("before", &e.before, gone)
 	case x.dest.files[0].From < r.From:
-		err = note("missed", &e.missed, before.DroppedTombstone)
+		err = note("missed", &e.missed, gone)
 	}
 	if err != nil {
 		return err
@@ -84,6 +91,21 @@ func (x *Exporter) checkingDeletions(ctx context.Context, r Range, write func() 
 		return nil
 	}
 	return note("missed", &e.missed, after.DroppedTombstone)
+}
+
+func (x *Exporter) markExpired(ctx context.Context, kind string, upTo wpd.LSN) error {
+	return x.dest.mark(ctx, fmt.Sprintf("%s%s-%020d", expiredPrefix, kind, upTo))
+}
+
+// checkMissed returns ErrMissedDeletions, unless this run or an earlier one accepts them.
+func (x *Exporter) checkMissed(ctx context.Context) error {
+	switch e := x.dest.expired; {
+	case e.missed <= e.accepted:
+		return nil
+	case x.cfg.AllowIncomplete:
+		return x.markExpired(ctx, acceptedKind, e.missed)
+	}
+	return ErrMissedDeletions
 }
 
 func (x *Exporter) warnOfDeletions() {

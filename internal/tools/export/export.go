@@ -36,7 +36,7 @@ type Config struct {
 
 	SkipLost        bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
 	AcceptRecovery  bool // the user knows that a recovery has kept all exported entries; see ErrUnverified
-	AllowIncomplete bool // Finish accepts a gap for good, and missed deletions for this run
+	AllowIncomplete bool // Finish accepts the gaps and missed deletions so far, also for later runs
 
 	Progress func(Progress) // may be nil
 	Warn     func(error)    // is told at once of trimmed and lost entries, of outages, and after a pass of Values; may be nil
