@@ -25,7 +25,8 @@ func TestExpiredTombstonesAreReported(t *testing.T) {
 			w.OK("gc", "run", "--wait")
 		}
 		for range 2 { // the cursor stays
-			require.Contains(t, w.Fails(exit.Conflict, "read", "p", "--cursor", "late"), "wpd cursor set p late earliest")
+			said := w.Fails(exit.Conflict, "read", "p", "--cursor", "late")
+			require.Regexp(t, "wpd cursor set p late earliest .* wpd cluster upgrade .* --strict=false", said)
 		}
 		require.Contains(t, w.Fails(exit.Conflict, "topic", "tail", "p", "--from", "1"), "may have missed deletions")
 		require.Contains(t, w.Said("topic", "read", "p", "--from", "1", "--strict=false"), "may have missed deletions")
@@ -43,6 +44,7 @@ func TestExpiredTombstonesAreReported(t *testing.T) {
 			require.Equal(t, exit.Conflict, code, said)
 		}
 		require.Contains(t, w.Said("export", "p", "--to", lake, "--strict=false"), "may have missed deletions")
+		require.Contains(t, w.Said("export", "p", "--to", lake), "may have missed deletions", "it is accepted, and still true")
 		require.NotContains(t, w.Said("export", "p", "--to", t.TempDir()), "missed")
 		require.Contains(t, w.Said("log", "hold", "p", "h"), "already cleaned before LSN 4")
 		require.Contains(t, w.Said("cursor", "set", "p", "late", "2", "--hold"), "already cleaned before LSN 4")

@@ -300,7 +300,8 @@ func (c *cursorRead) advise(err error) error {
 	case errs.Has[*wpd.TrimmedError](err):
 		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.options.Name, c.cursor.Name))
 	case errs.Has[*wpd.MissedDeletionsError](err):
-		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew; --strict=false goes on", c.options.Name, c.cursor.Name))
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew, but below feature level 9 run wpd cluster upgrade first; "+
+			"--strict=false goes on", c.options.Name, c.cursor.Name))
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
 	case errs.Has[*wpd.FencedError](err):
