@@ -54,7 +54,7 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 		started = true
 		return nil
 	}
-	cmd, err := root.ExecuteContextC(storecall.WithLogger(ctx, output.Warnings(root.ErrOrStderr())))
+	cmd, err := root.ExecuteContextC(storecall.WithLogger(exit.WithSettings(ctx), output.Warnings(root.ErrOrStderr())))
 	if err == nil {
 		return exit.Done
 	}

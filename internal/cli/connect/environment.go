@@ -19,19 +19,15 @@ const JournalBucketsEnv = "WPD_JOURNAL_BUCKETS"
 // commandsRead are the settings whose variables mean something to commands other than wpd serve.
 var commandsRead = []string{zoneEnv, "WPD_KEY_STORE", "WPD_MASTER_KEY_FILE", "WPD_MASTER_KEY_URL", "WPD_TLS_CA", "WPD_TLS_CERT", "WPD_TLS_KEY"}
 
-// readSettings takes in what the environment asks of an embedded node. t.keys must have the flags' keys.
+// readSettings takes in what the environment asks of an embedded node.
 func (t *Target) readSettings(cmd *cobra.Command) error {
-	c, err := config.LoadEmbedded(os.Environ())
+	c, found, err := config.LoadEmbedded(os.Environ())
 	if err != nil {
 		return err
 	}
+	exit.NoteSettings(cmd, found...)
 	if c.ReadOnly {
 		return exit.Usagef(cmd, "the setting read_only is on, but an embedded node writes to its bucket: give the --addr of a read-only instance, or set WPD_READ_ONLY=false")
-	}
-	inFileOnly := t.keys.KeyStore == "" && c.Encryption.KeyStore != "" && !cmd.Flags().Changed("key-store")
-	if inFileOnly {
-		t.keys = c.Encryption
-		t.keys.NewLogs = false
 	}
 	t.requireExisting = c.RequireExisting
 	t.settings = c

@@ -27,7 +27,6 @@ const doctorProcessesMax = 64
 // doctorConfig is what the flags of wpd doctor say.
 type doctorConfig struct {
 	bucket    string
-	keyStore  string
 	rounds    int
 	processes int
 	quick     bool
@@ -94,7 +93,7 @@ whether stored data survives a power loss.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.bucket, "bucket", "", "the bucket: a directory, or file:///path, s3://, gs://, azblob://")
-	f.StringVar(&c.keyStore, "key-store", "", "directory or URL of the key store of encrypted logs (default $WPD_KEY_STORE)")
+	f.String("key-store", "", "directory or URL of the key store of encrypted logs (default $WPD_KEY_STORE)")
 	f.Var(config.JournalBucketsFlag(&c.journalBuckets), "journal-buckets", "directories or URLs of the journal buckets, with commas between them (default $WPD_JOURNAL_BUCKETS)")
 	f.IntVar(&c.rounds, "rounds", 250, "number of keys to race for (with --quick: 40)")
 	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")

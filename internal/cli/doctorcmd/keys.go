@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -28,15 +27,9 @@ type keyStoreFinding struct {
 
 // examineKeyStore returns nil without a key store. It needs no master key.
 func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, err error) {
-	if !cmd.Flags().Changed("key-store") {
-		c.keyStore = os.Getenv("WPD_KEY_STORE")
-	}
-	if c.keyStore == "" {
-		return nil, nil
-	}
-	url, err := cmdline.DirURL(c.keyStore)
-	if err != nil {
-		return nil, exit.UsageError(cmd, fmt.Errorf("key store: %w", err))
+	url, err := connect.KeyStoreOf(cmd)
+	if err != nil || url == "" {
+		return nil, err
 	}
 	if keystore.Overlap(url, c.bucket) {
 		return nil, exit.Usagef(cmd, "the key store and the bucket overlap, so a node refuses them; the key store needs a place of its own")

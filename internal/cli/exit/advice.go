@@ -17,6 +17,8 @@ const (
 	tryTimeout = "try again, with a longer --timeout or with none"
 	tryLocked  = "stop that process"
 	tryUnsafe  = "wpd doctor --bucket URL shows details; use another store"
+
+	tryKeyStatus = "wpd key status checks the key store and the master key"
 )
 
 // fitAdvice adapts advice to the command that failed.
@@ -90,7 +92,7 @@ func AdviseCycle(err error) error {
 	case strings.Contains(text, wpd.ErrErased.Error()):
 		return Advise(err, "wpd key status names the log whose key is erased; delete that log")
 	case strings.Contains(text, wpd.ErrKey.Error()):
-		return Advise(err, "wpd key status checks the key store and the master key")
+		return Advise(err, tryKeyStatus)
 	}
 	return err
 }

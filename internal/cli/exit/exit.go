@@ -172,7 +172,7 @@ var kinds = []kind{
 	{errs.Has[*bucketjournal.MissingError], Unavailable, tryMissingJournals},
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
-	{anyOf(wpd.ErrKey), Unavailable, "wpd key status checks the key store and the master key"},
+	{anyOf(wpd.ErrKey), Unavailable, tryKeyStatus},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
@@ -401,6 +401,7 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	}
 	code, try := Classify(err)
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
+	why, try = explainSettings(cmd, err, why, try)
 	try = fitAdvice(cmd, try)
 	kind := headline(code, err)
 	if fixed, err := strconv.Atoi(cmd.Annotations[FailureCode]); err == nil {

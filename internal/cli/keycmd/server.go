@@ -119,7 +119,7 @@ func adoptKeyStore(cmd *cobra.Command) error {
 	}
 	defer done() //nolint:errcheck // nothing is under way
 	// Key flags are not needed. If there are some, they must name the store that changes hands.
-	e, err := connect.KeysOf(cmd)
+	e, err := connect.UsableKeys(ctx, cmd)
 	if err == nil && e.KeyStore != "" {
 		err = withKeyStore(ctx, e, func(ctx context.Context, store *keystore.Store) error {
 			_, err := serverKeyStore(ctx, a, store)

@@ -233,7 +233,7 @@ func pgFetchCommand(cmd *cobra.Command, program string, cfg postgres.RestoreConf
 	}
 	var target []string
 	if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
-		keys, err := connect.KeysOf(cmd)
+		keys, err := connect.UsableKeys(cmd.Context(), cmd)
 		if err != nil {
 			return "", err
 		}
