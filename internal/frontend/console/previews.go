@@ -11,7 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -26,7 +28,7 @@ var previewers = map[string]previewer{
 	logAPI + "LogService/DeleteLog":           previewWith(previewRelease[*logv1.DeleteLogRequest]),
 	logAPI + "RetentionService/TrimLogByTime": previewWith(previewRelease[*logv1.TrimLogByTimeRequest]),
 	logAPI + "TopicService/ConfigureTopic":    previewWith(previewRelease[*logv1.ConfigureTopicRequest]),
-	logAPI + "TopicService/DeleteTopic":       previewWith(previewRelease[*logv1.DeleteTopicRequest]),
+	logAPI + "TopicService/DeleteTopic":       previewWith(previewTopicDeletion),
 
 	logAPI + "LogService/DeleteProducer":           previewWith(previewProducer),
 	logAPI + "RetentionService/SetHold":            previewWith(ofMetadata(previewSetHold)),
@@ -49,10 +51,12 @@ func ofMetadata[Q proto.Message](f previewFunc[Q]) previewFunc[Q] {
 	}
 }
 
-// release is the view of a change that may remove entries. It has one of its fields.
+// release is the view of a change that may remove entries. It has either Preview or Failure.
 type release struct {
 	Preview *message `json:"preview,omitempty"`
 	Failure string   `json:"failure,omitempty"` // why there is no preview; the change itself may still work
+	// Partitions is the number that the deletion of a topic removes.
+	Partitions int `json:"partitions,omitempty"`
 }
 
 // previewRelease previews a request that PreviewChange takes.
@@ -72,6 +76,22 @@ func previewRelease[Q proto.Message](ctx context.Context, n Node, who caller, re
 		return preview{}, err
 	}
 	return preview{release{Preview: &message{answer}}, effectOf(answer)}, nil
+}
+
+// previewTopicDeletion adds the partitions. They need not have entries, but clients may already depend on them.
+func previewTopicDeletion(ctx context.Context, n Node, who caller, q *logv1.DeleteTopicRequest) (preview, error) {
+	p, err := previewRelease(ctx, n, who, q)
+	if err != nil || p.Effect.refusal != nil {
+		return p, err
+	}
+	if err := who.Allow(auth.Delete, q.GetName()); err != nil { // a preview that has failed may not have checked this
+		return preview{}, err
+	}
+	view := p.View.(release)
+	n.View(func(s *fsm.State) { view.Partitions = len(partitionsOf(s, q.GetName())) })
+	p.View = view
+	p.Effect.addFact("the number of partitions is %d", view.Partitions)
+	return p, nil
 }
 
 func effectOf(p *logv1.PreviewChangeResponse) effect {

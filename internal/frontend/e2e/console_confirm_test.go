@@ -89,6 +89,11 @@ func TestConsoleRefusesChangeThatWasNotShown(t *testing.T) {
 			meanwhile: func(w confirmWorld) { require.NoError(w.t, w.Client().SetTrashWindow(w.t.Context(), time.Hour)) },
 			says:      "undone only for 1h",
 		},
+		"a deletion of a topic that has grown": {
+			method: topicService + "DeleteTopic", request: `{"name":"a"}`,
+			meanwhile: func(w confirmWorld) { w.change(200, "", topicService+"GrowTopic", `{"name":"a","partitions":3}`) },
+			says:      "number of partitions is 3",
+		},
 		"a reset of a cursor that has moved": {
 			method: setCursor, request: `{"logId":1,"name":"c","to":{}}`,
 			before:    func(w confirmWorld) { w.setCursor("c", wpd.Earliest) },

@@ -34,6 +34,31 @@ test("emptying the trash leaves an item that was not counted", async ({ ui, clus
   await expect(ui.rows("Trash")).toHaveText([/late\/uncounted/]);
 });
 
+test("a topic that has grown is not deleted unasked", async ({ ui, cluster }) => {
+  await cluster.wpd(["topic", "create", "late/grown"]);
+  await ui.open("topic?name=late/grown");
+  await ui.button("Delete").click();
+  await expect(ui.dialog()).toContainText("in 1 partition.");
+  await ui.fill({ "Type the topic's name to confirm": "late/grown" });
+  await cluster.wpd(["topic", "set", "late/grown", "--partitions", "3"]);
+  await ui.dialog().getByRole("button", { name: "Delete" }).click();
+  await expect(ui.dialog()).toContainText("Nothing was changed");
+  await expect(ui.dialog()).toContainText("in 3 partitions.");
+  await ui.submit("Delete");
+});
+
+test("a reset to the tail skips only the entries that were shown", async ({ ui, cluster }) => {
+  await cluster.create("late/tail", orders(1, 10));
+  await cluster.wpd(["cursor", "set", "late/tail", "slow", "3"]);
+  await ui.open("consumers?q=late/tail");
+  await ui.button("Reset slow of late/tail").click();
+  await expect(ui.dialog()).toContainText("8 entries before the tail at LSN 11");
+  await cluster.append("late/tail", orders(11, 40));
+  await ui.fill({ To: "tail" });
+  await ui.submit("Reset");
+  await expect(ui.row("Consumers", "slow")).toContainText("30 entries");
+});
+
 test("a form keeps its input while its table is sorted anew", async ({ ui, page, cluster }) => {
   await cluster.create("sorted", orders(1, 1000));
   await cluster.append("sorted", orders(1001, 1500));

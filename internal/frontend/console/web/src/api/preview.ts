@@ -19,11 +19,13 @@ export interface Previewed<View> {
   effect: object;
 }
 
-/** The view of a change that may remove entries. It has one of its fields. */
+/** The view of a change that may remove entries. It has either a preview or a failure. */
 export interface Release {
   preview?: Preview;
   /** Why there is no preview. The change itself may still work. */
   failure?: string;
+  /** The number that the deletion of a topic removes. */
+  partitions?: number;
 }
 
 export interface UnreadBy {

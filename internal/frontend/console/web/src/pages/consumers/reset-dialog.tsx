@@ -4,6 +4,7 @@ import { Dialog } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { Notice } from "../../components/states";
 import { usePreview } from "../../hooks/use-preview";
+import { plural } from "../../lib/format";
 import { parseStart, withZone } from "../../lib/position";
 import { useCli } from "../../session";
 
@@ -11,11 +12,15 @@ export function ResetDialog({ consumer, reload, onClose }: { consumer: Consumer;
   const { log, logId, cursor } = consumer;
   const cli = useCli();
   const [input, setInput] = useState("");
-  const to = input.trim();
   const preview = usePreview(cursorReset(logId, cursor.name));
+  const shown = preview.view;
+  const tail = shown && String(BigInt(shown.nextLsn) + BigInt(shown.lag));
+  const typed = input.trim();
+  // The tail is the one that is shown, so that the reset skips no entry that has arrived since.
+  const to = tail && ["tail", "latest"].includes(typed) ? tail : typed;
 
   async function submit() {
-    await preview.confirm({ to: to === "tail" || to === "latest" ? { from: "READ_FROM_TAIL" } : parseStart(to, "To") });
+    await preview.confirm({ to: parseStart(to, "To") });
     reload();
   }
   return (
@@ -36,8 +41,10 @@ export function ResetDialog({ consumer, reload, onClose }: { consumer: Consumer;
         hint="earliest, tail, an LSN, or a time such as 2026-01-31 15:04 or -5m"
       />
       <Notice tone="warn">
-        {preview.view && `The cursor is at LSN ${preview.view.nextLsn}.`} An earlier position delivers entries again, and a later
-        one skips them. A consumer that is running stops with an error, and must be started again.
+        {shown &&
+          `The cursor is at LSN ${shown.nextLsn}, ${plural(shown.lag, "entry", "entries")} before the tail at LSN ${tail}.`}{" "}
+        An earlier position delivers entries again, and a later one skips them. A consumer that is running stops with an error,
+        and must be started again.
       </Notice>
     </Dialog>
   );

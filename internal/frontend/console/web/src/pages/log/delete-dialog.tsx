@@ -22,18 +22,17 @@ interface Props {
   target: Pick<Log, "name" | "config">;
   /** What is deleted with it, as far as the page knows. */
   content: string;
-  /** Follows the content. */
-  where?: string;
   change: (erase: boolean) => Change<Release>;
   onClose: () => void;
 }
 
-export function ConfirmDelete({ noun, target: { name, config }, content, where, change, onClose }: Props) {
+export function ConfirmDelete({ noun, target: { name, config }, content, change, onClose }: Props) {
   const cli = useCli();
   const [typed, setTyped] = useState("");
   const [erase, setErase] = useState(false);
   const subject = { noun, name };
   const state = usePreview(change(erase));
+  const partitions = state.view?.partitions;
 
   async function submit() {
     await state.confirm();
@@ -52,7 +51,7 @@ export function ConfirmDelete({ noun, target: { name, config }, content, where, 
     >
       <PreviewNotice subject={subject} state={state} deletes>
         This deletes <strong>{name}</strong> with {amount(subject, state, content)}
-        {where}.
+        {partitions && ` in ${plural(partitions, "partition")}`}.
       </PreviewNotice>
       {config?.encrypt && (
         <Field

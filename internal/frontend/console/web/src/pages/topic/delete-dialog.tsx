@@ -9,7 +9,6 @@ export function DeleteDialog({ topic, partitions, onClose }: TopicDialogProps) {
       noun="topic"
       target={topic}
       content={plural(recordCount(partitions), "record")}
-      where={` in ${plural(topic.partitions, "partition")}`}
       change={(erase) => topicDeletion(topic, erase)}
       onClose={onClose}
     />
