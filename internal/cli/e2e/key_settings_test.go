@@ -48,7 +48,7 @@ func TestCommandsFindKeysInTheFileOfSettings(t *testing.T) {
 	t.Setenv("WPD_MASTER_KEY_FILE", w.path("other.key"))
 	for _, at := range []*clitest.World{w.World, w.Offline()} {
 		said := at.Fails(exit.Conflict, "read", "secret")
-		require.Contains(t, said, "key_store is set in "+w.file+" (WPD_CONFIG), master_key_file is set by WPD_MASTER_KEY_FILE")
+		require.Contains(t, said, "master_key_file is set by WPD_MASTER_KEY_FILE; "+w.file+" (WPD_CONFIG) sets key_store")
 		at.OK("read", "secret", "--master-key-file", w.path("master.key"))
 	}
 	require.Contains(t, w.Offline().Fails(exit.Unavailable, "read", "secret", "--key-store="), "try: give the --key-store")
@@ -71,7 +71,7 @@ func TestErrorNamesTheSourceOfItsSetting(t *testing.T) {
 
 	scratch := clitest.EmbeddedWorld(t, t.TempDir())
 	said := scratch.Fails(exit.Conflict, "log", "create", "a")
-	require.Contains(t, said, "key_store is set in "+w.file+" (WPD_CONFIG)")
+	require.Contains(t, said, w.file+" (WPD_CONFIG) sets key_store, master_key_file, encrypt_new_logs")
 	require.Contains(t, said, "unset WPD_CONFIG\n")
 	t.Setenv("WPD_CONFIG", "")
 	scratch.OK("log", "create", "a")
@@ -79,6 +79,6 @@ func TestErrorNamesTheSourceOfItsSetting(t *testing.T) {
 	for key, code := range map[string]int{"encrypt_new_logs": exit.Unavailable, "read_only": exit.Usage, "require_existing": exit.NotFound} {
 		file := clitest.InputFile(t, key+": true\n")
 		t.Setenv("WPD_CONFIG", file)
-		require.Contains(t, clitest.EmbeddedWorld(t, t.TempDir()).Fails(code, "log", "create", "a"), key+" is set in "+file)
+		require.Contains(t, clitest.EmbeddedWorld(t, t.TempDir()).Fails(code, "log", "create", "a"), file+" (WPD_CONFIG) sets "+key)
 	}
 }

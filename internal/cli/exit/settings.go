@@ -78,16 +78,21 @@ func (n *notedSettings) about(text string) []Setting {
 
 // explainSettings adds the sources of the settings that an error is about to its reason, and adapts the advice.
 func explainSettings(cmd *cobra.Command, err error, why, try string) (_, _ string) {
-	var variables, sources []string
+	var variables, inFile []string
+	var file string
 	for _, s := range settingsOf(cmd).about(why + " " + try) {
-		source := s.Key + " is set by " + s.Variable
-		if s.File != "" {
-			source = fmt.Sprintf("%s is set in %s (%s)", s.Key, s.File, s.Variable)
-		}
-		sources = append(sources, source)
 		if !slices.Contains(variables, s.Variable) {
 			variables = append(variables, s.Variable)
 		}
+		if s.File == "" {
+			why += fmt.Sprintf("; %s is set by %s", s.Key, s.Variable)
+			continue
+		}
+		file = fmt.Sprintf("%s (%s)", s.File, s.Variable)
+		inFile = append(inFile, s.Key)
+	}
+	if len(inFile) > 0 {
+		why += fmt.Sprintf("; %s sets %s", file, strings.Join(inFile, ", "))
 	}
 	lacksKeys := errors.Is(err, wpd.ErrKey) && strings.Contains(why, keys.ErrNoStore.Error())
 	switch {
@@ -95,9 +100,6 @@ func explainSettings(cmd *cobra.Command, err error, why, try string) (_, _ strin
 		try = "if these settings are another deployment's, do not adopt its key store, but unset " + strings.Join(variables, " and ")
 	case lacksKeys && try == tryKeyStatus && cmd.Flags().Changed("bucket"):
 		try = "give the --key-store and the master key that the nodes use"
-	}
-	if len(sources) > 0 {
-		why += "; " + strings.Join(sources, ", ")
 	}
 	return why, try
 }
