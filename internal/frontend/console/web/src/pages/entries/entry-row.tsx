@@ -86,7 +86,11 @@ function Row({ entry, name, format, showKey, showHeaders, showBothTimes }: Props
               {all ? "Show less" : "Show all"}
             </button>
             {valueBytes === 0 && (
-              <button type="button" class="link" onClick={() => download(entry, [name, partition, from].filter(Boolean).join("-"))}>
+              <button
+                type="button"
+                class="link"
+                onClick={() => download(entry, [name, partition, from].filter(Boolean).join("-"))}
+              >
                 Download
               </button>
             )}
