@@ -79,12 +79,26 @@ func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest)
 	record := fsm.NewRecordBackup
 	if r.GetOfKeys() {
 		record = fsm.NewRecordKeyCopy
+	} else if err := makeRoomForTarget(ctx, n.member, last); err != nil {
+		return refusal("record the backup", err)
 	}
 	_, err := n.member.Propose(ctx, record(last, now))
 	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
 		return fmt.Errorf("%w: record the backup: %v", api.ErrInvalid, err)
 	}
 	return refusal("record the backup", err)
+}
+
+// makeRoomForTarget forgets the target that a new one displaces. The metadata themselves would forget the oldest.
+func makeRoomForTarget(ctx context.Context, m *cluster.Member, next fsm.LastBackup) error {
+	var all []fsm.LastBackup
+	m.View(func(s *fsm.State) { all = fsm.BackupTargets(s) })
+	target, displaces := emptytarget.Displaced(all, next)
+	if !displaces {
+		return nil
+	}
+	_, err := m.Propose(ctx, fsm.NewForgetBackupTarget(target))
+	return err
 }
 
 // knownSpelling returns the name under which the cluster has a target already, or else the given one.

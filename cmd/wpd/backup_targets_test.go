@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 func TestEachBackupTargetHasItsAge(t *testing.T) {
@@ -38,6 +39,27 @@ func TestEachBackupTargetHasItsAge(t *testing.T) {
 		w.Fails(exit.NotFound, "backup", "forget", dirB)
 		require.Contains(t, w.Said("backup", "forget", a.Target+"/"), "WpdBackupOld stays silent")
 		require.Contains(t, w.OK("status"), "none is recorded")
+	})
+}
+
+func TestDatedTargetsDisplaceOnlyEachOther(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		status, err := w.Node.Status(t.Context())
+		require.NoError(t, err)
+		record := func(target, mountPoint string) {
+			time.Sleep(time.Second)
+			b := &adminv1.LastBackup{TimeMicros: time.Now().UnixMicro(), Incarnation: status.GetIncarnation(), Target: target, MountPoint: mountPoint}
+			require.NoError(t, w.Node.RecordBackup(t.Context(), &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: b}))
+		}
+		weekly, daily := t.TempDir(), t.TempDir()
+		record(connect.FileURL(filepath.Join(weekly, "wpd")), weekly)
+		record("s3://elsewhere/wpd", "")
+		for day := range 20 {
+			record(connect.FileURL(filepath.Join(daily, fmt.Sprint(day))), daily)
+		}
+		require.Equal(t, 14, strings.Count(w.OK("backup", "forget", daily), "forgot"))
+		w.OK("backup", "forget", "s3://elsewhere/wpd")
+		require.Contains(t, w.Said("backup", "forget", weekly), "WpdBackupOld stays silent")
 	})
 }
 

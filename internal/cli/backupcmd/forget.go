@@ -26,8 +26,8 @@ alert ends. The copy stays as it is, and another backup to it adds the target ag
 The cluster also forgets the target's mount point and period.
 Once the last target is forgotten, no alert says that backups are missing.
 
-Give the target as wpd status shows it, or as wpd backup or wpd key backup got it. The exit
-code is 3 if the cluster does not know it.`,
+Give the target as wpd status shows it, or as wpd backup or wpd key backup got it. A mount
+point stands for all targets on its volume. The exit code is 3 if the cluster knows none.`,
 		Example: `  wpd backup forget s3://our-old-backup`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runForget(cmd, args[0]) },
@@ -38,7 +38,8 @@ code is 3 if the cluster does not know it.`,
 
 // forgottenJSON is what the command prints with -o json.
 type forgottenJSON struct {
-	Target string `json:"target"`
+	Target  string   `json:"target"` // the first of Targets
+	Targets []string `json:"targets"`
 }
 
 func runForget(cmd *cobra.Command, given string) (err error) {
@@ -51,41 +52,51 @@ func runForget(cmd *cobra.Command, given string) (err error) {
 	if err != nil {
 		return err
 	}
-	target, err := findTarget(status, given)
+	targets, err := findTargets(status, given)
 	if err != nil {
 		return err
 	}
-	request := &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: &adminv1.LastBackup{Target: target}, ForgetTarget: true}
-	if err := a.RecordBackup(ctx, request); err != nil {
-		return err
+	for _, target := range targets {
+		request := &adminv1.RecordBackupRequest{ClusterId: status.GetClusterId(), Backup: &adminv1.LastBackup{Target: target}, ForgetTarget: true}
+		if err := a.RecordBackup(ctx, request); err != nil {
+			return err
+		}
 	}
-	if all := status.GetBackupTargets(); len(all) == 1 && all[0].GetTarget() == target {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: that was the only target, so the cluster now knows of no backup, and the alert WpdBackupOld stays silent until the next one")
+	stays := func(b *adminv1.LastBackup) bool { return !slices.Contains(targets, b.GetTarget()) }
+	if all := status.GetBackupTargets(); len(all) > 0 && !slices.ContainsFunc(all, stays) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: no other target is left, so the cluster now knows of no backup, and the alert WpdBackupOld stays silent until the next one")
 	}
-	return output.Result(cmd, forgottenJSON{target}, func(w io.Writer, _ output.Ink) error {
-		_, err := fmt.Fprintf(w, "forgot the backups to %s; the copy is unchanged\n", target)
-		return err
+	return output.Result(cmd, forgottenJSON{Target: targets[0], Targets: targets}, func(w io.Writer, _ output.Ink) error {
+		for _, target := range targets {
+			if _, err := fmt.Fprintf(w, "forgot the backups to %s; the copy is unchanged\n", target); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
-// findTarget returns a target's name as the cluster has recorded it.
-func findTarget(status *adminv1.GetStatusResponse, given string) (string, error) {
-	var known []string
-	for _, b := range slices.Concat(status.GetBackupTargets(), status.GetKeyCopies()) {
-		known = append(known, b.GetTarget())
-	}
-	if slices.Contains(known, given) { // it may be no valid URL, for example if it was cut short
-		return given, nil
+// findTargets returns the target that a name stands for, or all on the volume at that mount point, as the cluster has
+// recorded them.
+func findTargets(status *adminv1.GetStatusResponse, given string) (found []string, _ error) {
+	all := slices.Concat(status.GetBackupTargets(), status.GetKeyCopies())
+	if slices.ContainsFunc(all, func(b *adminv1.LastBackup) bool { return b.GetTarget() == given }) { // it may be no valid URL, for example if it was cut short
+		return []string{given}, nil
 	}
 	url, err := cmdline.DirURL(given)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	target := blobstore.Redact(url)
-	i := slices.IndexFunc(known, func(k string) bool { return bucketurl.Equal(k, target) })
-	if i < 0 {
-		err := fmt.Errorf("the cluster has no record of a backup to %s", target)
-		return "", exit.Advise(exit.WithCode(exit.NotFound, err), "wpd status shows the targets")
+	for _, b := range all {
+		onVolume := b.GetMountPoint() != "" && bucketurl.Equal(connect.FileURL(b.GetMountPoint()), target)
+		if onVolume || bucketurl.Equal(b.GetTarget(), target) {
+			found = append(found, b.GetTarget())
+		}
 	}
-	return known[i], nil
+	if found == nil {
+		err := fmt.Errorf("the cluster has no record of a backup to %s", target)
+		return nil, exit.Advise(exit.WithCode(exit.NotFound, err), "wpd status shows the targets")
+	}
+	return found, nil
 }

@@ -37,7 +37,7 @@ func TestBackupRefusesAnUnmountedVolume(t *testing.T) {
 	require.NoError(t, backUp("copy"))
 
 	require.NoError(t, syscall.Unmount(point, 0))
-	for _, dir := range []string{"copy", "older", "new"} {
+	for _, dir := range []string{"copy", "older", "new", "day/wpd"} {
 		require.ErrorContains(t, backUp(dir), point+", which is not mounted", dir)
 	}
 	require.NoDirExists(t, filepath.Join(point, "copy"))

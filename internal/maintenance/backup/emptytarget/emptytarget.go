@@ -12,7 +12,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -115,8 +114,8 @@ func (r Run) CheckVolume() error {
 		return nil
 	}
 	for _, b := range r.Targets {
-		if contains(b.MountPoint, dir) && r.isNear(b) && isUnmounted(b.MountPoint, dir, present) {
-			return fmt.Errorf("%w: the backup to %s at %s went to a volume at %s, which is not mounted; mount it, or run wpd backup forget for that target if the volume is gone for good",
+		if contains(b.MountPoint, dir) && isUnmounted(b.MountPoint, dir, present) {
+			return fmt.Errorf("%w: the backup to %s at %s went to a volume at %s, which is not mounted; mount it, or run wpd backup forget with that mount point if the volume is gone for good or belongs to another machine",
 				api.ErrInvalid, b.Target, backup.RecordedTime(b).Format(backup.TimeLayout), b.MountPoint)
 		}
 	}
@@ -131,11 +130,4 @@ func (r Run) CheckVolume() error {
 		}
 	}
 	return nil
-}
-
-// isNear reports whether a backup went to the target or to a directory beside it, as when a script names a new one for
-// each run. Any other may have been made on another machine, whose mounts differ.
-func (r Run) isNear(b fsm.LastBackup) bool {
-	parent := func(url string) string { return path.Dir(resolveLinks(bucketurl.Dir(url))) }
-	return parent(b.Target) == parent(r.URL)
 }

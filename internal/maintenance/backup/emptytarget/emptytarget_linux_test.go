@@ -86,7 +86,9 @@ func TestRememberedMountPoint(t *testing.T) {
 		"after a recovery":        {"/disk/monday", "/", 2, true},
 		"mounted":                 {"/disk/monday", dir + "/disk", 1, false},
 		"another volume":          {"/other/monday", "/", 1, false},
-		"another machine's":       {"/disk/user/copy", "/", 1, false},
+		"a longer name":           {"/disk2/monday", "/", 1, false},
+		"further down":            {"/disk/tuesday/wpd", "/", 1, true},
+		"the mount point itself":  {"/disk", "/", 1, true},
 	} {
 		_, err := Run{
 			URL: "file://" + dir + c.target, Logger: slog.New(slog.DiscardHandler), Incarnation: c.incarnation, Targets: []fsm.LastBackup{last},
