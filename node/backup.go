@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
@@ -165,7 +166,7 @@ type BackupConfig struct {
 	// Keep is how long the copy keeps each run, at least a second. It needs feature level 6. The copy remembers the
 	// period, and 0 leaves it unchanged. A shorter period deletes the older runs, and so does [BackupKeepNone].
 	// With 0, a new copy takes the period that was chosen for the target's earlier copy. Without one it keeps a week,
-	// and drops its oldest runs if the target is full.
+	// and drops its oldest runs if that makes room in a full target.
 	// Package wal/offline lists and opens the runs.
 	Keep time.Duration
 	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. If
@@ -232,6 +233,9 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.URL = shownTarget(targetStore.URL())
 	run.SourceURL = sourceStore.URL()
+	if dir := bucketurl.Dir(targetStore.URL()); dir != "" {
+		run.Free = func() (uint64, error) { return localdisk.Free(filepath.FromSlash(dir)) }
+	}
 	run.CountIntact = copies.CountIntact
 	run.Keep = c.Keep
 	run.Approve = c.Approve

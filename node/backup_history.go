@@ -31,6 +31,8 @@ const BackupKeepNone = backup.KeepNone
 //		// paused or the clock has jumped.
 //		Held      uint64
 //		HeldUntil time.Time
+//		// KeepIsDefault says that nobody has chosen the period, so the run deletes more if that makes room in a full target.
+//		KeepIsDefault bool
 //	}
 type BackupPlan = backup.Plan
 

@@ -39,7 +39,7 @@ objects are copied. An interrupted run leaves the previous backup whole, and the
 resumes it. An empty target that the cluster was backed up to gets a new copy, with a warning.
 A directory whose volume is not mounted is refused.
 
-A new copy keeps each run for a week, and drops its oldest runs if the target is full.
+A new copy keeps each run for a week, and drops its oldest runs if that makes room in a full target.
 The runs share what is unchanged. --keep chooses a period, which a full target does not
 shorten. The copy remembers it, and the next new copy at that target takes it too. wpd backup
 list shows the runs, and --at chooses one in the commands that open a copy. A shorter period,
@@ -137,8 +137,8 @@ func fullAdvice(full *backup.FullError) string {
 	if full.Damaged != "" {
 		return "give the target more space, or end that loss: wpd verify names the next command. Delete nothing in the copy"
 	}
-	if full.OlderRuns == 0 {
-		return "give the target more space: it has no older runs that could go. Delete nothing in the copy by hand"
+	if full.OlderRuns == 0 || full.Futile() || full.DeletedRuns > 0 {
+		return "give the target more space, and run the backup again. Delete nothing in the copy by hand"
 	}
 	return "give the target more space, or run the backup with a shorter --keep or --keep off, which deletes old runs first. Delete nothing in the copy by hand"
 }

@@ -79,6 +79,9 @@ func planText(p node.BackupPlan) string {
 		text = "the copy keeps " + ruleText(p.KeptBefore) + ", and will keep " + ruleText(p.Keep)
 	}
 	text += fmt.Sprintf("; this run deletes %s of its %s", output.Count(p.Expired), output.Plural(int(p.Runs), "run"))
+	if p.KeepIsDefault && p.Runs > p.Expired+1 {
+		text += " (more if that makes room in a full target)"
+	}
 	if p.Held > 0 {
 		text += fmt.Sprintf(", and the first run after %s deletes %s more", p.HeldUntil.Format(time.RFC3339), output.Count(p.Held))
 	}
@@ -104,6 +107,7 @@ type planJSON struct {
 	DryRun            bool      `json:"dry_run"`
 	KeepSecondsBefore float64   `json:"keep_seconds_before"`
 	KeepSeconds       float64   `json:"keep_seconds"`
+	KeepIsDefault     bool      `json:"keep_is_default,omitempty"`
 	RunsBefore        uint64    `json:"runs_before"`
 	ExpiredRuns       uint64    `json:"expired_runs"`
 	HeldRuns          uint64    `json:"held_runs"`
@@ -138,12 +142,13 @@ func runDry(cmd *cobra.Command, c node.BackupConfig) error {
 		}
 		if p.KeptBefore == 0 && keep > 0 {
 			p.Keep = keep
+			p.KeepIsDefault = false
 		}
 	} else if p.Runs == 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the target holds no backup; if it should, is its volume mounted? With --addr, the dry run asks the cluster")
 	}
 	object := planJSON{
-		DryRun: true, KeepSecondsBefore: p.KeptBefore.Seconds(), KeepSeconds: p.Keep.Seconds(),
+		DryRun: true, KeepSecondsBefore: p.KeptBefore.Seconds(), KeepSeconds: p.Keep.Seconds(), KeepIsDefault: p.KeepIsDefault,
 		RunsBefore: p.Runs, ExpiredRuns: p.Expired, HeldRuns: p.Held, HeldUntil: p.HeldUntil,
 	}
 	return output.Result(cmd, object, func(w io.Writer, _ output.Ink) error {

@@ -77,6 +77,8 @@ type Config struct {
 	SourceURL string
 	// Recheck reads all that the target's runs need, and replaces what is damaged or missing.
 	Recheck bool
+	// Free returns the free bytes of the target's file system. It is nil for a target without one.
+	Free func() (uint64, error)
 	// CountIntact returns how many of some entries are intact in any object of a bucket. It may be nil.
 	CountIntact func(ctx context.Context, store segment.Store, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
@@ -128,38 +130,6 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		report, err = c.runWithRoom(ctx)
 	}
 	return report, c.describeFull(ctx, err)
-}
-
-// runWithRoom makes a run. While the target is full, it deletes what may go, and makes another. That is first what has
-// expired. Under the default period, the oldest runs follow. Their number doubles, because each attempt waits for space.
-func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
-	report, err := c.runOnce(ctx)
-	total := freed{more: true}
-	for drop := 0; report == nil; drop = max(2*drop, 1) {
-		full, ok := errors.AsType[*FullError](err)
-		if !ok {
-			return nil, err
-		}
-		if !total.more {
-			return nil, &FullError{Err: full.Err, Damaged: total.damaged}
-		}
-		f, failure := c.makeRoom(ctx, drop)
-		if failure != nil {
-			return nil, errors.Join(full, fmt.Errorf("delete old runs: %w", failure))
-		}
-		total.add(f.Result)
-		total.runs += f.runs
-		total.damaged = f.damaged
-		total.more = f.more
-		if f.Objects+f.runs > 0 {
-			c.Logger.Warn("the target is full, so the run has deleted before its commit", "runs", f.runs, "objects", f.Objects, "bytes", f.Bytes)
-			report, err = c.runOnce(ctx)
-		}
-	}
-	report.ExpiredRuns += total.runs
-	report.DeletedObjects += total.Objects
-	report.DeletedBytes += total.Bytes
-	return report, err
 }
 
 // runOnce writes nothing before it has admitted the target. It returns a lostReplacement if it has committed, and the
@@ -214,6 +184,9 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	}
 	c.record = begun.n
 	c.fenced = true
+	if err := c.cleanUpAfter(ctx, last, begun, state, report); err != nil {
+		return nil, err
+	}
 	// A copy lacks collected objects even if nothing was ever deleted from it.
 	if err := c.writeGuard(ctx, state.Cluster().ID); err != nil {
 		return nil, err
@@ -490,7 +463,8 @@ func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) (err error) {
 		}
 	}
 	deleted, err := collector.SweepChanges(ctx, older, point, func(context.Context) error { return nil })
-	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
+	p.report.DeletedObjects += deleted.Objects
+	p.report.DeletedBytes += deleted.Bytes
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,9 @@ import (
 // fullPoll is how often a create that waits asks the bucket for the reason.
 const fullPoll = time.Second
 
+// recordsBytes is more than a run needs for its probe and its records, which an Outlook leaves out.
+const recordsBytes = 64 << 10
+
 // FullError means that the target has no space for a run. The copy still has its last one, if it had any.
 type FullError struct {
 	Err error // the store's; it matches syscall.ENOSPC or syscall.EDQUOT
@@ -29,12 +32,21 @@ type FullError struct {
 	NoRun bool
 	// OlderRuns is how many runs the copy keeps besides its last one.
 	OlderRuns uint64
+	// DeletedRuns is how many runs this one has deleted to make room.
+	DeletedRuns uint64
+	Outlook
 }
 
 func (e *FullError) Error() string {
 	text := fmt.Sprintf("the backup's disk is full, or its bucket has reached its quota: %v; ", e.Err)
 	if e.NoRun {
 		return text + "the target holds no complete run yet"
+	}
+	if e.DeletedRuns > 0 {
+		text += fmt.Sprintf("this run has deleted %d of the older runs, which did not make room; ", e.DeletedRuns)
+	}
+	if e.Futile() {
+		text += fmt.Sprintf("the run lacks about %d KiB, and all older runs together would free only %d KiB, so they stay; ", (e.Lacks+1023)/1024, e.Freeable/1024)
 	}
 	text += "the copy keeps its last run"
 	if e.Damaged != "" {
@@ -116,6 +128,73 @@ type freed struct {
 func (f *freed) add(r collect.Result) {
 	f.Objects += r.Objects
 	f.Bytes += r.Bytes
+}
+
+// runWithRoom makes a run. While the target is full, it deletes what may go, and makes another. That is first what has
+// expired. Under the default period, the oldest runs follow if that can make room. Their number doubles, because each
+// attempt waits for space.
+func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
+	report, err := c.runOnce(ctx)
+	total := freed{more: true}
+	var outlook Outlook
+	var dropped uint64 // the bytes that were deleted since the outlook
+	for drop := 0; report == nil; drop = max(2*drop, 1) {
+		full, ok := errors.AsType[*FullError](err)
+		if !ok {
+			return nil, err
+		}
+		full = &FullError{Err: full.Err, Damaged: total.damaged, DeletedRuns: total.runs}
+		if drop == 1 {
+			var failure error
+			if outlook, failure = c.outlook(ctx); failure != nil {
+				return nil, errors.Join(full, fmt.Errorf("measure old runs: %w", failure))
+			}
+			full.Outlook = outlook
+			dropped = 0
+		}
+		spaceGoesElsewhere := drop > 1 && dropped > 2*outlook.Lacks+recordsBytes
+		if !total.more || outlook.Futile() || spaceGoesElsewhere {
+			return nil, full
+		}
+		f, failure := c.makeRoom(ctx, drop)
+		total.runs += f.runs
+		if failure != nil {
+			full.DeletedRuns = total.runs
+			return nil, errors.Join(full, fmt.Errorf("delete old runs: %w", failure))
+		}
+		total.add(f.Result)
+		total.damaged = f.damaged
+		total.more = f.more
+		dropped += f.Bytes
+		if f.Objects+f.runs > 0 {
+			c.Logger.Warn("the target is full, so the run has deleted before its commit", "runs", f.runs, "objects", f.Objects, "bytes", f.Bytes)
+			report, err = c.runOnce(ctx)
+		}
+	}
+	report.ExpiredRuns += total.runs
+	report.DeletedObjects += total.Objects
+	report.DeletedBytes += total.Bytes
+	return report, err
+}
+
+// cleanUpAfter deletes the leftovers of a run that has not committed, if last is its record. After the commit of the
+// run that has begun, they would stay for as long as the history keeps that one.
+func (c *Config) cleanUpAfter(ctx context.Context, last, begun *record, now *fsm.State, report *Report) error {
+	if last.State != stateCopying || last.lost != nil || last.rebuilt {
+		return nil
+	}
+	var f freed
+	dead, err := c.findLeftovers(ctx, last, now, &f)
+	if err == nil && len(dead) > 0 {
+		_, err = c.deleteLeftovers(ctx, begun, now, dead, &f)
+	}
+	report.DeletedObjects += f.Objects
+	report.DeletedBytes += f.Bytes
+	if err == nil || errors.Is(err, errOvertaken) || ctx.Err() != nil {
+		return err
+	}
+	c.Logger.Warn("a later run deletes what a failed one has left in the copy", "err", err)
+	return nil
 }
 
 // makeRoom deletes what a run would delete after its commit, except for the last run. Under the default period, it
@@ -269,12 +348,9 @@ func (l leftovers) List(ctx context.Context, prefix, after string) iter.Seq2[str
 
 // deleteOldRuns deletes the runs that have expired, and all that only earlier runs needed. See makeRoom for drop.
 func (c *Config) deleteOldRuns(ctx context.Context, last *record, now *fsm.State, drop int, f *freed) error {
-	var runs []runKey
-	for k, err := range last.keptRuns(ctx, c.Target) {
-		if err != nil {
-			return err
-		}
-		runs = append(runs, k)
+	runs, err := last.allRuns(ctx, c.Target)
+	if err != nil {
+		return err
 	}
 	plan, err := c.prune(ctx, c.lengthened(last), &runFacts{Number: last.n + 1, Time: c.timeAfter(last.Backup)}, false)
 	if err != nil {

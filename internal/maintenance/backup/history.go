@@ -86,6 +86,8 @@ type Plan struct {
 	// paused or the clock has jumped.
 	Held      uint64
 	HeldUntil time.Time
+	// KeepIsDefault says that nobody has chosen the period, so the run deletes more if that makes room in a full target.
+	KeepIsDefault bool
 }
 
 // pruning is a Plan, and the history that results.
@@ -169,6 +171,7 @@ func (c *Config) plan(ctx context.Context, last *record) (Plan, error) {
 		return Plan{}, refuse("the target keeps %d runs, and the limit is %d; keep them for a shorter period than %v, and back up less often", p.Runs, RunsMax, p.Keep)
 	}
 	p.KeptBefore = last.History.keep()
+	p.KeepIsDefault = c.defaultAfter(last.History)
 	return p.Plan, nil
 }
 

@@ -183,6 +183,17 @@ func (r *record) keptRuns(ctx context.Context, store segment.Store) iter.Seq2[ru
 	}
 }
 
+// allRuns collects keptRuns.
+func (r *record) allRuns(ctx context.Context, store segment.Store) (runs []runKey, _ error) {
+	for k, err := range r.keptRuns(ctx, store) {
+		if err != nil {
+			return nil, err
+		}
+		runs = append(runs, k)
+	}
+	return runs, nil
+}
+
 // readRun returns a record whose backup is one of r's kept runs.
 func (r *record) readRun(ctx context.Context, store segment.Store, k runKey) (*record, error) {
 	run := &record{Cluster: r.Cluster, Incarnation: r.Incarnation, State: stateComplete, Backup: r.Backup}

@@ -103,11 +103,22 @@ func TestFullTargetDropsTheOldestRunsByDefault(t *testing.T) {
 		require.ErrorAs(w, err, new(*backup.FullError))
 		require.Equal(w, before, w.times())
 
-		// The last run stays.
-		change(20 * runBytes)
-		_, err = w.runInto(w.withQuota(0), 0)
+		// Another program takes the space that a dropped run gives back.
+		w.target = whole.Clone()
+		_, err = w.runInto(neverFrees{w.withQuota(0)}, 0)
 		require.ErrorAs(w, err, new(*backup.FullError))
-		require.Equal(w, before[len(before)-1:], w.times())
+		require.Greater(w, len(w.times()), 1)
+
+		// No run goes for one that could not fit anyway.
+		change(20 * runBytes)
+		for _, free := range []int{0, 2000, 3 * runBytes} {
+			for _, keep := range []time.Duration{0, 7 * day} {
+				w.target = whole.Clone()
+				_, err = w.runInto(w.withQuota(free), keep)
+				require.ErrorContains(w, err, "all older runs together would free only")
+				require.Equal(w, before, w.times())
+			}
+		}
 		requireWhole(w.T, w.target)
 	})
 }

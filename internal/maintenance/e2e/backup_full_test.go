@@ -169,3 +169,40 @@ func TestFullTargetKeepsTheObjectsOfALaterRun(t *testing.T) {
 		requireReads(w.T, w.target, later.Logs)
 	})
 }
+
+// The entries of a failed run are trimmed before the next. In a history, they would stay as long as that one does.
+func TestRunDeletesWhatAFailedOneLeft(t *testing.T) {
+	inHistoryWorld(t, func(w *historyWorld) {
+		w.append("a", 1)
+		first := w.beginByDefault()
+		store := w.withQuota(200 << 10)
+		w.appendLarge("a", 400<<10)
+		_, err := w.runInto(store, 0)
+		require.ErrorAs(w, err, new(*backup.FullError))
+		failed, filled := w.target, store.storedBytes()
+		w.churn()
+		for _, free := range []int{0, 1 << 20} { // with 0 the probe fails
+			w.target = failed.Clone()
+			store = w.withQuota(free)
+			r, err := w.runInto(store, 0)
+			require.NoError(w, err)
+			require.Zero(w, r.ExpiredRuns)
+			require.Greater(w, r.DeletedBytes, uint64(100<<10))
+			require.Less(w, store.storedBytes(), filled-100<<10)
+			w.requireRun(first)
+			requireReads(w.T, w.target, r.Logs)
+		}
+	})
+}
+
+// neverFrees is a store whose quota does not count deletions. It takes records all the same.
+type neverFrees struct{ *quotaStore }
+
+func (s neverFrees) Create(ctx context.Context, key string, parts [][]byte) error {
+	if strings.HasPrefix(key, backup.Prefix) {
+		return s.Mem.Create(ctx, key, parts)
+	}
+	return s.quotaStore.Create(ctx, key, parts)
+}
+
+func (s neverFrees) Delete(ctx context.Context, key string) error { return s.Mem.Delete(ctx, key) }
