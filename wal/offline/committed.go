@@ -11,8 +11,13 @@ import (
 )
 
 // Stable returns the first LSN of the oldest transaction that has no marker in the bucket, or else End.
-// A read ends there.
-func (l *Log) Stable() fragment.LSN { return visibility.Stable(l.txns, l.uncleaned(), l.End) }
+// A read ends there. In a backup it is End: no marker will follow, so such a transaction counts as aborted, as in a restore.
+func (l *Log) Stable() fragment.LSN {
+	if l.inBackup {
+		return l.End
+	}
+	return visibility.Stable(l.txns, l.uncleaned(), l.End)
+}
 
 // Transactional reports whether the log may have LSNs that a read skips because of transactions or an import.
 func (l *Log) Transactional() bool { return l.txns != nil || l.Fork != nil || l.Import != nil }

@@ -40,6 +40,8 @@ type Log struct {
 	places []*place // of the extents
 	shared []sharedPlace
 	txns   *fragment.TxnState
+	// inBackup says that a run of a backup has the log. A run has all commit markers of a transaction or none.
+	inBackup bool
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -101,7 +103,7 @@ func (b *Bucket) withExtents(l *fsm.Log, places []*place) []*place {
 }
 
 func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
-	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], MayBeIncomplete: b.mayBeIncomplete(places), places: places}
+	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], MayBeIncomplete: b.mayBeIncomplete(places), places: places, inBackup: b.run != nil}
 	if m := l.Metadata; m != nil {
 		l.Name = m.Name
 		l.EntryBytesMax = m.Config.EntryBytesMax

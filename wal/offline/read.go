@@ -32,6 +32,9 @@ type ReadOptions struct {
 	// Cleaning, unless nil, gets To and DroppedTombstone of the cleaned part when the read enters that.
 	// It is newer than Log.Base if a cleaning overtakes the read.
 	Cleaning *api.CleaningInfo
+	// Unmarked, unless nil, gets the ranges that the read of a backup has skipped because their transaction is open in
+	// it. A later run may have them as committed entries.
+	Unmarked *[]Extent
 }
 
 // start is the LSN that a read begins at.
@@ -117,7 +120,7 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 		err := r.bucket.reader(l).Read(ctx, bucketread.Read{
 			Range: bucketread.Range{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
 			Take:     r.take,
-			TakeOpen: func(p bucketread.Part) error { return r.takeOpen(ctx, p) },
+			TakeOpen: func(p bucketread.Part) error { return r.takeOpen(ctx, p, o.Unmarked) },
 		})
 		if err != nil {
 			return err
@@ -142,13 +145,19 @@ func (r *reading) take(p bucketread.Part) error {
 	})
 }
 
-// takeOpen ends the read at an open transaction, unless its marker may have been in a lost object.
-func (r *reading) takeOpen(ctx context.Context, p bucketread.Part) error {
-	end, isLost := r.log.lostEnd()
-	if !isLost {
+// takeOpen ends the read at an open transaction, or skips that in a backup, unless its marker may have been in a lost object.
+func (r *reading) takeOpen(ctx context.Context, p bucketread.Part, unmarked *[]Extent) error {
+	if end, isLost := r.log.lostEnd(); isLost {
+		return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
+	}
+	if !r.log.inBackup {
 		return bucketread.ErrStopped
 	}
-	return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
+	if unmarked != nil {
+		*unmarked = append(*unmarked, Extent{Chain: p.Extent.Epoch, Attachment: p.Extent.Attachment, From: p.From, To: p.To})
+	}
+	r.next = p.To
+	return nil
 }
 
 // lose yields a loss, unless a collection may explain it.

@@ -41,6 +41,7 @@ func (c *exportCommand) noteTransactions(logs ...*offline.Log) {
 	for _, log := range logs {
 		if log.Stable() < log.End {
 			c.held = &wpd.OpenTransactionError{Log: log.Name}
+			c.heldInBucket = true
 			return
 		}
 	}
@@ -63,5 +64,9 @@ func (c *exportCommand) finish(ctx context.Context, x exporter) error {
 	if ids := c.held.Transactions; ids != "" {
 		err = fmt.Errorf("%w: %s", err, ids)
 	}
-	return exit.Advise(exit.WithCode(exit.Conflict, err), "a later run adds the rest, and --strict=false accepts this; wpd transaction list --open shows the transaction")
+	advice := "a later run adds the rest, and --strict=false accepts this"
+	if !c.heldInBucket { // that command needs a node
+		advice += "; wpd transaction list --open shows the transaction"
+	}
+	return exit.Advise(exit.WithCode(exit.Conflict, err), advice)
 }

@@ -38,7 +38,8 @@ type exportCommand struct {
 	strict              bool
 	interval            time.Duration
 
-	held *wpd.OpenTransactionError // a transaction that began before a strict run, and holds it back
+	held         *wpd.OpenTransactionError // a transaction that began before a strict run, and holds it back
+	heldInBucket bool                      // it was found without a node
 }
 
 // NewCommand returns wpd export.

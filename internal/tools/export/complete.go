@@ -76,30 +76,37 @@ func (x *Exporter) Finish(ctx context.Context) error {
 }
 
 func (x *Exporter) recordHoles(ctx context.Context) error {
-	d := &x.dest
-	record := func(kind string, r Range) error {
-		return d.mark(ctx, fmt.Sprintf("%s%s-%d-%d", expiredPrefix, kind, r.From, r.To))
-	}
-	if len(d.files) == 0 { // such an export has not begun, so it has no gap
+	if len(x.dest.files) == 0 { // such an export has not begun, so it has no gap
 		return nil
 	}
-	for _, r := range d.files.missing(x.unmatched.Range) {
-		if len(d.holes.passed.missing(r)) == 0 {
-			continue
-		}
-		if err := record(passedKind, r); err != nil {
-			return err
-		}
-	}
-	if !x.cfg.AllowIncomplete {
-		return nil
+	if err := x.recordPassed(ctx); err != nil || !x.cfg.AllowIncomplete {
+		return err
 	}
 	for _, r := range x.gaps() {
-		if err := record(acceptedKind, r); err != nil {
+		if err := x.dest.markHole(ctx, acceptedKind, r); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// recordPassed records the LSNs without rows at which the last read has ended.
+func (x *Exporter) recordPassed(ctx context.Context) error {
+	d := &x.dest
+	for _, r := range d.files.missing(x.unmatched.Range) {
+		if len(d.holes.passed.missing(r)) == 0 {
+			continue
+		}
+		if err := d.markHole(ctx, passedKind, r); err != nil {
+			return err
+		}
+		d.holes.passed.add(r)
+	}
+	return nil
+}
+
+func (d *destination) markHole(ctx context.Context, kind string, r Range) error {
+	return d.mark(ctx, fmt.Sprintf("%s%s-%d-%d", expiredPrefix, kind, r.From, r.To))
 }
 
 // gaps returns the trimmed LSNs after the first file's start that no record accounts for.

@@ -194,7 +194,7 @@ func (x *Exporter) survey(ctx context.Context, bounds Range) error {
 func (x *Exporter) plan(bounds Range) []Range {
 	var gaps []Range
 	x.progress.Left = 0
-	gone := x.dest.holes.passedBefore(bounds.From)
+	gone := x.dest.holes.passedBefore(max(bounds.From, x.dest.last.From))
 	for _, r := range x.trimmed {
 		gone.add(r)
 	}
@@ -226,6 +226,11 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 	for _, gap := range x.plan(bounds) {
 		if err := x.checkingDeletions(ctx, x.dest.holes.unread(gap), func() error { return x.fill(ctx, gap, bounds.From) }); err != nil {
 			return err
+		}
+		if betweenFiles := gap.To <= x.dest.last.From; betweenFiles { // no later file will cover its end
+			if err := x.recordPassed(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -276,10 +281,17 @@ func (x *Exporter) finishClaim(ctx context.Context, f file, bounds Range) error 
 		}
 		return fmt.Errorf("%w: an earlier run began %s: %w", ErrWouldSkip, x.dest.fileKey(f), why)
 	})
-	if err == nil && x.encoder.open() {
-		err = x.store(ctx, f)
+	if err != nil {
+		return err
 	}
-	return err
+	if decided := ranges(x.cfg.Source.Undecided()).missing(f.Range); !slices.Equal(decided, []Range{f.Range}) {
+		return fmt.Errorf("%w: another export began %s, but a transaction in it is still open in this backup; export from a later run, or from the cluster",
+			wpd.ErrUnavailable, x.dest.fileKey(f))
+	}
+	if !x.encoder.open() {
+		return nil
+	}
+	return x.store(ctx, f)
 }
 
 // fill exports a range that no file covers.

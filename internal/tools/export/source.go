@@ -28,6 +28,9 @@ type Source interface {
 	Skips() bool
 	// EndsAtTransaction reports whether an open transaction has ended the last Bounds.
 	EndsAtTransaction() bool
+	// Undecided returns the LSNs that reads have skipped since the last Bounds, although they may yet be committed.
+	// Only a backup has those: its open transactions count as aborted, but a later run may have their commits.
+	Undecided() []Range
 	// MayLag reports whether Bounds may lack entries that were acknowledged before the call.
 	MayLag() bool
 	// MayBeIncomplete reports whether journals may have acknowledged entries beyond the last Bounds.
@@ -68,6 +71,8 @@ func (*logSource) Skips() bool { return true }
 
 func (s *logSource) EndsAtTransaction() bool { return s.held }
 
+func (*logSource) Undecided() []Range { return nil }
+
 func (*logSource) MayLag() bool { return false }
 
 func (*logSource) MayBeIncomplete() bool { return false }
@@ -93,6 +98,9 @@ type bucketSource struct {
 	opts   offline.Options
 	used   bool
 	met    wpd.CleaningInfo // by the reads since the last Bounds
+
+	unmarked  []offline.Extent // by those reads, and not yet in undecided
+	undecided ranges
 }
 
 func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
@@ -114,7 +122,17 @@ func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 	}
 	s.used = true
 	s.met = wpd.CleaningInfo{}
+	s.unmarked = nil
+	s.undecided = nil
 	return Range{s.log.First, s.log.Stable()}, nil
+}
+
+func (s *bucketSource) Undecided() []Range {
+	for _, x := range s.unmarked {
+		s.undecided.add(Range{x.From, x.To})
+	}
+	s.unmarked = s.unmarked[:0]
+	return s.undecided
 }
 
 func (s *bucketSource) Skips() bool { return s.log.Transactional() }
@@ -151,7 +169,7 @@ func (s *bucketSource) Cleaned(context.Context) (wpd.CleaningInfo, error) {
 }
 
 func (s *bucketSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
-	o := offline.ReadOptions{From: r.From, To: r.To, Cleaning: &s.met}
+	o := offline.ReadOptions{From: r.From, To: r.To, Cleaning: &s.met, Unmarked: &s.unmarked}
 	if r.To == s.log.End {
 		o.To = 0 // only a read without an end reports that the end of the log is lost
 	}

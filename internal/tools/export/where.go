@@ -46,13 +46,17 @@ func (u *unmatched) extend(r Range, last time.Time) {
 	u.To, u.last = r.To, last
 }
 
-// passCleaned notes the LSNs that a read has passed without an entry or an error.
+// passCleaned notes the LSNs that a read has passed without an entry or an error. The undecided ones get into no
+// file's name, so a later run reads them again.
 func (x *Exporter) passCleaned(r Range) {
-	if !r.empty() {
-		x.metCleaned = true
-		x.unmatched.extend(r, time.Time{})
-		x.progress.Left -= min(x.progress.Left, uint64(r.To-r.From))
+	if r.empty() {
+		return
 	}
+	x.metCleaned = true
+	for _, decided := range ranges(x.cfg.Source.Undecided()).missing(r) {
+		x.unmatched.extend(decided, time.Time{})
+	}
+	x.progress.Left -= min(x.progress.Left, uint64(r.To-r.From))
 }
 
 func matches(f *filter.Filter, e wpd.Entry) (bool, error) {

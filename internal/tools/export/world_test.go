@@ -99,6 +99,7 @@ func (*fakeLog) Incarnation(context.Context) (uint64, error) { return 0, nil }
 func (*fakeLog) Skips() bool                                 { return false }
 func (*fakeLog) EndsAtTransaction() bool                     { return false }
 func (*fakeLog) MayBeIncomplete() bool                       { return false }
+func (*fakeLog) Undecided() []Range                          { return nil }
 func (*fakeLog) MayLag() bool                                { return false }
 
 // world is a log and a destination.
