@@ -111,6 +111,8 @@ type Config struct {
 	swept     uint64     // see summary.Swept
 	intact    *objectSet // what Recheck has found intact in the target, or has stored
 
+	followsFailure bool // the run before this one has not committed
+
 	record uint64 // the number of the newest record that the run has found or written
 	fenced bool   // it has written that record, so no earlier run can commit
 }
@@ -184,9 +186,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	}
 	c.record = begun.n
 	c.fenced = true
-	if err := c.cleanUpAfter(ctx, last, begun, state, report); err != nil {
-		return nil, err
-	}
+	c.followsFailure = last.State == stateCopying && last.lost == nil && !last.rebuilt
 	// A copy lacks collected objects even if nothing was ever deleted from it.
 	if err := c.writeGuard(ctx, state.Cluster().ID); err != nil {
 		return nil, err
@@ -221,6 +221,9 @@ func (p *pass) finish(ctx context.Context) error {
 		return errors.Join(damage, p.summarize(ctx, false, p.swept))
 	}
 	swept, err := p.sweep(ctx)
+	if err == nil {
+		err = p.sweepLeftovers(ctx)
+	}
 	if err != nil {
 		return errors.Join(damage, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
 	}

@@ -177,24 +177,23 @@ func (c *Config) runWithRoom(ctx context.Context) (*Report, error) {
 	return report, err
 }
 
-// cleanUpAfter deletes the leftovers of a run that has not committed, if last is its record. After the commit of the
-// run that has begun, they would stay for as long as the history keeps that one.
-func (c *Config) cleanUpAfter(ctx context.Context, last, begun *record, now *fsm.State, report *Report) error {
-	if last.State != stateCopying || last.lost != nil || last.rebuilt {
+// sweepLeftovers deletes what failed runs have stored, and the committed one does not need. No earlier run has those
+// objects, but a history would keep them for as long as this one.
+func (p *pass) sweepLeftovers(ctx context.Context) error {
+	if !p.followsFailure || !p.pruning.keepsPrevious {
 		return nil
 	}
 	var f freed
-	dead, err := c.findLeftovers(ctx, last, now, &f)
-	if err == nil && len(dead) > 0 {
-		_, err = c.deleteLeftovers(ctx, begun, now, dead, &f)
+	dead, err := p.findLeftovers(ctx, p.Target, p.begun, p.state, &f)
+	if err == nil {
+		err = p.deleteWhileNewest(ctx, p.committed, p.state, dead, &f)
 	}
-	report.DeletedObjects += f.Objects
-	report.DeletedBytes += f.Bytes
-	if err == nil || errors.Is(err, errOvertaken) || ctx.Err() != nil {
-		return err
+	p.report.DeletedObjects += f.Objects
+	p.report.DeletedBytes += f.Bytes
+	if errors.Is(err, errOvertaken) || errs.Damaged(err) { // they go when this run expires
+		return nil
 	}
-	c.Logger.Warn("a later run deletes what a failed one has left in the copy", "err", err)
-	return nil
+	return err
 }
 
 // makeRoom deletes what a run would delete after its commit, except for the last run. Under the default period, it
@@ -218,7 +217,7 @@ func (c *Config) makeRoom(ctx context.Context, drop int) (f freed, err error) {
 		return f, err
 	}
 	if last.lost == nil { // otherwise they may be the objects of the lost run
-		dead, err := c.findLeftovers(ctx, last, now, &f)
+		dead, err := c.findLeftovers(ctx, c.Source, last, now, &f)
 		if err != nil {
 			return f, err
 		}
@@ -233,9 +232,10 @@ func (c *Config) makeRoom(ctx context.Context, drop int) (f freed, err error) {
 }
 
 // findLeftovers returns what runs have stored without a commit, and the cluster no longer needs.
-func (c *Config) findLeftovers(ctx context.Context, last *record, now *fsm.State, f *freed) ([]string, error) {
+// live has the objects that now needs.
+func (c *Config) findLeftovers(ctx context.Context, live segment.Store, last *record, now *fsm.State, f *freed) ([]string, error) {
 	var dead []string
-	for o, err := range collect.Garbage(ctx, leftovers{c.Source, c.Target, last}, now) {
+	for o, err := range collect.Garbage(ctx, leftovers{live, c.Target, last}, now) {
 		switch {
 		case errs.Has[*collect.IndexError](err): // the objects of that cut stay
 		case err != nil:
@@ -251,7 +251,7 @@ func (c *Config) findLeftovers(ctx context.Context, last *record, now *fsm.State
 	if err != nil {
 		return nil, err
 	}
-	review := collect.Review{Store: c.Source, State: now, Since: copied, Latest: now, Waiver: waiver{now: now}, LostRows: true}
+	review := collect.Review{Store: live, State: now, Since: copied, Latest: now, Waiver: waiver{now: now}, LostRows: true}
 	if f.damaged, err = review.FirstLoss(ctx, c.Target, asGarbage(dead)); err != nil || f.damaged != "" {
 		return nil, err
 	}
@@ -328,7 +328,7 @@ func (c *Config) deleteWhileNewest(ctx context.Context, last *record, now *fsm.S
 	return err
 }
 
-// leftovers lists the uncommitted objects of a copy. It reads the cluster's bucket, which has the indexes that judge them.
+// leftovers lists the uncommitted objects of a copy. It reads the bucket that has the indexes that judge them.
 type leftovers struct {
 	segment.Store
 	copy   segment.Store
