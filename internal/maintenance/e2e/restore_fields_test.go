@@ -225,12 +225,12 @@ func TestTrashKeepsPartitionsThatAreAddedAfterAWrongRetention(t *testing.T) {
 		require.NoError(w, log.Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second }))
 		value(w.admin.GrowTopic(ctx, "t", 2))
 		w.append("t~1", 2)
-		want := []contents{w.contents("t"), w.contents("t~1")}
+		want := []contents{w.contents("t~0"), w.contents("t~1")}
 		time.Sleep(2 * time.Second)
 		value(w.Client().RunGC(wpd.KeepTrash(ctx)))
 		require.Empty(w, w.contents("t~1").entries)
 		w.loseAndRecover()
 		require.Equal(w, "before", value(w.Client().RestoreTrash(ctx, wpd.TrashRestore{Name: "t", As: "before"})).Name)
-		require.Equal(w, want, []contents{w.contents("before"), w.contents("before~1")})
+		require.Equal(w, want, []contents{w.contents("before~0"), w.contents("before~1")})
 	})
 }
