@@ -121,7 +121,15 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
 	return func(yield func(LogInfo, error) bool) {
 		var unconfirmed error
-		for info, err := range c.listLogs(ctx, prefix, c.service.ListConfirmed) {
+		list := func(ctx context.Context, prefix, after string, limit int) ([]LogInfo, error) {
+			if unconfirmed != nil { // the listing fails anyway, so its end needs no further wait for a confirmation
+				if next, err := c.service.List(ctx, prefix, after, 1); err != nil || len(next) == 0 {
+					return nil, err
+				}
+			}
+			return c.service.ListConfirmed(ctx, prefix, after, limit)
+		}
+		for info, err := range c.listLogs(ctx, prefix, list) {
 			if !yield(info, err) || err != nil {
 				return
 			}

@@ -30,20 +30,48 @@ const (
 	// overwriting is repeated after a broken connection, but waits for a silent node. That node may
 	// wake up and carry the first attempt out, which would undo the caller's later changes.
 	overwriting
+	// listing is idempotent, but is not repeated after a node has waited in vain for the leader.
+	listing
 )
 
+// leaderWait is about the least time that a node waits for the leader before it fails a listing. It outlasts an election.
+const leaderWait = 4 * time.Second
+
 // repeatedIfBroken reports whether a call is sent again although it may have had its effect.
-func (k kind) repeatedIfBroken() bool { return k == idempotent || k == overwriting }
+func (k kind) repeatedIfBroken() bool { return k == idempotent || k == listing || k == overwriting }
 
 // leavesSilentNode reports whether a call may go to another node while the first could still carry it out.
-func (k kind) leavesSilentNode() bool { return k == idempotent || k == deduplicated }
+func (k kind) leavesSilentNode() bool { return k == idempotent || k == listing || k == deduplicated }
 
 // request makes a call on a connection.
 type request func(ctx context.Context, c *conn, opts ...grpc.CallOption) error
 
 // call makes a call, and retries it for a while as long as it certainly had no effect.
 func (p *pool) call(ctx context.Context, k kind, f request) error {
+	if k == listing {
+		return p.list(ctx, f)
+	}
 	return p.attempt(ctx, anyNode, callTries, func(n *node) error { return n.call(ctx, k, f) })
+}
+
+// list is call for a listing.
+func (p *pool) list(ctx context.Context, f request) error {
+	var final error
+	err := p.attempt(ctx, anyNode, callTries, func(n *node) error {
+		waited := false
+		err := n.call(ctx, listing, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
+			began := time.Now()
+			err := f(ctx, c, opts...)
+			waited = reasonOf(err) == logv1.ErrorReason_ERROR_REASON_UNAVAILABLE && time.Since(began) >= leaderWait
+			return err
+		})
+		if !waited {
+			return err
+		}
+		final = err
+		return nil
+	})
+	return cmp.Or(final, err)
 }
 
 // ask makes a unary call. The response is zero if there is an error.

@@ -86,7 +86,7 @@ func (s calls) ListWritten(ctx context.Context, r logservice.Written) ([]api.Log
 }
 
 func (s *Service) list(ctx context.Context, q *logv1.ListLogsRequest) ([]api.LogInfo, error) {
-	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.ListLogs)
+	a, err := askLog(ctx, s.pool, listing, q, logv1.LogServiceClient.ListLogs)
 	after := q.GetAfter()
 	var all []api.LogInfo
 	for _, m := range a.GetLogs() {

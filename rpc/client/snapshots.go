@@ -65,7 +65,7 @@ func (s calls) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.Sn
 }
 
 func (s *Service) listSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (all []api.SnapshotInfo, err error) {
-	a, err := ask(ctx, s.pool, idempotent, r, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
+	a, err := ask(ctx, s.pool, listing, r, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
 	for _, m := range a.GetSnapshots() {
 		all = append(all, rpc.SnapshotFrom(m))
 	}

@@ -45,7 +45,7 @@ func (a *Admin) KnownTopics(ctx context.Context, prefix string) ([]*logv1.Topic,
 
 func (a *Admin) listTopics(ctx context.Context, r *logv1.ListTopicsRequest) (all []*logv1.Topic, _ error) {
 	for {
-		m, err := ask(ctx, poolOf(a.pool), idempotent, r, topicsOf, logv1.TopicServiceClient.ListTopics)
+		m, err := ask(ctx, poolOf(a.pool), listing, r, topicsOf, logv1.TopicServiceClient.ListTopics)
 		if err != nil || len(m.GetTopics()) == 0 {
 			return all, err
 		}

@@ -41,7 +41,7 @@ func (s calls) KnownTrash(ctx context.Context, prefix string, after uint64) ([]a
 }
 
 func (s *Service) listTrash(ctx context.Context, r *logv1.ListTrashRequest) (page []api.TrashItem, _ error) {
-	a, err := ask(ctx, s.pool, idempotent, r, trashOf, logv1.TrashServiceClient.ListTrash)
+	a, err := ask(ctx, s.pool, listing, r, trashOf, logv1.TrashServiceClient.ListTrash)
 	for _, m := range a.GetItems() {
 		page = append(page, rpc.TrashItemFrom(m))
 	}

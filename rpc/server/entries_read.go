@@ -92,7 +92,7 @@ type entriesRequest interface {
 func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, timeAllowed bool) (api.ReadRequest, error) {
 	r, err := rpc.ReadFrom(&logv1.ReadRequest{
 		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
-		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: m.GetLevel(), WholeTopic: m.GetWholeTopic(),
+		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelOf(ctx, m.GetLevel()), WholeTopic: m.GetWholeTopic(),
 	})
 	if err != nil {
 		return r, err

@@ -110,7 +110,7 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 
 // describe returns the description that r asks for.
 func (l *logService) describe(ctx context.Context, log fragment.LogID, r *logv1.GetLogRequest) (api.LogInfo, error) {
-	if r.GetAllowStale() || r.GetIdOnly() {
+	if allowsStale(ctx, r.GetAllowStale()) || r.GetIdOnly() {
 		return l.logs().Info(ctx, log)
 	}
 	info, err := logservice.Describe(ctx, l.logs(), log)
@@ -127,7 +127,7 @@ func (l *logService) list(ctx context.Context, r *logv1.ListLogsRequest) ([]api.
 		all, err := l.logs().ListWritten(ctx, logservice.Written{Prefix: r.GetPrefix(), After: r.GetAfter(), UpTo: upTo, Limit: limit})
 		return slices.DeleteFunc(all, func(info api.LogInfo) bool { return !caller.Sees(info.Name) }), err
 	}
-	if r.GetAllowStale() {
+	if allowsStale(ctx, r.GetAllowStale()) {
 		return caller.List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), limit)
 	}
 	all, err := caller.List(ctx, logservice.Confirming(l.logs()), r.GetPrefix(), r.GetAfter(), limit)
@@ -186,7 +186,7 @@ func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*log
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {
-	tail, age, err := l.logs().TailAge(ctx, fragment.LogID(r.GetLogId()), rpc.LevelFrom(r.GetLevel()))
+	tail, age, err := l.logs().TailAge(ctx, fragment.LogID(r.GetLogId()), rpc.LevelFrom(levelOf(ctx, r.GetLevel())))
 	return &logv1.GetTailResponse{TailLsn: uint64(tail), AgeMicros: uint64(max(age, 0).Microseconds())}, err
 }
 
@@ -216,6 +216,7 @@ func (l *logService) Append(stream logv1.LogService_AppendServer) error {
 }
 
 func (l *logService) Read(r *logv1.ReadRequest, stream logv1.LogService_ReadServer) error {
+	r.Level = levelOf(stream.Context(), r.GetLevel())
 	request, err := rpc.ReadFrom(r)
 	if err != nil {
 		return err
