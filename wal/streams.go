@@ -99,6 +99,7 @@ func (w streamWriter) state(ctx context.Context, l *log) (streams.Result, error)
 	if err != nil {
 		return streams.Result{}, err
 	}
+	r.Partitions = m.Partitions()
 	r.Skips = w.s.reads.MaySkip(l.read, m)
 	if !r.Closed || c == nil {
 		stable := l.read.Stable(m, r.Tail)
@@ -121,7 +122,7 @@ func committed(ctx context.Context, c *chains.Chain, n uint64) error {
 // metadataPause keeps thousands of waiting logs from looking at every change of the metadata.
 const metadataPause = 100 * time.Millisecond
 
-// wait returns when the log may have been closed, grown past tail or moved, or after the duration most.
+// wait returns when the log may have been closed, grown past tail or moved, when its topic has grown, or after the duration most.
 func (w streamWriter) wait(ctx context.Context, l *log, tail fragment.LSN, most time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
@@ -134,6 +135,9 @@ func (w streamWriter) wait(ctx context.Context, l *log, tail fragment.LSN, most 
 		}
 		st, err := w.s.chains.Locate(l.id)
 		if err != nil || w.s.chains.Elsewhere(st) != nil || first != nil && st.Last != first.Last {
+			return
+		}
+		if first != nil && st.Log.Partitions() != first.Log.Partitions() {
 			return
 		}
 		first = &st

@@ -91,6 +91,8 @@ type Result struct {
 	Unstable fragment.LSN
 	// Skips says that some LSNs may be markers or aborted entries.
 	Skips bool
+	// Partitions are those of the log's topic. They are 0 for a Post, and from a writer of 0.8.0.
+	Partitions int
 	// Time is when a Post was stored, and Durability where the entries before Tail are. Only the answer to a Post
 	// has them, and only from a writer that knows feature level 7.
 	Time       fragment.Micros

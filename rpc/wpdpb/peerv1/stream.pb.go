@@ -337,6 +337,7 @@ type DoResponse struct {
 	ExpiresMicros int64                  `protobuf:"varint,6,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`
 	Unstable      uint64                 `protobuf:"varint,7,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	Skips         bool                   `protobuf:"varint,8,opt,name=skips,proto3" json:"skips,omitempty"`
+	Partitions    uint32                 `protobuf:"varint,9,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	TimeMicros    int64                  `protobuf:"varint,250,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	Durability    uint32                 `protobuf:"varint,251,opt,name=durability,proto3" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -429,6 +430,13 @@ func (x *DoResponse) GetSkips() bool {
 	return false
 }
 
+func (x *DoResponse) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
 func (x *DoResponse) GetTimeMicros() int64 {
 	if x != nil {
 		return x.TimeMicros
@@ -474,7 +482,7 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\fStreamHeader\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\rR\amessage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\x9f\x02\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\xbf\x02\n" +
 	"\n" +
 	"DoResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\rR\averdict\x12\x19\n" +
@@ -484,7 +492,10 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12%\n" +
 	"\x0eexpires_micros\x18\x06 \x01(\x03R\rexpiresMicros\x12\x1a\n" +
 	"\bunstable\x18\a \x01(\x04R\bunstable\x12\x14\n" +
-	"\x05skips\x18\b \x01(\bR\x05skips\x12 \n" +
+	"\x05skips\x18\b \x01(\bR\x05skips\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\t \x01(\rR\n" +
+	"partitions\x12 \n" +
 	"\vtime_micros\x18\xfa\x01 \x01(\x03R\n" +
 	"timeMicros\x12\x1f\n" +
 	"\n" +

@@ -177,8 +177,9 @@ func (s *Service) removeReader(l *Log) {
 
 // placement is a log's location according to the metadata.
 type placement struct {
-	last     fsm.Extent
-	attached bool
+	last       fsm.Extent
+	attached   bool
+	partitions int // of its topic, whose growth ends some followers
 }
 
 // aheadOfCuts is how many more cuts than the metadata a followed chain may hold. The feed reports a new
@@ -215,6 +216,7 @@ func (s *Service) applyMetadata() {
 			var now placement
 			now.last, _ = x.Last()
 			_, _, now.attached = m.Attached(x)
+			now.partitions = x.Partitions()
 			if s.follows.seen[l] != now {
 				s.follows.seen[l] = now
 				moved = append(moved, l)

@@ -212,7 +212,7 @@ func (s *Service) StreamState(ctx context.Context, l *Log, r streams.Request) (s
 		return streams.Result{}, err
 	}
 	stable := l.Stable(m, tail)
-	return streams.Result{Tail: stable, Unstable: tail - stable, Closed: l.endsBy(tail), Skips: s.MaySkip(l, m)}, nil
+	return streams.Result{Tail: stable, Unstable: tail - stable, Closed: l.endsBy(tail), Skips: s.MaySkip(l, m), Partitions: m.Partitions()}, nil
 }
 
 // awaitStream returns when the log is closed or readable beyond r.Tail, or after r.Wait.

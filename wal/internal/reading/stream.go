@@ -249,7 +249,9 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 			if behind(durable) || l.endsBy(st.next) {
 				return true
 			}
-			moved = st.redirect()
+			if moved = st.checkGrowth(); moved == nil {
+				moved = st.redirect()
+			}
 			return moved != nil
 		})
 		if err = cmp.Or(err, moved); err != nil {

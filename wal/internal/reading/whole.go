@@ -14,6 +14,19 @@ func checkWhole(m *fsm.Log, r api.ReadRequest) error {
 	return readopts.CheckWhole(r, m.Name, m.Partitions(), importing.IsRestoring(m.Import))
 }
 
+// checkGrowth fails a waiting follower whose topic has grown. It would otherwise learn of that only with the next entry
+// of partition 0.
+func (st *stream) checkGrowth() error {
+	if !st.r.WholeTopic {
+		return nil
+	}
+	m, err := st.s.meta.Log(st.l.id)
+	if err != nil {
+		return err
+	}
+	return checkWhole(m, st.r)
+}
+
 // admitWhole must run before a read gets its tail, which is complete only if the restore had finished by then.
 func (s *Service) admitWhole(ctx context.Context, log fragment.LogID, r api.ReadRequest) error {
 	if !r.WholeLog && !r.WholeTopic {
