@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -20,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -86,6 +88,27 @@ func (c *streamCluster) awaitDurability(name string) {
 	c.Await("the log has its durability", func() bool {
 		info, err := c.log(name).Info(c.t.Context())
 		return err == nil && info.Writer != "" && !info.Fallback
+	})
+}
+
+func TestStreamReadAtALaggingNodeNoticesThatItsTopicHasGrown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3)
+		c.create("views", wpd.DurabilityBucket)
+		leader := c.Node(c.Leader())
+		lagging := (c.Leader() + 1) % 3
+		_, err := leader.Node().MoveLog(t.Context(), "views", leader.Name)
+		require.NoError(t, err)
+		c.want(200, lagging, "GET", "views", "")
+		time.Sleep(time.Second) // the node has heard of the move
+
+		c.CutPort(testcluster.Stalled, leader.Name, c.Node(lagging).RaftAddr())
+		admin, err := client.DialAdmin(t.Context(), client.Config{Addrs: []string{leader.Addr()}, Dialer: c.Net.Host("operator").Dial})
+		require.NoError(t, err)
+		_, err = admin.GrowTopic(t.Context(), "views", 2)
+		require.NoError(t, errors.Join(err, admin.Close()))
+		c.want(409, lagging, "GET", "views", "")
+		c.Heal()
 	})
 }
 

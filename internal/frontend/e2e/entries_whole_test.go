@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -121,6 +122,24 @@ func TestNoClientTakesAGrownTopicForItsFirstPartition(t *testing.T) {
 	}
 	require.ErrorIs(t, err, wpd.ErrInvalid)
 	require.ErrorContains(t, err, "views~0")
+}
+
+func TestIdleFollowersOverHTTPFailWhenTheirTopicGrows(t *testing.T) {
+	testlevel.Slow(t)
+	t.Parallel()
+	c := newEveryClient(t)
+	c.create("views", wpd.LogConfig{})
+	var bodies []io.ReadCloser
+	for _, path := range []string{"entries/views?follow", "stream/views?offset=now&live=sse"} {
+		bodies = append(bodies, c.open(200, "GET", path, "").Body)
+	}
+	_, err := logv1.NewTopicServiceClient(c.conn).GrowTopic(t.Context(), &logv1.GrowTopicRequest{Name: "views", Partitions: 2})
+	require.NoError(t, err)
+	for _, body := range bodies {
+		text, _ := io.ReadAll(body) // a read that fails after its status is broken off
+		require.NoError(t, body.Close())
+		require.Contains(t, string(text), "views~0 to views~1")
+	}
 }
 
 func TestNoClientTakesAnUnfinishedRestoreForTheWholeLog(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -113,10 +114,22 @@ func TestWarningOfOpenTransaction(t *testing.T) {
 	require.Equal(t, "3", h.Get("Log-Open-Transaction"))
 	require.Contains(t, a.firstControl("stream/a?offset=-1"), `"openTransaction":3`)
 
+	began := time.Now()
+	_, h = a.want(200, "GET", "stream/a", "")
+	require.Empty(t, h.Get("Stream-Up-To-Date"))
+	require.Equal(t, "private, no-cache", h.Get("Cache-Control"))
+	held := "stream/a?offset=" + h.Get(nextOffset)
+	for _, query := range []string{"limit=2", "from=2&limit=1", "limit=2&where=true", "limit=2&large_values"} {
+		a.says(200, "GET", "entries/a?"+query, "", `"lsn":2`)
+	}
+	require.Less(t, time.Since(began), readopts.TransactionWait, "a page of committed entries has waited")
+
 	t.Run("a wait in vain", func(t *testing.T) {
 		testlevel.Slow(t)
 		var requests sync.WaitGroup
-		for path, want := range map[string]int{"stream/a": 409, "entries/a?from=3": 409, "entries/a": 200} {
+		for path, want := range map[string]int{
+			held: 503, "entries/a?from=3": 503, "entries/a?from=3&limit=1&where=true": 503, "entries/a": 200, "entries/a?limit=3&where=true": 200,
+		} {
 			requests.Go(func() {
 				code, body := a.getAnswer(t, path)
 				assert.Equal(t, want, code, path)
@@ -129,7 +142,7 @@ func TestWarningOfOpenTransaction(t *testing.T) {
 
 	a.want(200, "POST", "entries/a", numbered(77, 77))
 	var requests sync.WaitGroup
-	for _, path := range []string{"stream/a", "entries/a"} {
+	for _, path := range []string{held, "entries/a", "entries/a?limit=9&where=true", "entries/a?from=3&limit=9&large_values"} {
 		requests.Go(func() {
 			code, body := a.getAnswer(t, path)
 			assert.Equal(t, 200, code, path)

@@ -37,6 +37,7 @@ type chunk struct {
 	pieces   []piece
 	bytes    int // of the pieces' data
 	isJSON   bool
+	upToDate bool           // set by get: the reader has all that it is promised
 	cleaned  uint32         // sum of the checksums of its sparse batches
 	filter   *filter.Filter // nil: none
 	workEnd  uint64         // of the filter

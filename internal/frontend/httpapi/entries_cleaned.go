@@ -15,16 +15,17 @@ import (
 // A response of /v1/entries names its end in a header, before it has read its entries. In a log that is
 // compacted by key, that takes two more steps.
 
-// endOfLimit returns the LSN at which a read with To and Limit ends. It has to count the entries of the
-// cleaned part, and all if the log skips LSNs for transactions. A later cleaning can only leave fewer entries before that LSN.
-func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) (fragment.LSN, error) {
+// endOfLimit returns the LSN at which a read with To and Limit ends, and whether it has reached its limit there.
+// It has to count the entries of the cleaned part, and all if the log skips LSNs for transactions. A later cleaning
+// can only leave fewer entries before that LSN.
+func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) (end fragment.LSN, full bool, _ error) {
 	gate, release := s.limitFetches(ctx)
 	defer release()
 	r.Memory = &readmem.Options{FetchGate: gate}
 	r.KafkaBatches, r.Sparse = true, true
 	source, err := s.cfg.Logs.Read(ctx, r)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer source.Close()
 	at, left := source.Position(), r.Limit
@@ -33,7 +34,7 @@ func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) 
 		if errs.Has[*api.DataLossError](err) { // the response reports it, after the entries before it
 			break
 		} else if err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		at = c.To
 		left -= c.Count()
@@ -41,7 +42,8 @@ func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) 
 			break
 		}
 	}
-	return min(r.To, at+fragment.LSN(left)), nil
+	end = at + fragment.LSN(left)
+	return min(r.To, end), end <= r.To, nil
 }
 
 // checkOvertaken fails a read if a cleaning has passed its end meanwhile. The response then lacks

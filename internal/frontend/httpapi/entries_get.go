@@ -145,6 +145,7 @@ type entriesRead struct {
 	warner      warner
 	toStable    bool  // the read was to go on where an open transaction ends it
 	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
+	waitsLate   bool  // the read waits for open transactions only if it gets to them
 	headersSent bool
 	firstPage   *readopts.Deletions // those of warner after the first page; nil before it
 
@@ -162,6 +163,8 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	e := &entriesRead{s: s, name: r.PathValue("name"), follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
 	defer e.hold.Release()
+	// Such a response names no end in its headers, and its limit may end it anywhere.
+	e.waitsLate = q.warner.strict && q.limit != 0 && q.selects() && !q.follow && r.Method != http.MethodHead
 	if err := e.openComplete(r, q); err != nil {
 		return err
 	}
@@ -176,6 +179,11 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	}
 	// An error before the first entry gets its status.
 	err = e.fill(r.Context(), openPartBytes)
+	if err == nil && e.lines.Len() == 0 && e.large == nil && e.atTransaction() {
+		if err = e.passTransactions(r.Context()); err == nil {
+			err = e.fill(r.Context(), openPartBytes)
+		}
+	}
 	namesEnd := !q.follow && (q.limit == 0 || !q.selects()) // else the end is not known yet
 	if namesEnd && !headOnly {
 		next = e.end(q) // later than before if fill has passed chunks
@@ -221,6 +229,21 @@ func (e *entriesRead) openComplete(r *http.Request, q entriesRequest) error {
 	return e.s.on(r.Context(), e.name, open)
 }
 
+// atTransaction reports whether a read with waitsLate has got to an open transaction.
+func (e *entriesRead) atTransaction() bool { return e.waitsLate && e.caughtUp() && !e.done() }
+
+// passTransactions waits for the transactions that were open before the read's end.
+func (e *entriesRead) passTransactions(ctx context.Context) error {
+	e.scan.Release()
+	e.state.Unstable = e.to - e.state.Tail
+	if err := e.s.awaitTransactions(ctx, e.st, e.state); err != nil {
+		return err
+	}
+	e.state.Tail = e.to
+	e.state.Unstable = 0
+	return nil
+}
+
 // end returns the LSN at which the read ends, unless it leaves out further entries.
 func (e *entriesRead) end(q entriesRequest) fragment.LSN {
 	next := max(e.to, e.scan.Position())
@@ -231,9 +254,6 @@ func (e *entriesRead) end(q entriesRequest) fragment.LSN {
 }
 
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
-	if err := q.warner.checkWhole(st, q.follow); err != nil {
-		return err
-	}
 	from := position{next: fragment.LSN(q.start.N), life: q.life}
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
 		from = position{next: math.MaxInt64, life: life{log: q.life.log}}
@@ -246,19 +266,28 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil}); err != nil {
 		return err
 	}
+	st = st.asOf(e.state)
+	if err := q.warner.checkWhole(st, q.follow); err != nil {
+		return err
+	}
 	read := q.read(st, e.state)
 	mayHaveGaps := st.Compacted || e.state.Skips
 	plainPage := q.limit != 0 && !q.selects() && !q.follow
+	full := false
 	if mayHaveGaps && plainPage {
 		end := read.To
-		if read.To, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
+		if read.To, full, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
 			return err
 		}
 		e.paged = read.To < end
 	}
+	if e.waitsLate {
+		end := e.state.Tail + e.state.Unstable
+		read.To = min(cmp.Or(q.to, end), end)
+	}
 	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
 	e.warner = q.warner
-	wantsMore := q.to == 0 || q.to > e.to
+	wantsMore := !full && (q.to == 0 || q.to > e.to)
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	read.Memory = &e.memory
 	open := filter.OpenEntries
@@ -341,12 +370,14 @@ func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 		if e.held = 0; !stayOpen {
 			e.lines, part = bytes.Buffer{}, lonePartBytes
 		}
-		if e.caughtUp() {
+		if e.atTransaction() {
+			err = e.passTransactions(ctx)
+		} else if e.caughtUp() {
 			if tail == nil {
 				tail = e.s.follow(e.st, e.state)
 				defer tail.stop()
 			}
-			e.state, err = tail.next(ctx, e.state, heartbeat-time.Since(sent))
+			e.state, err = tail.next(ctx, e.st, &e.warner, e.state, heartbeat-time.Since(sent))
 		}
 		if err == nil {
 			err = e.fill(ctx, part)

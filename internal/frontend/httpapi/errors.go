@@ -49,7 +49,7 @@ func StatusOf(err error) int {
 	case errs.Has[*api.DataLossError](err):
 		return http.StatusGone
 	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
-		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errs.Has[*readopts.OpenTransactionError](err):
 		return http.StatusServiceUnavailable
 	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err), errs.Has[*readopts.MissedDeletionsError](err):
 		return http.StatusGone
@@ -57,7 +57,7 @@ func StatusOf(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, api.ErrKey), errors.Is(err, api.ErrArchived):
 		return http.StatusFailedDependency
-	case errors.Is(err, api.ErrLogClosed), errs.Has[*readopts.OpenTransactionError](err):
+	case errors.Is(err, api.ErrLogClosed):
 		return http.StatusConflict
 	case errors.Is(err, api.ErrInvalid), errs.Has[*api.BeyondTailError](err):
 		return http.StatusBadRequest

@@ -60,7 +60,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 			return nil
 		}
 		for at >= state.Tail && !state.Closed && err == nil {
-			state, err = f.next(ctx, state, heartbeat)
+			state, err = f.next(ctx, st, q.warner, state, heartbeat)
 			if idle := at >= state.Tail && !state.Closed; idle && (time.Now().After(end) || !send(func() { _, _ = io.WriteString(w, ":\n\n") })) {
 				return nil
 			}

@@ -61,7 +61,7 @@ func (s *Server) poll(ctx context.Context, st stream, state streams.Result, q ge
 	for from, end, over := c.from, time.Now().Add(longPollWait), false; waits() && !over; {
 		at := c.to
 		c.release()
-		if state, err = f.next(ctx, state, time.Until(end)); err != nil && err != errShutdown {
+		if state, err = f.next(ctx, st, q.warner, state, time.Until(end)); err != nil && err != errShutdown {
 			return nil, state, err
 		}
 		over = err != nil || !time.Now().Before(end)

@@ -98,14 +98,18 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 		return s.events(w, r, st, state, q)
 	}
 	c, state, err := s.poll(r.Context(), st, state, q)
-	if err == nil && q.warner.strict && q.live == "" && !q.now && heldAt(c.to, state) {
+	// A client reads on until it is up to date. So only a request that gets no further must wait for a transaction.
+	cutShort := err == nil && q.warner.strict && q.live == "" && !q.now && heldAt(c.to, state)
+	if cutShort && c.from == c.to {
 		c.release()
 		c, state, err = s.pollAfterTransactions(r.Context(), st, state, q)
+		cutShort = false
 	}
 	if err != nil {
 		return err
 	}
 	defer c.release()
+	c.upToDate = c.to >= state.Tail && !cutShort
 	s.answerRead(w, r, st, state, q, c)
 	return nil
 }
@@ -125,7 +129,7 @@ func (s *Server) pollAfterTransactions(ctx context.Context, st stream, state str
 }
 
 func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest, c *chunk) {
-	h, atEnd := w.Header(), c.to >= state.Tail
+	h, atEnd := w.Header(), c.upToDate
 	closed := atEnd && state.Closed
 	held := heldAt(c.to, state)
 	st.setPosition(h, c.to, closed)
@@ -164,7 +168,7 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		// endOfRead parses the tag.
 		tag := fmt.Sprintf(`"%s%d:%d:%.1s%.1s%s"`, st.readTagPrefix(), c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed), q.filterTag)
 		h.Set("ETag", tag)
-		h.Set("Cache-Control", s.cacheControl(st, atEnd))
+		h.Set("Cache-Control", s.cacheControl(st, atEnd || held))
 		if match := r.Header.Get("If-None-Match"); match == "*" || strings.Contains(match, tag) {
 			w.WriteHeader(http.StatusNotModified)
 			return
@@ -176,8 +180,8 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 	_ = c.writeTo(w) // a client that has left
 }
 
-// cacheControl lets caches keep only what cannot change. A response that says "up to date"
-// is revalidated, and so is one that renews or outlives a time to live.
+// cacheControl lets caches keep only what cannot change. A response that ends at the tail or at
+// an open transaction is revalidated, and so is one that renews or outlives a time to live.
 func (s *Server) cacheControl(st stream, atEnd bool) string {
 	switch {
 	case st.Encrypted: // a cache would keep plain text, also after an erasure

@@ -214,6 +214,12 @@ type stream struct {
 	name string
 }
 
+// asOf returns the stream with the partitions that its writer knows. This node's metadata may be older.
+func (st stream) asOf(state streams.Result) stream {
+	st.Partitions = max(st.Partitions, state.Partitions)
+	return st
+}
+
 // on finds a log and calls f with it. If the log turns out to be deleted, its name may belong
 // to a newer one, so it looks again.
 func (s *Server) on(ctx context.Context, name string, f func(context.Context, stream) error) error {
@@ -253,8 +259,8 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 // open returns a log and its state as of the call. A read renews its time to live.
 func (s *Server) open(ctx context.Context, name string, read bool) (st stream, state streams.Result, err error) {
 	err = s.on(ctx, name, func(ctx context.Context, found stream) (err error) {
-		st = found
-		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: read && st.TTL != nil})
+		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: found.ID, Renew: read && found.TTL != nil})
+		st = found.asOf(state)
 		return err
 	})
 	return st, state, err

@@ -70,7 +70,7 @@ func (w *watch) run(st stream, state streams.Result) {
 			}
 		}
 		s.mu.Lock()
-		if state.Tail != w.state.Tail || state.Closed || err != nil {
+		if state.Tail != w.state.Tail || state.Partitions != w.state.Partitions || state.Closed || err != nil {
 			w.state, w.err = state, err
 			close(w.changed)
 			w.changed = make(chan struct{})
@@ -83,14 +83,17 @@ func (w *watch) run(st stream, state streams.Result) {
 }
 
 // next returns the log's state once it is ahead of seen, or seen itself after a time or with
-// an error.
-func (w *watch) next(ctx context.Context, seen streams.Result, most time.Duration) (streams.Result, error) {
+// an error. st is the log as the reader has named it.
+func (w *watch) next(ctx context.Context, st stream, reader *warner, seen streams.Result, most time.Duration) (streams.Result, error) {
 	timer := time.NewTimer(most)
 	defer timer.Stop()
 	for {
 		w.s.mu.Lock()
 		state, err, changed := w.state, w.err, w.changed
 		w.s.mu.Unlock()
+		if err := reader.checkWhole(st.asOf(state), true); err != nil {
+			return seen, err
+		}
 		switch {
 		case state.Tail > seen.Tail || state.Closed:
 			return state, nil
