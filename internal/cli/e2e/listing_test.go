@@ -3,6 +3,7 @@ package e2e
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -31,8 +32,23 @@ func TestListingsFailWithoutTheLeader(t *testing.T) {
 		c.Kill(0, 2)
 		for command, row := range rows {
 			args := strings.Fields(command)
-			require.Contains(t, cli.Fails(exit.Unavailable, args...), "--linearizable=false", command)
+			began := time.Now()
+			said := cli.Fails(exit.Unavailable, args...)
+			require.Less(t, time.Since(began), 10*time.Second, command)
+			require.Contains(t, said, "--linearizable=false", command)
+			require.Equal(t, 1, strings.Count(said, "try again"), said)
+			require.NotContains(t, said, "why: unavailable")
 			require.Contains(t, cli.OK(append(args, "--linearizable=false")...), row, command)
 		}
+		for _, prefix := range []string{"shop/", "none/"} {
+			began := time.Now()
+			code, _, said := cli.Run("log", "list", prefix)
+			require.Equal(t, exit.Unavailable, code, said)
+			require.Less(t, time.Since(began), 10*time.Second, prefix)
+		}
+		for _, command := range []string{"read shop/kept", "topic read shop..kept"} {
+			require.Contains(t, cli.Said(strings.Fields(command+" --strict=false")...), "may lack acknowledged entries", command)
+		}
+		require.NotContains(t, cli.Fails(exit.Unavailable, "export", "shop/kept", "--to", t.TempDir()), "--linearizable", "it has no such flag")
 	})
 }

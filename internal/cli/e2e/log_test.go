@@ -143,6 +143,6 @@ func TestNoServer(t *testing.T) {
 		code, out, said := clitest.Run(strings.Fields(args)...)
 		require.Equal(t, exit.Unavailable, code, said)
 		require.Empty(t, out)
-		require.Regexp(t, `^wpd .*: unavailable\n  why: unavailable: 127.0.0.1:1: .*connection refused\n  try: start a server: wpd dev; or .*--addr.*WPD_ADDR\n$`, said)
+		require.Regexp(t, `^wpd .*: unavailable\n  why: 127.0.0.1:1: .*connection refused\n  try: start a server: wpd dev; or .*--addr.*WPD_ADDR\n$`, said)
 	}
 }

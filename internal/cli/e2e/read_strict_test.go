@@ -45,6 +45,25 @@ func TestStrictReadsOfTheCleanedPart(t *testing.T) {
 	})
 }
 
+func TestStrictAtAnOpenTransaction(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		w := newReadWorld(base)
+		w.openATransaction()
+		for _, command := range []string{"read t~0", "read t~0 --cursor c", "topic read t"} {
+			began := time.Now()
+			require.Contains(t, w.Said(strings.Fields(command+" --strict=false")...), "open transaction", command)
+			require.Less(t, time.Since(began), time.Second, command)
+		}
+		w.OK("read", "--prefix", "t", "--strict=false")
+		for _, command := range []string{"read t~0", "topic read t"} {
+			for _, bound := range []string{" --limit 99", " --until 2100-01-01T00:00Z"} {
+				code, _, said := w.Offline().Run(strings.Fields(command + bound)...)
+				require.Equal(t, exit.Conflict, code, "%s%s: %s", command, bound, said)
+			}
+		}
+	})
+}
+
 func TestOvertakenBucketReadWithoutTombstones(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0", "--tombstone-age", "0")

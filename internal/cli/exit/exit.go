@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -180,7 +181,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.FencedError], Conflict, "a newer writer has the log; open the writer again to take over"},
 	{errs.Has[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
 	{errs.Has[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
-	{errs.Has[*wpd.OpenTransactionError], Conflict, "wpd transaction list --open shows the transaction; --linearizable waits without a limit"},
+	{errs.Has[*wpd.OpenTransactionError], Conflict, "wpd transaction list --open shows the transaction; try again when it has ended"},
 	{errs.Has[*wpd.UnconfirmedTailError], Conflict, "wpd status says why; --follow waits for the entries"},
 	{errs.Has[*wpd.MissedDeletionsError], Conflict, "--from earliest reads the whole table; --strict=false goes on"},
 	{errs.Has[*wpd.StaleError], Conflict, "try again"},
@@ -403,7 +404,14 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
 	why, try = explainSettings(cmd, err, why, try)
 	try = fitAdvice(cmd, try)
+	why, offered := readopts.CutOffer(why)
+	if offered && cmd.Flags().Lookup("linearizable") != nil {
+		try += "; --linearizable=false accepts a result that may lack acknowledged entries"
+	}
 	kind := headline(code, err)
+	if code == Unavailable {
+		why = strings.TrimPrefix(why, kind+": ")
+	}
 	if fixed, err := strconv.Atoi(cmd.Annotations[FailureCode]); err == nil {
 		code = fixed
 	}

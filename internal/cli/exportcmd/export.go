@@ -210,9 +210,17 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		name = info.Name
 	}
 	cfg.Identity, cfg.Source = export.Identity{Cluster: cluster, Log: name, ID: log.ID()}, export.FromLog(log)
+	if c.follow && c.strict {
+		cfg.Source = followedLog{cfg.Source, log}
+	}
 	if err := c.awaitTransactions(ctx, log); err != nil {
 		return err
 	}
+	stop, err := c.keepAlive(ctx, log)
+	if err != nil {
+		return err
+	}
+	defer stop()
 	defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
 	return c.export(ctx, cmd, cfg, say)
 }

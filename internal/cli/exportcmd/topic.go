@@ -96,6 +96,11 @@ func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 	if err := c.awaitTransactions(ctx, topic.Partitions...); err != nil {
 		return err
 	}
+	stop, err := c.keepAlive(ctx, topic.Partitions[0]) // a stream is a topic with one partition
+	if err != nil {
+		return err
+	}
+	defer stop()
 	return c.exportTopic(ctx, cmd, name, cfg, output.NewProgress(cmd), exportedTopic{topic, c.start})
 }
 

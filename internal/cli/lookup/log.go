@@ -65,7 +65,9 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 	defer cancel()
 	importing := isImporting(checking, c, name)
 	if hasPartition(checking, c, name, 1) {
-		return nil, grownTopicError(cmd, name)
+		if err := refuseGrownTopic(cmd, name); err != nil {
+			return nil, err
+		}
 	}
 	if !importing {
 		return log, nil
@@ -95,7 +97,7 @@ func PartitionInBucket(cmd *cobra.Command, b *offline.Bucket, ref string) (*offl
 		return nil, exit.Advise(err, exit.TryPartition)
 	}
 	if err == nil && hasPartitionAfter(b, ref, log.ID) { // an older one is of a deleted topic
-		return nil, grownTopicError(cmd, ref)
+		err = refuseGrownTopic(cmd, ref)
 	}
 	return log, err
 }
@@ -108,11 +110,16 @@ func hasPartitionAfter(b *offline.Bucket, name string, id wpd.LogID) bool {
 	})
 }
 
-func grownTopicError(cmd *cobra.Command, topic string) error {
+// refuseGrownTopic only warns if the command has --strict=false.
+func refuseGrownTopic(cmd *cobra.Command, topic string) error {
+	why := fmt.Errorf("%s is a topic with several partitions, and this command covers only one", topic)
+	if strict, err := cmd.Flags().GetBool("strict"); err == nil && !strict {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", why)
+		return nil
+	}
 	try := fmt.Sprintf("name one of them, as %s, %s and so on", fsm.PartitionName(topic, 0), fsm.PartitionName(topic, 1))
 	if command := exit.TopicCommand(cmd); command != "" {
 		try = command + " for the whole topic, or " + try
 	}
-	err := fmt.Errorf("%s is a topic with several partitions, and this command covers only one", topic)
-	return exit.Advise(exit.WithCode(exit.Usage, err), try)
+	return exit.Advise(exit.WithCode(exit.Usage, why), try)
 }

@@ -18,7 +18,8 @@ const readPrefixLong = `With --prefix in place of LOG, the command reads every l
 including logs that are created later. Each log's entries come in order, and there is no order
 between logs. A line begins with the log's name, its id and the LSN, each followed by a tab.
 JSON has log and log_id. The formats length and raw have only the data. A follower gets a
-journal log's new entries once they are uploaded.
+journal log's new entries once they are uploaded. The read always needs the leader, and waits
+at most 20s for open transactions. With --linearizable=false it ends before them.
 
 --from is then earliest, tail, or a position, which the command prints on stderr when it ends.
 With JSON, stdout has lines such as {"position":"…","caught_up":true} between the entries and

@@ -76,7 +76,8 @@ With --bucket and without --data-dir, the command reads the bucket directly. It 
 no server, node or data directory, writes nothing, and can run while nodes write. LOG
 then names the newest log of that name; NAME@ID or @ID selects a specific one. The
 command knows deletions and trims as of the bucket's newest checkpoint, so it may still
-return entries that were removed since.
+return entries that were removed since. It returns what is uploaded, and warns if
+journals may have more. An open transaction or a lost object makes it fail.
 
 ` + readPrefixLong + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
@@ -142,7 +143,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.to, "to", 0, "stop before this LSN")
 	f.StringVar(&c.until, "until", "", "stop before the first entry appended at or after this time: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many entries (0: no limit)")
-	f.BoolVar(&c.linearizable, "linearizable", true, "include every entry acknowledged before the read started, or fail; --linearizable=false accepts what the node knows")
+	f.BoolVar(&c.linearizable, "linearizable", true, linearizableUsage)
 	f.DurationVar(&c.maxLag, "max-lag", 0, "refuse to read from a node that may lack entries acknowledged longer ago than this; with --follow, warn and wait (0: no limit)")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the entry's key and this text; \t is a tab`)
@@ -157,6 +158,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 // parse makes sense of the flags together.
 func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (readrun.Options, error) {
 	f := cmd.Flags()
+	onlyWarns := !c.strict && !f.Changed("linearizable")
 	s := readrun.Options{
 		Name:         f.Arg(0),
 		To:           wpd.LSN(c.to),
@@ -164,7 +166,8 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (readrun.Options,
 		Follow:       c.follow,
 		Strict:       c.strict,
 		Linearizable: c.linearizable && f.Changed("linearizable"),
-		AllowStale:   !c.linearizable,
+		AllowStale:   !c.linearizable || onlyWarns,
+		WarnsIfStale: c.linearizable && onlyWarns && !c.follow && c.maxLag == 0,
 		StrictEnd:    c.strict && (c.linearizable || f.Changed("strict")),
 		MaxLag:       c.maxLag,
 		Where:        c.filter.where,
@@ -269,4 +272,9 @@ func readBucket(cmd *cobra.Command, url string, s *readrun.Options) error {
 	})
 }
 
-const strictUsage = "fail with exit code 4 if an open transaction or an unreachable writer ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part; --strict=false only warns"
+const (
+	linearizableUsage = "at a node, include all that was acknowledged before the read started, or fail; " +
+		"giving the flag lifts the limit of 20s on the wait for open transactions; --linearizable=false accepts what the node knows"
+	strictUsage = "fail if an open transaction or an unreachable node ends the read early, tombstones have expired ahead of it, " +
+		"or it ends in the cleaned part; --strict=false only warns"
+)

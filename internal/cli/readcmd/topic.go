@@ -127,7 +127,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.to, "to", 0, "stop before this offset in each partition")
 	f.StringVar(&c.until, "until", "", "stop before the records appended at or after this time: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many records in all (0: no limit)")
-	f.BoolVar(&c.linearizable, "linearizable", true, "include every record acknowledged before the read started, or fail; --linearizable=false accepts what the node knows")
+	f.BoolVar(&c.linearizable, "linearizable", true, linearizableUsage)
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(entryformat.ForRead))
 	f.Var(&c.separator, "key-separator", `begin each line with the record's key and this text; \t is a tab`)
 	f.BoolVar(&c.strict, "strict", true, strictUsage)

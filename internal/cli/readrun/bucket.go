@@ -149,7 +149,7 @@ func (b bucketLog) checkEnd(context.Context) error {
 			return err
 		}
 	}
-	wantsTheEnd := s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > p.Log.Stable())
+	wantsTheEnd := !out.limited() && !p.reachedUntil && (s.To == 0 || s.To > p.Log.Stable())
 	if at := max(b.next(), p.Log.Stable()); wantsTheEnd && at < p.Log.End {
 		out.failIfStrict(errCutShort)
 		out.lastNote = func() { notice.OpenTransaction(s.Streams.Err, p.Log.Name, at, p.Log.End) }

@@ -64,6 +64,7 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 		c.out.takeValuesFrom(ctx, log)
 		c.out.pipe = newCursorPipe(c.out.w, s.Streams.Out)
 	}
+	s.catchUp(ctx, log)
 	opts := append(s.readerOptions(c.out), readopts.BeforeFetch(c.notePassed))
 	if cursor.SkipLost {
 		opts = append(opts, wpd.SkipLost())

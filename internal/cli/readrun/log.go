@@ -32,6 +32,7 @@ func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Opti
 	}
 	out.takeValuesFrom(ctx, log)
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
+	s.catchUp(ctx, log)
 	l := &nodeLog{out: out, log: log, began: time.Now()}
 	if l.reader, err = log.Reader(ctx, s.From.Position(), s.readerOptions(out)...); err != nil {
 		return err

@@ -23,6 +23,7 @@ type Options struct {
 	StrictEnd    bool // Strict also holds if an open transaction or an unreachable writer ends the read
 	Linearizable bool // the user has asked for it
 	AllowStale   bool
+	WarnsIfStale bool          // with AllowStale: the node is asked to catch up first
 	MaxLag       time.Duration // 0: any
 
 	Where     string         // a CEL expression; empty: all entries

@@ -41,6 +41,24 @@ func (o *readOutput) reportIncomplete(why error) {
 	fmt.Fprintln(o.streams.Err, "warning:", why)
 }
 
+// catchUp makes the node confirm the tails of logs before a read with WarnsIfStale, and warns if it cannot.
+// The default level would do the same, but also wait for open transactions.
+func (s *Options) catchUp(ctx context.Context, logs ...*wpd.Log) {
+	if !s.WarnsIfStale {
+		return
+	}
+	err := topicio.Each(ctx, len(logs), func(ctx context.Context, i int) error {
+		ctx, cancel := context.WithTimeout(ctx, patience.NoticeAfter)
+		defer cancel()
+		_, err := logs[i].Tail(ctx)
+		return err
+	})
+	// The read meets any other error itself.
+	if unconfirmed := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded); unconfirmed && ctx.Err() == nil {
+		fmt.Fprintln(s.Streams.Err, "warning: this read may lack acknowledged entries: the writer node or the leader does not answer; wpd status says why")
+	}
+}
+
 // readerWarns is for wpd.OnWarning.
 func (o *readOutput) readerWarns(warning error) {
 	if missed, ok := errors.AsType[*wpd.MissedDeletionsError](warning); ok {

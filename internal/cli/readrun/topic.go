@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -24,6 +25,7 @@ func FromTopic(ctx context.Context, topic *topicio.Topic, q topicio.Query, s *Op
 	t.waitsForTransactions = q.Linearizable
 	t.resumes = s.From.Kind == cmdline.PlaceLSN || q.FromEach != nil
 	q.MissedDeletions = t.out.missedInPartition
+	s.catchUp(ctx, topic.Partitions...)
 	if t.reader, err = topicio.NewReader(ctx, topic, q, t); err != nil {
 		return adviseOnOffsets(topic, err)
 	}
@@ -155,6 +157,10 @@ func (t *nodeTopic) checkEnd(context.Context) error {
 
 func (t *nodeTopic) stopped(err error) error {
 	said := t.out.done()
+	if large, ok := errors.AsType[*wpd.LargeValueError](err); ok {
+		fmt.Fprintln(t.out.streams.Err, said)
+		return t.adviseOnValue(large.LSN, err)
+	}
 	// Offsets can't replace a start that has not come yet, and stand for other records after a restore.
 	offsetsHold := !errors.Is(err, wpd.ErrNotFound) && !t.out.options.From.Time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err)
 	if offsetsHold && !errors.Is(err, errMissedDeletions) {
@@ -162,6 +168,23 @@ func (t *nodeTopic) stopped(err error) error {
 	}
 	fmt.Fprintln(t.out.streams.Err, said)
 	return t.out.partial(adviseOnOffsets(t.topic, err))
+}
+
+// adviseOnValue says how to get the large value that has ended the read, and how to go on after it.
+func (t *nodeTopic) adviseOnValue(lsn wpd.LSN, err error) error {
+	in, ok := errors.AsType[*topicio.PartitionError](err)
+	if !ok {
+		return err
+	}
+	name, _ := fsm.SplitPartition(t.topic.Info.Name)
+	all := t.reader.Progress()
+	for i := range all {
+		if all[i].Partition == in.Partition {
+			all[i].Next = lsn + 1
+		}
+	}
+	return exit.Advise(err, fmt.Sprintf("wpd read %s --from %d --limit 1 --format raw writes the value; to go on after it: %s",
+		fsm.PartitionName(name, in.Partition), lsn, resumeOffsets(all)))
 }
 
 // adviseOnOffsets replaces the advice that is about a log and its LSNs.

@@ -3,6 +3,7 @@ package readopts
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -13,9 +14,20 @@ import (
 // TransactionWait is how long a read at the default level waits for the transactions that were open when it began.
 const TransactionWait = 20 * time.Second
 
-// acceptStale ends the errors of calls at the default level. Every client prints them.
-const acceptStale = "accept a result that may lack acknowledged entries with --linearizable=false " +
-	"(in Go: AllowStale, or a method such as KnownLogs; in a library: linearizable: false; in gRPC: allow_stale; over HTTP: strict=false)"
+// These offers end the errors of calls at the default level. Every client prints them. Over HTTP, a read always needs
+// its log's writer node.
+const (
+	offer = "; to accept a result that may lack acknowledged entries, use --linearizable=false " +
+		"(in Go: AllowStale, or a method such as KnownLogs; in a library: linearizable: false; in gRPC: allow_stale; "
+	offerInOutage      = offer + "in an HTTP listing: strict=false)"
+	offerAtTransaction = offer + "over HTTP: strict=false)"
+)
+
+// CutOffer returns the text of an error without the way to accept less, and reports whether it had that.
+func CutOffer(text string) (rest string, found bool) {
+	rest = strings.NewReplacer(offerInOutage, "", offerAtTransaction, "").Replace(text)
+	return rest, rest != text
+}
 
 // DefaultLevel is the level of a caller that has asked for none.
 func DefaultLevel() api.Level { return api.Level{Linearizable: true, ByDefault: true} }
@@ -52,7 +64,7 @@ func OfferStale(err error) error {
 	if !errors.Is(err, api.ErrUnavailable) || errs.Has[*api.BusyError](err) {
 		return err
 	}
-	return fmt.Errorf("%w; try again, or %s", err, acceptStale)
+	return fmt.Errorf("%w%s", err, offerInOutage)
 }
 
 // OpenTransactionError says that a read has stopped before the log's tail, because a transaction is still open there.
@@ -74,6 +86,6 @@ func (e *OpenTransactionError) Error() string {
 	if e.Transactions != "" {
 		which = "transaction " + e.Transactions
 	}
-	return fmt.Sprintf("the read of log %s has waited %v at LSN %d for %s, which is still open; wait for its end or abort it (wpd transaction list --log %[1]s), or %[5]s",
-		e.Log, TransactionWait, e.LSN, which, acceptStale)
+	return fmt.Sprintf("the read of log %s has waited %v at LSN %d for %s, which is still open; wait for its end or abort it (wpd transaction list --log %[1]s)%[5]s",
+		e.Log, TransactionWait, e.LSN, which, offerAtTransaction)
 }
