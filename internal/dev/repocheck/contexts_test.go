@@ -30,6 +30,7 @@ var contextValues = map[string]struct {
 	"blobstore/transport.go":                    {1, "through the SDKs to the HTTP transport"},
 	"internal/base/cloudcreds/renewing.go":      {1, "through AWS's SDK to the provider of credentials"},
 	"internal/cli/connect/network.go":           {1, "a test's network in memory, through cobra to the commands"},
+	"internal/cli/exit/settings.go":             {1, "the sources of a command's settings, through cobra to the report of its error"},
 	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
 	"internal/tools/mirror/source/sasl.go":      {1, "package oauth2 takes its HTTP client this way"},
 	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
