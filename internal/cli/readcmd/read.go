@@ -77,7 +77,8 @@ no server, node or data directory, writes nothing, and can run while nodes write
 then names the newest log of that name; NAME@ID or @ID selects a specific one. The
 command knows deletions and trims as of the bucket's newest checkpoint, so it may still
 return entries that were removed since. It returns what is uploaded, and warns if
-journals may have more. An open transaction or a lost object makes it fail.
+journals may have more. A lost object makes it fail, and so does an open transaction,
+except in a backup.
 
 ` + readPrefixLong + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
