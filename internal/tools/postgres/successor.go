@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/wpd-io/wpd"
@@ -46,7 +47,7 @@ func (c *catalog) readCommitSettings(ctx context.Context) (settings commitSettin
 
 // storeCommitSettings appends to the settings log, unless its last entry says the same.
 func (c *catalog) storeCommitSettings(ctx context.Context, client *wpd.Client, settings commitSettings) error {
-	if last, err := c.readCommitSettings(ctx); err != nil || last == settings {
+	if last, err := c.readCommitSettings(ctx); err != nil || reflect.DeepEqual(last, settings) {
 		return err
 	}
 	data, err := json.Marshal(settings)

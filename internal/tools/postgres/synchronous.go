@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -88,7 +89,7 @@ func (r *receiver) watchSettings(ctx context.Context, s *server, c *catalog, why
 			r.Metrics.synchronous.Set(0)
 		}
 		s.commits.place = r.place
-		if s.commits != stored {
+		if !reflect.DeepEqual(s.commits, stored) {
 			if err := c.storeCommitSettings(ctx, r.client, s.commits); err == nil {
 				stored = s.commits
 			} else if ctx.Err() == nil {

@@ -340,6 +340,10 @@ func TestReceiverOfADrill(t *testing.T) {
 	s.becomes("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'", "1")
 	drill.pg("receive", "--dsn", s.dsn()).fails(4, otherPlace)
 	drill.pg("receive", "--dsn", s.dsn(), "--slot", "drill").fails(4, otherPlace)
+	beside := drill.pg("receive", "--dsn", s.dsn()+" application_name=drill", "--slot", "drill")
+	beside.says("commits do not wait for wpd")
+	beside.stop()
+	drill.pg("receive", "--dsn", s.dsn()).fails(4, otherPlace)
 	require.True(t, late.running())
 	receiver = s.receive()
 	require.Zero(t, late.wait())
@@ -384,7 +388,7 @@ func TestFailoverWarnsOfOtherStandbys(t *testing.T) {
 	s, _ := protected(w)
 	s.set("synchronous_standby_names", "ANY 1 (wpd, other)")
 	w.until("the settings are stored", func() bool {
-		return strings.Contains(w.wpd("log", "list"), "db/settings") && strings.Contains(w.wpd("read", "db/settings"), "other")
+		return strings.Contains(w.wpd("log", "list"), "db/settings") && strings.Contains(w.wpd("read", "db/settings"), "other)")
 	})
 	w.pg("restore", "--to", w.path("data"), "--failover").fails(0, "stop the old primary now")
 }
