@@ -1,14 +1,19 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -18,6 +23,11 @@ var ErrNoDeployment = openerr.ErrNoDeployment
 
 // openNodeStore is openStore with the checks that keep a node from founding a deployment by mistake.
 func (c *Config) openNodeStore(ctx context.Context) (*blobstore.Bucket, func() error, error) {
+	if c.Stateless && c.Store == nil && !c.RequireExisting {
+		if err := c.checkMounted(c.Bucket, clusterKey); err != nil {
+			return nil, nil, fmt.Errorf("%s holds no deployment, and the node founds none there: %w", blobstore.Redact(c.Bucket), err)
+		}
+	}
 	absent := c.Store == nil && isAbsentDirectory(c.Bucket) // opening would make it
 	switch {
 	case absent && c.RequireExisting:
@@ -38,6 +48,19 @@ func (c *Config) openNodeStore(ctx context.Context) (*blobstore.Bucket, func() e
 		return nil, nil, errors.Join(fmt.Errorf("%s: %w", store.URL(), ErrNoDeployment), closeStore())
 	}
 	return store, closeStore, nil
+}
+
+// checkMounted refuses a directory on a volume that is known to be unmounted, unless it has the object with this key.
+// A bare mount point looks like an empty bucket.
+func (c *Config) checkMounted(url, key string) error {
+	dir := bucketurl.Dir(url)
+	if dir == "" {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(dir, key)); !errors.Is(err, fs.ErrNotExist) {
+		return nil // opening the bucket reports any other error
+	}
+	return emptytarget.Run{URL: url, Logger: cmp.Or(c.Logger, noLogger)}.CheckVolume()
 }
 
 // holdsDeployment is also true of a deployment that has lost its cluster.json. The start then reports that loss.

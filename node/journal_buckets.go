@@ -114,6 +114,9 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
 	for _, url := range c.JournalBuckets {
 		open := func(ctx context.Context) (*blobstore.Bucket, func() error, error) {
+			if err := c.checkMounted(url, bucketjournal.IdentityKey); err != nil {
+				return nil, nil, err
+			}
 			b, err := blobstore.Open(ctx, url, opts)
 			if errors.Is(err, blobstore.ErrURL) {
 				return nil, nil, bucketjournal.WrongSettingError{Err: err}
