@@ -178,6 +178,9 @@ func (n *Node) drainLogs(ctx context.Context, progress func(left uint64) error) 
 		return err
 	}
 	n.setDraining(true)
+	if err := progress(countOwned(n.logs)); err != nil { // the caller learns that the drain has begun
+		return err
+	}
 	released := make(chan error, 1)
 	go func() { released <- logs.ReleaseAll(ctx, drainAtOnce) }()
 	tick := time.NewTicker(drainTick)

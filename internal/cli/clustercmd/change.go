@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -65,8 +66,10 @@ The command refuses while a node that could get the logs cannot use the bucket.`
 		Args:    cobra.ExactArgs(1),
 	}
 	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
-		p, empty := output.NewProgress(cmd), false
+		p := output.NewProgress(cmd)
+		var begun, empty bool
 		err := a.DrainNode(ctx, args[0], func(left uint64) {
+			begun = true
 			if empty = left == 0; empty {
 				p.Say("no log left on %s; waiting until the others are a majority without it", args[0])
 				return
@@ -77,6 +80,8 @@ The command refuses while a node that could get the logs cannot use the bucket.`
 		switch {
 		case err != nil && empty:
 			return explainNoMajority(ctx, a, args[0], err)
+		case err != nil && begun:
+			return unfinishedDrain(args[0], "run the command again", fmt.Errorf("%s takes no new logs, and may still write some: %w", args[0], err))
 		case err != nil:
 			return err
 		}
@@ -101,9 +106,18 @@ func explainNoMajority(ctx context.Context, server clusterView, name string, err
 	problems := problemsOfOthers(ctx, server, name)
 	err = fmt.Errorf("%s writes no log any more, but the others are no majority without it%s: %w", name, problems, err)
 	if problems == "" {
+		return unfinishedDrain(name, "run the command again with a longer --timeout", err)
+	}
+	return unfinishedDrain(name, "run the command again once the other nodes are healthy", err)
+}
+
+// unfinishedDrain keeps an error from saying that nothing was done: the node stays drained. Signals keep their exit code.
+func unfinishedDrain(name, try string, err error) error {
+	err = exit.Advise(err, try+", or end the drain with wpd cluster fill "+name)
+	if errors.Is(err, context.Canceled) {
 		return err
 	}
-	return exit.Advise(err, "run the command again once the other nodes are healthy, or end the drain with wpd cluster fill "+name)
+	return exit.WithCode(exit.Unknown, err)
 }
 
 // problemsOfOthers returns a parenthesis that says what is wrong with the other nodes, or "" if the

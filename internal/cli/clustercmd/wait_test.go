@@ -98,7 +98,7 @@ func TestDrainThatASickNodeBlocksAdvisesNoLongerTimeout(t *testing.T) {
 	sick := &adminv1.Node{NodeId: "n2", LeaseHeld: true, Sick: &adminv1.SickNode{Symptom: "it hangs"}}
 	server := serverWithNodes{nodes: []*adminv1.Node{{NodeId: "n1", LeaseHeld: true, Draining: true}, sick}}
 	code, try := exit.Classify(explainNoMajority(t.Context(), server, "n1", context.DeadlineExceeded))
-	require.Equal(t, exit.Unavailable, code)
+	require.Equal(t, exit.Unknown, code)
 	require.Contains(t, try, "once the other nodes are healthy")
 	sick.Sick = nil
 	_, try = exit.Classify(explainNoMajority(t.Context(), server, "n1", context.DeadlineExceeded))

@@ -217,7 +217,7 @@ func TestClusterRemove(t *testing.T) {
 	w.OK("cluster", "drain", "n3")
 	devcluster.StopNodes(c.Nodes[2:])
 	require.Eventually(t, func() bool { return !nodesOf(w)[2].Lease }, devcluster.StartWait, 50*time.Millisecond)
-	require.Contains(t, w.Fails(exit.Unavailable, "cluster", "drain", "n2", "--timeout", "5s"), "no majority")
+	require.Contains(t, w.Fails(exit.Unknown, "cluster", "drain", "n2", "--timeout", "5s"), "no majority")
 	w.OK("cluster", "fill", "n2")
 	identity := nodesOf(w)[2].Identity
 	require.Equal(t, object{"node": "n3", "identity": identity}, clitest.ObjectOf[object](w, "cluster", "remove", "n3", "--yes"))
