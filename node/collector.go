@@ -302,7 +302,7 @@ func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err 
 			r := x.Requests
 			sum = api.RequestRates{Create: sum.Create + r.Create, Read: sum.Read + r.Read, List: sum.List + r.List, Delete: sum.Delete + r.Delete}
 			if x.Unreachable != "" {
-				missing = append(missing, fmt.Sprintf("the requests of node %s: %s", x.Name, x.Unreachable))
+				missing = append(missing, survey.RequestsLeftOut+x.Name+": "+x.Unreachable)
 			}
 		}
 		// Appends are averaged over an hour too, unless the node and all logs are younger.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
@@ -108,8 +110,22 @@ that a cycle would delete.`,
 		if err := output.Result(cmd, r, r.print); err != nil {
 			return err
 		}
-		return checkComplete(u.Skipped)
+		return checkSpaceComplete(cmd.ErrOrStderr(), u.Skipped)
 	})
+}
+
+// checkSpaceComplete only warns of a node whose requests are missing. They are an estimate that it keeps in memory,
+// and the figures of space do not depend on it.
+func checkSpaceComplete(warnings io.Writer, skipped []string) error {
+	var ofSpace []string
+	for _, what := range skipped {
+		if strings.HasPrefix(what, survey.RequestsLeftOut) {
+			fmt.Fprintln(warnings, "warning: the requests and their cost leave out "+what)
+		} else {
+			ofSpace = append(ofSpace, what)
+		}
+	}
+	return checkComplete(ofSpace)
 }
 
 func duOf(u wpd.Usage, p *price.List) *Usage {

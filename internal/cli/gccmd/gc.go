@@ -207,5 +207,5 @@ func checkComplete(skipped []string) error {
 		return nil
 	}
 	incomplete := fmt.Errorf("the figures are incomplete, because they leave out: %s", strings.Join(skipped, "; "))
-	return exit.Advise(incomplete, "wpd status shows nodes that do not answer, and wpd verify damaged objects")
+	return exit.Advise(incomplete, "wpd verify shows damaged objects")
 }

@@ -27,6 +27,9 @@ type account struct {
 // unlisted has one account for all logs that a report leaves out. No log has that id.
 const unlisted fragment.LogID = 0
 
+// RequestsLeftOut begins the item of api.Usage.Skipped for a node that has not told its requests. Its name follows.
+const RequestsLeftOut = "the requests of node "
+
 // Usage accounts for the bucket: in total, and for the logs whose names start with prefix.
 // requests is what the nodes have counted. Its creates are attributed to logs by their appends
 // within the window that ends now. What only the trash keeps counts for its items, and is reclaimable.
