@@ -69,6 +69,13 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 			return nil, err
 		}
 	}
+	// That search has made a lagging node catch up, so the name may lead to a newer log.
+	switch newest, err := Log(ctx, c, name); {
+	case err != nil:
+		return nil, err
+	case newest.ID() != log.ID():
+		return Partition(ctx, cmd, c, name)
+	}
 	if !importing {
 		return log, nil
 	}

@@ -31,6 +31,14 @@ type Topic struct {
 
 // Open finds a topic by its name as a log's name. Errors: wpd.ErrNotFound.
 func Open(ctx context.Context, c *wpd.Client, name string) (*Topic, error) {
+	t, err := openAsKnown(ctx, c, name)
+	if errors.Is(err, wpd.ErrDeleted) { // the node lagged and has caught up; a newer topic may have the name
+		return openAsKnown(ctx, c, name)
+	}
+	return t, err
+}
+
+func openAsKnown(ctx context.Context, c *wpd.Client, name string) (*Topic, error) {
 	first, err := c.Log(ctx, fsm.PartitionName(name, 0))
 	if errors.Is(err, wpd.ErrNotFound) {
 		first, err = c.Log(ctx, name)
