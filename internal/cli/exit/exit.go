@@ -218,7 +218,7 @@ var kinds = []kind{
 }
 
 const tryMissingJournals = "if an instance still runs, stop it cleanly, which uploads its entries; otherwise name those buckets in " +
-	"--journal-buckets, and make them reachable and writable; if they are damaged or lost for good, " +
+	"--journal-buckets, mount their volumes, and make them reachable and writable; if they are damaged or lost for good, " +
 	"run wpd cluster recover --bucket URL --stateless --journal-buckets URLS --accept-journal-loss, with all buckets that are left, also damaged ones. " +
 	"A copy of a bucket cannot use the original's: run that command without --journal-buckets, and then start with new ones"
 
