@@ -119,7 +119,6 @@ func connect(c *Config, addr string, dial rpc.Dialer, opts ...grpc.DialOption) (
 		window = relayWindowBytes
 	}
 	opts = append(opts,
-		grpc.WithUserAgent("wpd-go"), // without it, a node takes this client for one of 0.8.0
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MessageBytesMax)),
 		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindowBytes),

@@ -110,7 +110,7 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 
 // describe returns the description that r asks for.
 func (l *logService) describe(ctx context.Context, log fragment.LogID, r *logv1.GetLogRequest) (api.LogInfo, error) {
-	if allowsStale(ctx, r.GetAllowStale()) || r.GetIdOnly() {
+	if r.GetAllowStale() || r.GetIdOnly() {
 		return l.logs().Info(ctx, log)
 	}
 	info, err := logservice.Describe(ctx, l.logs(), log)
@@ -127,7 +127,7 @@ func (l *logService) list(ctx context.Context, r *logv1.ListLogsRequest) ([]api.
 		all, err := l.logs().ListWritten(ctx, logservice.Written{Prefix: r.GetPrefix(), After: r.GetAfter(), UpTo: upTo, Limit: limit})
 		return slices.DeleteFunc(all, func(info api.LogInfo) bool { return !caller.Sees(info.Name) }), err
 	}
-	if allowsStale(ctx, r.GetAllowStale()) {
+	if r.GetAllowStale() {
 		return caller.List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), limit)
 	}
 	all, err := caller.List(ctx, logservice.Confirming(l.logs()), r.GetPrefix(), r.GetAfter(), limit)

@@ -26,7 +26,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 	}
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
 		request := prefixread.Request{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
-		request.AllowStale = allowsStale(ctx, m.GetAllowStale())
+		request.AllowStale = m.GetAllowStale()
 		source, err := x.s.logs.ReadPrefix(ctx, request)
 		if err != nil {
 			return err

@@ -45,7 +45,7 @@ func (s *snapshotService) AbortSnapshot(ctx context.Context, r *logv1.AbortSnaps
 
 func (s *snapshotService) ListSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (*logv1.ListSnapshotsResponse, error) {
 	list := s.logs.ListSnapshots
-	if allowsStale(ctx, r.GetAllowStale()) {
+	if r.GetAllowStale() {
 		list = s.logs.KnownSnapshots
 	}
 	all, err := list(ctx, fragment.LogID(r.GetLogId()))

@@ -162,7 +162,7 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 
 func (s *topicService) ListTopics(ctx context.Context, r *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
 	answer, bytes := &logv1.ListTopicsResponse{}, 0
-	listing := topics.Listing{Prefix: r.GetPrefix(), After: r.GetAfter(), Confirmed: !allowsStale(ctx, r.GetAllowStale())}
+	listing := topics.Listing{Prefix: r.GetPrefix(), After: r.GetAfter(), Confirmed: !r.GetAllowStale()}
 	err := topics.Walk(ctx, s.topics, listing, func(t *topics.Topic) bool {
 		if auth.From(ctx).Sees(t.Log) {
 			m := topicTo(ctx, t)

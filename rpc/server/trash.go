@@ -40,7 +40,7 @@ func (s *trashService) SetTrashWindow(ctx context.Context, r *logv1.SetTrashWind
 
 func (s *trashService) ListTrash(ctx context.Context, r *logv1.ListTrashRequest) (*logv1.ListTrashResponse, error) {
 	list := s.trash.ListTrash
-	if allowsStale(ctx, r.GetAllowStale()) {
+	if r.GetAllowStale() {
 		list = s.trash.KnownTrash
 	}
 	page, err := list(ctx, r.GetPrefix(), r.GetAfter())
