@@ -70,6 +70,9 @@ func (w *Writer) CutNow(ctx context.Context) error {
 			}
 			continue
 		}
+		if busy == nil { // a concurrent cut has just taken all that was left
+			return nil
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
