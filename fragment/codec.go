@@ -86,6 +86,7 @@ func newZstdDecoder(bytesMax uint64) func() *zstd.Decoder {
 func (c Codec) compress(dst, raw []byte) []byte {
 	switch c {
 	case CodecS2:
+		//lint:ignore SA1019 CodecS2 is a stored format
 		return append(dst, s2.Encode(nil, raw)...)
 	case CodecZstd:
 		return zstdEncoder().EncodeAll(raw, dst)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 )
@@ -109,9 +108,9 @@ func TestOpenBatch(t *testing.T) {
 		"extension of one byte":    {func(b []byte) []byte { return sealBatch(extend(b, 1)) }, corrupt(104, "cut off")},
 		"raw length, no codec":     {put32(offBatchRawLength, 4), corrupt(offBatchRawLength, "4 bytes of entries")},
 		"raw length over all":      {put32(offBatchRawLength, 1<<31), corrupt(offBatchRawLength, "entries")},
-		"raw length over limit":    {is(rawBatch(CodecS2, 1, 5<<20, s2.Encode(nil, make([]byte, 5<<20)))), limit("batch bytes, decompressed")},
+		"raw length over limit":    {is(rawBatch(CodecS2, 1, 5<<20, CodecS2.compress(nil, make([]byte, 5<<20)))), limit("batch bytes, decompressed")},
 		"entry over the limit":     {is(plain(1, append(binary.AppendUvarint(nil, 2*(EntryBytesDefault+1)), make([]byte, EntryBytesDefault+1)...))), limit("entry bytes")},
-		"entry over, compressed":   {is(rawBatch(CodecS2, 1, 4+EntryBytesDefault+1, s2.Encode(nil, append(binary.AppendUvarint(nil, 2*(EntryBytesDefault+1)), make([]byte, EntryBytesDefault+1)...)))), limit("entry bytes")},
+		"entry over, compressed":   {is(rawBatch(CodecS2, 1, 4+EntryBytesDefault+1, CodecS2.compress(nil, append(binary.AppendUvarint(nil, 2*(EntryBytesDefault+1)), make([]byte, EntryBytesDefault+1)...)))), limit("entry bytes")},
 		"entry over what is left":  {is(plain(1, []byte{6, 1, 2})), corrupt(0, "an entry of 3 bytes, 2 are left")},
 		"entry of 2⁶³ bytes":       {is(plain(1, binary.AppendUvarint(nil, 1<<64-2))), corrupt(0, "bytes, 0 are left")},
 		"length not the shortest":  {is(plain(1, []byte{0x80, 0})), corrupt(0, "length of an entry")},
@@ -123,7 +122,7 @@ func TestOpenBatch(t *testing.T) {
 		"second header cut off":    {is(plain(1, block([]byte{1, 'k', 0, 2, 'k'}))), corrupt(0, "header 1 of an entry")},
 		"s2, garbage":              {is(rawBatch(CodecS2, 1, 50, zeros[:20])), corrupt(0, "header says 50")},
 		"s2, damaged":              {is(rawBatch(CodecS2, 1, 50, append([]byte{50}, zeros[:20]...))), corrupt(0, "s2")},
-		"s2, wrong length":         {is(rawBatch(CodecS2, 1, 51, s2.Encode(nil, zeros[:50]))), corrupt(0, "they say 50 bytes, the header says 51")},
+		"s2, wrong length":         {is(rawBatch(CodecS2, 1, 51, CodecS2.compress(nil, zeros[:50]))), corrupt(0, "they say 50 bytes, the header says 51")},
 		"s2, says 4 GB":            {is(rawBatch(CodecS2, 1, 50, binary.AppendUvarint(nil, 1<<32-1))), corrupt(0, "they say")},
 		"zstd, garbage":            {is(rawBatch(CodecZstd, 1, 50, zeros[:20])), corrupt(0, "zstd")},
 		"zstd, nothing":            {is(rawBatch(CodecZstd, 1, 50, nil)), corrupt(0, "0 bytes decompressed, want 50")},
@@ -225,7 +224,7 @@ func TestOpenBatchTakes(t *testing.T) {
 		"zstd, two frames":     rawBatch(CodecZstd, 1, len(raw), slices.Concat(zstdFrames(t, nil, raw[:9]), zstdFrames(t, nil, raw[9:]))),
 		"zstd, a large window": rawBatch(CodecZstd, 1, len(raw), zstdFrames(t, []zstd.EOption{zstd.WithWindowSize(64 << 20)}, raw)),
 		"the largest entry":    plain(1, big),
-		"the largest, s2":      rawBatch(CodecS2, 1, len(big), s2.Encode(nil, big)),
+		"the largest, s2":      rawBatch(CodecS2, 1, len(big), CodecS2.compress(nil, big)),
 		"the last sequence": func() []byte {
 			b := plain(1, []byte{0})
 			le.PutUint64(b[offBatchFirstSeq:], 1<<64-1)

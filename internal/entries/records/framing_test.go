@@ -75,11 +75,12 @@ func TestFramings(t *testing.T) {
 		body  []byte
 		kept  bool
 	}{
-		"gzip with a name":         {Gzip, named.Bytes(), true},
-		"gzip in two members":      {Gzip, twice(Gzip), false},
-		"snappy-java":              {Snappy, xerial(one, head, tail), true},
-		"snappy-java twice":        {Snappy, append(xerial(one, head), xerial(one, tail)...), false},
-		"snappy, other versions":   {Snappy, xerial("\x01\x00\x00\x00", raw), false},
+		"gzip with a name":       {Gzip, named.Bytes(), true},
+		"gzip in two members":    {Gzip, twice(Gzip), false},
+		"snappy-java":            {Snappy, xerial(one, head, tail), true},
+		"snappy-java twice":      {Snappy, append(xerial(one, head), xerial(one, tail)...), false},
+		"snappy, other versions": {Snappy, xerial("\x01\x00\x00\x00", raw), false},
+		//lint:ignore SA1019 the case needs a block that only S2 writes
 		"S2":                       {Snappy, s2.Encode(nil, raw), false},
 		"lz4 with block checksums": {LZ4, lz4Frame(raw, lz4.BlockChecksumOption(true), lz4.ChecksumOption(false)), true},
 		"lz4 with all fields":      {LZ4, lz4Frame(raw, lz4.BlockChecksumOption(true), lz4.ChecksumOption(true), lz4.SizeOption(uint64(len(raw)))), true},
