@@ -115,7 +115,7 @@ func TestChangesAreLoggedFromEveryFrontEnd(t *testing.T) {
 	}
 	require.NoError(t, n.Client().Delete(t.Context(), "embedded"))
 	require.Equal(t, http.StatusNoContent, request(http.MethodDelete, "/v1/stream/http", ""))
-	const deletion = `{"method":"wpd.log.v1.TopicService/DeleteTopic","request":{"name":"console"}}` // it is empty, and so needs no preview
+	const deletion = `{"method":"wpd.log.v1.TopicService/DeleteTopic","request":{"name":"console"},"shown":{"facts":["the number of partitions is 1"]}}`
 	require.Equal(t, http.StatusOK, request(http.MethodPost, "/ui/api/console/Confirm", deletion))
 	request(http.MethodPut, "/v1/stream/brief", "", "Stream-TTL", "1") // on a busy machine it may expire before the answer
 	require.Eventually(t, func() bool { return request(http.MethodHead, "/v1/stream/brief", "") == http.StatusNotFound }, time.Minute, 20*time.Millisecond)

@@ -39,8 +39,8 @@ objects are copied. An interrupted run leaves the previous backup whole, and the
 resumes it. An empty target that the cluster was backed up to gets a new copy, with a warning.
 A directory whose volume is not mounted is refused.
 
-A new copy keeps each run for a week, and drops its oldest runs if that makes room in a full target.
-The runs share what is unchanged. --keep chooses a period, which a full target does not
+A new copy keeps each run for a week, and drops its oldest runs if that makes room in a full
+target. The runs share what is unchanged. --keep chooses a period, which a full target does not
 shorten. The copy remembers it, and the next new copy at that target takes it too. wpd backup
 list shows the runs, and --at chooses one in the commands that open a copy. A shorter period,
 or --keep off, deletes old runs: a terminal asks first, and --dry-run says how many.
