@@ -3,7 +3,6 @@
 package main
 
 import (
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -91,5 +90,5 @@ func TestOldDirectories(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, db.Delete(nextKey, pebble.Sync))
 	require.NoError(t, db.Close())
-	startPrimary(t, filepath.Join(t.TempDir(), "new"), dir).want(404, "GET /kv/24", "")
+	startPrimary(t, t.TempDir(), dir).want(404, "GET /kv/24", "")
 }
