@@ -1,7 +1,6 @@
 // Package cluster makes this process a member of a wpd cluster. It owns the data
 // directory and the node's identity, discovers other nodes, runs the Raft group
 // that replicates package fsm, and manages leases.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // # Opening
 //

@@ -1,6 +1,5 @@
 // Package fragment encodes and decodes wpd's storage format: batches, and the
 // objects that hold them. It uses no files, network, clock or goroutines.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // A producer builds a Batch once (BatchBuilder). Its bytes reach the reader
 // unchanged, except for the fields that the node stamps (Batch.Stamp). An encrypted

@@ -1,6 +1,5 @@
 // Package fsm is the replicated metadata of a wpd cluster, as a deterministic
 // state machine.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // The state holds the cluster's identity; its nodes, with boots and addresses; their
 // chains, with cuts and seals; and the logs, with name, configuration, generation,

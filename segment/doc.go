@@ -1,5 +1,4 @@
 // Package segment writes, seals and reads one chain.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // A Writer buffers batches, flushes them as ordered, immutable fragments,
 // acknowledges those that are durable, and makes cuts. Seal finds the end of a chain,

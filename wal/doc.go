@@ -2,7 +2,6 @@
 // LSNs, answers retries, hands logs over, seals chains on request, and reads logs
 // across chains, including those of other nodes. It implements api.Service on top of
 // package segment, which makes batches durable, and of the replicated metadata (Meta).
-// This package is not for applications, and stays importable only for compatibility.
 //
 // It does not know Raft, particular object stores, the network, or placement policy.
 // A node that gets an append for a log without a writer becomes its writer.

@@ -1,6 +1,5 @@
 // Package doctor tests whether an object store keeps the promises that wpd
 // depends on, and measures its speed.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	report, err := doctor.Examine(ctx, bucket, doctor.Options{})
 //	if err != nil {

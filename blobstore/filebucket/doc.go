@@ -1,5 +1,4 @@
 // Package filebucket stores objects durably as files under one directory.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // It implements file:// buckets and a gocloud driver ([OpenBucket],
 // [Bucket.Driver]). gocloud's fileblob is not enough: two writers can both win

@@ -1,7 +1,6 @@
 // Package rawlimit measures what an object store can do by itself, through the driver that wpd uses: creating new
 // objects, and reading them whole. Benchmarks compare wpd's speed with it, in their own process or through a server. It
 // creates its objects under a prefix, and removes them on request.
-// This package is not for applications, and stays importable only for compatibility.
 package rawlimit
 
 import (

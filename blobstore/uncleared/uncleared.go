@@ -1,6 +1,5 @@
 // Package uncleared allocates memory for bytes that come from a disk or a network. It imports no package of wpd, so any
 // package can use it.
-// This package is not for applications, and stays importable only for compatibility.
 package uncleared
 
 import (

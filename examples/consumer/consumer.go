@@ -1,5 +1,4 @@
 // Package consumer is an example: a consumer that goes on where it stopped.
-// This package is not for applications, and stays importable only for compatibility.
 package consumer
 
 import (

@@ -1,6 +1,5 @@
 // Package kvstore is an example: a key-value store whose only state is a log. Any number of
 // processes can open the same store, and all operations are linearizable.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // The log is compacted by key, so its size and the time to open it follow the number of keys.
 package kvstore

@@ -1,6 +1,5 @@
 // Package transfer is an example: accounts that are logs, and a transfer between two of them.
 // Each entry is a change of the balance, as a decimal number.
-// This package is not for applications, and stays importable only for compatibility.
 package transfer
 
 import (

@@ -1,5 +1,4 @@
 // Package workqueue is an example: workers that share a topic's jobs, as a Kafka consumer group.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	wpd topic create jobs --partitions 6
 package workqueue

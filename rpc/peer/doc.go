@@ -1,6 +1,5 @@
 // Package peer carries calls between the nodes of a cluster: wpd.peer.v1 over gRPC, on
 // the listener that clients also use.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	c := peer.New(peer.Config{})
 //	c.Introduce(clusterID, identity)

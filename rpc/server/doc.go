@@ -1,6 +1,5 @@
 // Package server serves a node over gRPC: wpd.log.v1 on top of wal/api, wpd.admin.v1 on top of the
-// interfaces Admin and Cluster, and gRPC's health service. This package is not for applications,
-// and stays importable only for compatibility.
+// interfaces Admin and Cluster, and gRPC's health service.
 //
 //	s, err := server.New(server.Config{Logs: logs, Admin: admin, ClusterID: id})
 //	...

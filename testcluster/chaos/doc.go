@@ -1,6 +1,5 @@
 // Package chaos tests clusters of real wpd processes under faults. Clients append and read
 // meanwhile. At the end, an audit compares the logs with what the clients were told.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //   - TestChaos, TestChaosSecured and TestChaosWithJournalBuckets inject random faults that overlap (chaos_*).
 //   - The TestWeather tests script one kind of fault at a time: kills, pauses, late creates,

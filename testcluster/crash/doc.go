@@ -1,7 +1,6 @@
 // Package crash records a process's file system calls and reconstructs what a power loss
 // at any moment would have left. It is for tests. It works on Linux without privileges and
 // knows the system calls that Go programs make.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	r, err := crash.Record(cmd, dir, 0)
 //	d, said := r.Before(i)                 // in the middle of the i-th operation

@@ -1,6 +1,5 @@
 // Package figures counts what a run of the tests has tried, so that a run that
 // tried too little does not pass for a proof.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // A test that stands behind a figure of docs/internals/testing.md tries a few cases in an
 // ordinary run, and all of them in one that is for the record, which is one with

@@ -2,7 +2,6 @@
 
 // Package nobody runs a test as the unprivileged user "nobody". Tests of file permissions need
 // that, because most CI runs as root, and the file system denies root nothing.
-// This package is not for applications, and stays importable only for compatibility.
 package nobody
 
 import (

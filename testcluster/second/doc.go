@@ -1,5 +1,4 @@
 // Package second is an independent decoder that reads logs from a bucket.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // It is written from docs/internals/format.md alone and imports nothing from wpd. It shows that wpd stores
 // what the document says, and that the document is enough to write a reader. If the document lacks

@@ -1,5 +1,4 @@
 // Package sim runs clusters of real nodes in fake time, under many random faults at once.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // A seed decides which faults happen, where, when and for how long ([Run]):
 //

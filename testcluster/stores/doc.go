@@ -1,7 +1,6 @@
 // Package stores starts object store servers for tests: versitygw (S3), azurite (Azure Blob
 // Storage) and fake-gcs-server (Google Cloud Storage). Each runs as a process on its own port and
 // ends with its test.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	stores.Each(t, func(t *testing.T, s *stores.Server) {
 //		b, err := blobstore.Open(t.Context(), s.URL(t), blobstore.Options{})

@@ -1,6 +1,5 @@
 // Package tamper is a fault-injecting proxy between a client and an object store. It drops, delays,
 // refuses, holds back, truncates and corrupts requests and responses, and counts what it did.
-// This package is not for applications, and stays importable only for compatibility.
 //
 //	p, err := tamper.Start("127.0.0.1:9000", nil) // the server's address
 //	…

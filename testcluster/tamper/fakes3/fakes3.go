@@ -2,7 +2,6 @@
 // of one request, conditional creates, ranged reads, listings, deletes. It is
 // for tests that need a store behind HTTP where no real one is installed. It
 // checks no signatures, and any bucket that is named exists.
-// This package is not for applications, and stays importable only for compatibility.
 //
 // It is the only stand-in for S3, and whatever else a test needs wraps it. [Unsafe] gets conditions wrong,
 // package tamper adds faults, and internal/dev/fakeexpress makes it a directory bucket.
