@@ -83,7 +83,6 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 	if o.Filters() {
 		return openFiltered(ctx, l, api.FilterRequest{ReadRequest: r, Where: o.Where, CountOnly: o.CountOnly})
 	}
-	r.KafkaBatches, r.Sparse = true, true
 	r.Memory = l.client.memoryOptions()
 	stream, err := l.client.service.Read(ctx, r)
 	if err != nil {
@@ -563,7 +562,7 @@ func hasEnded(ctx context.Context) bool {
 
 // probeEnd notes whether the entry at the reader's position is removed. Log.Info would read all the log's indexes.
 func (r *Reader) probeEnd(ctx context.Context) error {
-	request := api.ReadRequest{Log: r.warner.log.id, From: api.FromLSN, Value: uint64(r.pos), To: r.pos + 1, KafkaBatches: true, Sparse: true}
+	request := api.ReadRequest{Log: r.warner.log.id, From: api.FromLSN, Value: uint64(r.pos), To: r.pos + 1}
 	c, err := whileOpen(ctx, r.client, func(ctx context.Context) (api.Chunk, error) {
 		stream, err := r.client.service.Read(ctx, request)
 		if err != nil {

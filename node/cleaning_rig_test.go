@@ -176,7 +176,7 @@ func (l *keyedLog) fill(n int) {
 }
 
 func (l *keyedLog) open(r api.ReadRequest) api.Stream {
-	r.Log, r.Sparse, r.KafkaBatches = l.log().ID(), true, true
+	r.Log = l.log().ID()
 	stream, err := node.Router(l.node).Read(l.Context(), r)
 	require.NoError(l, err)
 	l.Cleanup(func() { require.NoError(l, stream.Close()) })

@@ -222,23 +222,6 @@ func TestTombstoneOutlastsReader(t *testing.T) {
 	})
 }
 
-func TestCleaningRefusesOldReaders(t *testing.T) {
-	inCleaning(t, -1, func(c *cleaning) {
-		l := c.create("l", api.LogConfig{Compaction: alwaysDue})
-		l.fill(2)
-		old := api.ReadRequest{Log: l.log().ID()}
-		stream, err := c.p.Service().Read(c.Context(), old)
-		require.NoError(c, err)
-		defer stream.Close()
-		c.gc()
-		_, err = stream.Next(c.Context())
-		require.ErrorIs(c, err, api.ErrCompacted)
-		_, err = c.p.Service().Read(c.Context(), old)
-		require.ErrorIs(c, err, api.ErrInvalid)
-		require.ErrorContains(c, err, "upgrade the client")
-	})
-}
-
 func TestCleaningWithTrimsAndRetention(t *testing.T) {
 	inCleaning(t, -1, func(c *cleaning) {
 		l := c.create("l", api.LogConfig{Compaction: alwaysDue})

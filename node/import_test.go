@@ -44,17 +44,6 @@ func TestImportIsReadFromEveryPosition(t *testing.T) {
 			require.Equal(t, s.all[:at], l.read(api.ReadRequest{Until: u.Time}))
 		}
 
-		// A client from before sparse batches gets dense ones, and then an error.
-		old, err := node.Router(c.node).Read(t.Context(), api.ReadRequest{Log: info.ID, From: api.FromLSN, Value: 103})
-		require.NoError(t, err)
-		defer old.Close()
-		chunk, err := old.Next(t.Context())
-		require.NoError(t, err)
-		require.EqualValues(t, 4, chunk.Count())
-		require.Zero(t, chunk.Batches[0].Producer())
-		_, err = old.Next(t.Context())
-		require.ErrorIs(t, err, api.ErrCompacted)
-
 		c.gc()
 		c.restart()
 		require.NotEmpty(t, c.mem.Keys("packs/"))

@@ -211,8 +211,8 @@ var froms = []struct {
 func ReadTo(r api.ReadRequest) *logv1.ReadRequest {
 	m := &logv1.ReadRequest{
 		LogId: uint64(r.Log), Value: r.Value, TimeMicros: int64(r.Time), ToLsn: uint64(r.To), UntilMicros: int64(r.Until),
-		Limit: r.Limit, Follow: r.Follow, Level: LevelTo(r.Level), KafkaBatches: r.KafkaBatches, Sparse: r.Sparse, Uncommitted: r.Uncommitted,
-		WholeLog: r.WholeLog, WholeTopic: r.WholeTopic,
+		Limit: r.Limit, Follow: r.Follow, Level: LevelTo(r.Level), Uncommitted: r.Uncommitted,
+		WholeLog: r.WholeLog, WholeTopic: r.WholeTopic, KafkaBatches: true, Sparse: true,
 	}
 	for _, f := range froms {
 		if f.a == r.From {
@@ -234,7 +234,7 @@ func ReadFrom(m *logv1.ReadRequest) (api.ReadRequest, error) {
 			return api.ReadRequest{
 				Log: fragment.LogID(m.GetLogId()), From: f.a, Value: m.GetValue(), Time: fragment.Micros(m.GetTimeMicros()),
 				To: fragment.LSN(m.GetToLsn()), Until: fragment.Micros(m.GetUntilMicros()),
-				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelFrom(m.GetLevel(), m.GetFollow()), KafkaBatches: m.GetKafkaBatches(), Sparse: m.GetSparse(),
+				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelFrom(m.GetLevel(), m.GetFollow()),
 				Uncommitted: m.GetUncommitted(), WholeLog: m.GetWholeLog(), WholeTopic: m.GetWholeTopic(),
 			}, nil
 		}

@@ -120,9 +120,6 @@ type sequenced interface {
 	LastSequence() uint64
 }
 
-// whatCompacted marks api.ErrCompacted among the errors with the reason INVALID.
-const whatCompacted = "compacted"
-
 // whatArchived marks api.ErrArchived among the errors with the reason INVALID.
 const whatArchived = "archived"
 
@@ -145,9 +142,6 @@ func setReason(err error, e *logv1.Error) {
 			e.Reason = r.reason
 			break
 		}
-	}
-	if e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrCompacted) {
-		e.What = whatCompacted
 	}
 	if e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrArchived) {
 		e.What = whatArchived
@@ -310,9 +304,6 @@ func FromError(e *logv1.Error) error {
 	case logv1.ErrorReason_ERROR_REASON_INVALID:
 		if e.Conflict {
 			return &remote{e.Message, api.ErrLogClosed}
-		}
-		if e.What == whatCompacted {
-			return &remote{e.Message, api.ErrCompacted}
 		}
 		if e.What == whatReadOnly {
 			return &remote{e.Message, api.ErrReadOnly}

@@ -47,7 +47,6 @@ var walked = map[string]struct {
 	"ErrErased":          {api.ErrErased, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrErased},
 	"ErrArchived":        {api.ErrArchived, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrArchived},
 	"ErrReadOnly":        {api.ErrReadOnly, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrReadOnly},
-	"ErrCompacted":       {api.ErrCompacted, logv1.ErrorReason_ERROR_REASON_INVALID, codes.InvalidArgument, api.ErrCompacted},
 	"ErrLogClosed":       {api.ErrLogClosed, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrLogClosed},
 	"ErrForbidden":       {api.ErrForbidden, logv1.ErrorReason_ERROR_REASON_FORBIDDEN, codes.PermissionDenied, api.ErrForbidden},
 	"FencedError":        {&api.FencedError{What: "generation", Have: 3, Want: 4}, logv1.ErrorReason_ERROR_REASON_FENCED, codes.Aborted, nil},
@@ -269,7 +268,7 @@ func TestConvert(t *testing.T) {
 	require.Zero(t, follower.Level)
 	require.NotZero(t, LevelFrom(LevelTo(api.Level{MaxLag: 1})).MaxLag, "a tiny bound is a bound")
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
-		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, KafkaBatches: true, Sparse: true, Uncommitted: true, WholeLog: true, WholeTopic: true}
+		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, Uncommitted: true, WholeLog: true, WholeTopic: true}
 		read.Memory = &readmem.Options{BorrowChunks: true}
 		if from != api.FromEarliest {
 			filled(t, read)

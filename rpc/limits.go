@@ -38,8 +38,6 @@ const (
 	ReadFrameBytes = 64 << 10
 	// ReadChunkBytes is the target size of a chunk. A larger batch is a chunk of its own.
 	ReadChunkBytes = 1 << 20
-	// ChunkBytesMax exceeds the size of any chunk but that of a sparse batch: it is the maximum size of an object.
-	ChunkBytesMax = 16 << 20
 	// MessageBytesMax is the most that either end takes in one message.
 	MessageBytesMax = 1 << 20
 	// PageMax is the most items in one answer of a listing.

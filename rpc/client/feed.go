@@ -195,7 +195,7 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 		return c, protocolErrorf("LSNs [%d, %d) of a log with tail %d where %d comes next", c.From, c.To, c.Tail, f.next)
 	case f.r.To != 0 && c.To > f.r.To:
 		return c, protocolErrorf("LSNs [%d, %d), beyond what was asked for", c.From, c.To)
-	case size == 0, size >= rpc.ChunkBytesMax && !f.r.Sparse, size > fragment.SparseBytesMax:
+	case size == 0, size > fragment.SparseBytesMax:
 		return c, protocolErrorf("a chunk of %d bytes", size)
 	}
 	var b []byte

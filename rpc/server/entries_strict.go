@@ -82,7 +82,7 @@ func (c *tableCheck) checkEnd(ctx context.Context, logs filter.Logs, r api.ReadR
 
 // probe notes whether the entry at an LSN is removed.
 func (c *tableCheck) probe(ctx context.Context, logs filter.Logs, log fragment.LogID, lsn fragment.LSN) error {
-	stream, err := logs.Read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(lsn), To: lsn + 1, KafkaBatches: true, Sparse: true})
+	stream, err := logs.Read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(lsn), To: lsn + 1})
 	var chunk api.Chunk
 	if err == nil {
 		defer stream.Close() //nolint:errcheck // it only frees

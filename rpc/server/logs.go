@@ -221,5 +221,5 @@ func (l *logService) Read(r *logv1.ReadRequest, stream logv1.LogService_ReadServ
 	if err != nil {
 		return err
 	}
-	return newReading(l.s, request, stream).run()
+	return newReading(l.s, r, request, stream).run()
 }

@@ -28,6 +28,7 @@ const readStall = time.Second
 // data fetched for it is freed, and is fetched again when it resumes.
 type reading struct {
 	s      *Server
+	asked  *logv1.ReadRequest
 	r      api.ReadRequest
 	stream grpc.ServerStream
 	ctx    context.Context // of the stream
@@ -45,9 +46,9 @@ type reading struct {
 	buffer  *readmem.Buffer // of the last chunk of src; may be nil
 }
 
-func newReading(s *Server, r api.ReadRequest, stream grpc.ServerStream) *reading {
+func newReading(s *Server, asked *logv1.ReadRequest, r api.ReadRequest, stream grpc.ServerStream) *reading {
 	r.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
-	x := &reading{s: s, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
+	x := &reading{s: s, asked: asked, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
 	return x
@@ -120,6 +121,9 @@ func (x *reading) chunk() error {
 	if err := x.fetch(); err != nil {
 		return err
 	}
+	if err := x.checkDecodable(); err != nil {
+		return err
+	}
 	x.mu.Lock()
 	c := x.nextChunk()
 	var whole *rpc.ReadFrame
@@ -154,6 +158,19 @@ func (x *reading) chunk() error {
 			return err
 		}
 	}
+}
+
+// checkDecodable refuses to send a kind of batch that the client has not announced, because it would report damage.
+// The request itself cannot be refused: nodes of 0.8.0 announce nothing when they expect only ordinary batches.
+func (x *reading) checkDecodable() error {
+	for _, b := range x.rest.Batches {
+		unknownSparse := b.Sparse() && !x.asked.GetSparse()
+		unknownKafka := b.Codec() == fragment.CodecKafka && !x.asked.GetKafkaBatches()
+		if unknownSparse || unknownKafka {
+			return fmt.Errorf("%w: this client is too old to decode the batch at LSN %d: upgrade the client", api.ErrInvalid, b.From())
+		}
+	}
+	return nil
 }
 
 // nextFrame copies the next bytes of the chunk. It returns nil at the chunk's end. mu is held.
@@ -195,7 +212,7 @@ func (x *reading) fetch() error {
 	return err
 }
 
-// reportEarlyEnd uses a trailer, because clients of earlier releases refuse a message that they do not know.
+// reportEarlyEnd uses a trailer, because clients refuse a message that they do not know.
 func reportEarlyEnd(stream grpc.ServerStream, key string) {
 	stream.SetTrailer(metadata.Pairs(key, "1"))
 }

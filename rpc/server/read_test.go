@@ -19,6 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -182,6 +183,55 @@ func (s *source) Close() error {
 		s.closed.Add(1)
 	}
 	return nil
+}
+
+func TestReadRefusesBatchesThatTheClientCannotDecode(t *testing.T) {
+	p := producer{id: 1, epoch: 1, next: 1}
+	ordinary, err := fragment.OpenBatch(p.batch([]byte("x")), fragment.Limits{})
+	require.NoError(t, err)
+	records := recordtest.Encode(0, recordtest.Values("x")...)
+	kafkaBuilder := fragment.NewKafkaBuilder(len(records))
+	copy(kafkaBuilder.Bytes(), records)
+	kafka, _, err := kafkaBuilder.Finish(fragment.KafkaOptions{})
+	require.NoError(t, err)
+	var sparseBuilder fragment.SparseBuilder
+	sparseBuilder.Reset(3)
+	batches := []fragment.Batch{ordinary, kafka, sparseBuilder.Finish(7, 4, fragment.BatchMeta{})}
+	for i, b := range batches {
+		b.Stamp(fragment.Stamp{Log: 7, Attachment: 1, Epoch: 1, From: fragment.LSN(i + 1), Time: 1})
+	}
+	s := serve(t, server.Config{Logs: &script{read: func(context.Context, api.ReadRequest) (api.Stream, error) {
+		rest := batches
+		return &source{at: 1, next: func(context.Context) (api.Chunk, error) {
+			if len(rest) == 0 {
+				return api.Chunk{}, io.EOF
+			}
+			c := api.Chunk{Batches: rest[:1], From: rest[0].From(), To: rest[0].To(), Tail: 4}
+			rest = rest[1:]
+			return c, nil
+		}}, nil
+	}}})
+
+	for _, c := range []struct {
+		kafka, sparse bool
+		chunks        int
+	}{{false, false, 1}, {false, true, 1}, {true, false, 2}, {true, true, 3}} {
+		stream, err := logv1.NewLogServiceClient(s.conn()).Read(t.Context(), &logv1.ReadRequest{LogId: 7, KafkaBatches: c.kafka, Sparse: c.sparse})
+		chunks := 0
+		for err == nil {
+			var m *logv1.ReadResponse
+			if m, err = stream.Recv(); m.GetChunk() != nil {
+				chunks++
+			}
+		}
+		require.Equal(t, c.chunks, chunks, "%+v", c)
+		if chunks == len(batches) {
+			require.Equal(t, io.EOF, err)
+			continue
+		}
+		require.Equal(t, codes.InvalidArgument, status.Code(err))
+		require.ErrorContains(t, err, fmt.Sprintf("LSN %d: upgrade the client", chunks+1))
+	}
 }
 
 // TestLoss: a loss is told, and what lies behind it follows.

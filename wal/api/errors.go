@@ -41,9 +41,6 @@ var (
 	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and accepts no more entries. It also matches
 	// ErrInvalid.
 	ErrLogClosed error = &sentinel{"the log was closed", ErrInvalid}
-	// ErrCompacted: the read is in the cleaned part of a log, and lacks ReadRequest.Sparse. It also matches ErrInvalid,
-	// which ends a read in every version of the client. After a *TrimmedError, programs go on with a part of the table.
-	ErrCompacted error = &sentinel{"the log is compacted by key", ErrInvalid}
 	// ErrKey means that the node cannot get the key of an encrypted log until an operator acts. The text says why: the
 	// key is missing, the master key is wrong, or the node has no key store. No entry is lost by this, and nothing was
 	// done. It also matches ErrInvalid, which ends a call in every version of the client. A key store that does not

@@ -30,7 +30,6 @@ func TestWhatEachErrorMatches(t *testing.T) {
 		api.ErrStored:          nil,
 		api.ErrInvalid:         nil,
 		api.ErrLogClosed:       {api.ErrInvalid},
-		api.ErrCompacted:       {api.ErrInvalid},
 		api.ErrKey:             {api.ErrInvalid},
 		api.ErrErased:          {api.ErrKey, api.ErrInvalid},
 		api.ErrArchived:        {api.ErrInvalid},

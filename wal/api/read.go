@@ -52,14 +52,6 @@ type ReadRequest struct {
 	Limit  uint64          // end after so many entries; 0: no
 	Follow bool            // at the tail, wait for more
 	Level  Level
-	// KafkaBatches asks for batches with fragment.CodecKafka as they are stored. Otherwise the
-	// stream turns them into batches within the limits of a producer: an entry names the headers
-	// that do not fit in the header "kafka.omitted", and Next returns a *LimitError at an
-	// entry whose data does not fit.
-	KafkaBatches bool
-	// Sparse says that the caller knows sparse batches (fragment.Batch.Sparse). Without it, a read
-	// in the cleaned part of a log fails with ErrCompacted.
-	Sparse bool
 	// Uncommitted asks for the log as it is stored, with open and aborted transactions and their markers
 	// (fragment.Batch.Marker). Otherwise the stream skips aborted entries and markers. At an open transaction
 	// it ends, or waits if it follows or its Level promises later entries.

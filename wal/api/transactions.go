@@ -6,10 +6,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// SkippedHeader marks the empty entries that a read without ReadRequest.Sparse gets in the place of
-// aborted entries and of transactions' markers.
-const SkippedHeader = "wpd.skipped"
-
 // Transactions appends to several logs at once.
 type Transactions interface {
 	// AppendAtomic stores all entries or none, and returns an Ack for each part. The same request may be

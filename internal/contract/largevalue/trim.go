@@ -113,7 +113,7 @@ func Search(ctx context.Context, logs Logs, log fragment.LogID, from, to fragmen
 // part of a readable value, and which a trim must be able to drop.
 func visit(ctx context.Context, logs Logs, log fragment.LogID, from, to fragment.LSN, f func(fragment.LSN, fragment.Micros, []fragment.Header)) error {
 	stream, err := logs.Read(ctx, api.ReadRequest{
-		Log: log, From: api.FromLSN, Value: uint64(from), To: to, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: log, From: api.FromLSN, Value: uint64(from), To: to, Uncommitted: true,
 	})
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (r Conditional) FindOriginal(ctx context.Context, logs Reader, log fragment
 	// The read shows the log as it is stored: it neither skips the entries of transactions nor waits for them.
 	stream, err := logs.Read(ctx, api.ReadRequest{
 		Log: log, From: api.FromLSN, Value: uint64(r.IfTail), To: to, Level: api.Level{AtLeast: to - 1},
-		KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Uncommitted: true,
 	})
 	if err != nil {
 		return api.Ack{}, err

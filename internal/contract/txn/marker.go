@@ -56,7 +56,7 @@ func Markers(ctx context.Context, read func(context.Context, api.ReadRequest) (a
 		return nil
 	}
 	stream, err := read(ctx, api.ReadRequest{
-		Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: api.Level{AtLeast: to - 1}, Uncommitted: true,
 	})
 	if err != nil {
 		return err

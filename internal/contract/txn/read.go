@@ -35,7 +35,7 @@ type ReadFunc func(context.Context, api.ReadRequest) (api.Stream, error)
 // Errors: *readopts.OpenTransactionError, and those of read. A trim ends the wait.
 func AwaitEnded(ctx context.Context, read ReadFunc, log fragment.LogID, from, to fragment.LSN) error {
 	level := api.Level{AtLeast: to - 1, ByDefault: true}
-	s, err := read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: level, KafkaBatches: true, Sparse: true})
+	s, err := read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), To: to, Level: level})
 	if err == nil {
 		_, _, err = Count(ctx, s)
 	}

@@ -62,7 +62,6 @@ func open(ctx context.Context, logs Logs, r api.FilterRequest, skipChunks bool) 
 	}
 	f.skipsChunks = skipChunks || r.CountOnly
 	s := &Scan{logs: logs, request: r.ReadRequest, filter: f, countOnly: r.CountOnly, since: r.Time, left: r.Limit}
-	s.request.KafkaBatches, s.request.Sparse = true, true
 	if r.Limit == 0 {
 		s.left = math.MaxUint64
 	}

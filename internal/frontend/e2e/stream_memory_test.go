@@ -82,7 +82,6 @@ func shutAfter(n int) *readmem.Options {
 }
 
 func (w *memoryWorld) open(r api.ReadRequest) (api.Stream, error) {
-	r.Sparse = true
 	return w.node.Logs().Read(w.Context(), r)
 }
 

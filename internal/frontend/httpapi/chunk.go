@@ -147,7 +147,7 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, q g
 func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to fragment.LSN) error {
 	gate, release := s.limitFetches(ctx)
 	defer release()
-	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true}
+	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}}
 	request.Memory = &readmem.Options{FetchGate: gate}
 	if c.from == 0 {
 		request.From = api.FromEarliest

@@ -22,7 +22,6 @@ func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) 
 	gate, release := s.limitFetches(ctx)
 	defer release()
 	r.Memory = &readmem.Options{FetchGate: gate}
-	r.KafkaBatches, r.Sparse = true, true
 	source, err := s.cfg.Logs.Read(ctx, r)
 	if err != nil {
 		return 0, false, err

@@ -126,7 +126,7 @@ func (h *offsetHandler) position(ctx context.Context, log fragment.LogID, at int
 		tail, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true})
 		return tail, -1, err
 	case earliest, earliestLocal:
-		stream, err := h.logs.Read(ctx, api.ReadRequest{Log: log, Sparse: true})
+		stream, err := h.logs.Read(ctx, api.ReadRequest{Log: log})
 		if err != nil {
 			return 0, -1, err
 		}

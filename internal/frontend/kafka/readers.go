@@ -53,7 +53,7 @@ type partitionReader struct {
 }
 
 func (r *partitionReader) open(ctx context.Context) {
-	stream, err := r.h.logs.Read(ctx, api.ReadRequest{Log: r.log, From: api.FromLSN, Value: uint64(r.next), To: r.end, KafkaBatches: true, Sparse: true, Uncommitted: !r.committed})
+	stream, err := r.h.logs.Read(ctx, api.ReadRequest{Log: r.log, From: api.FromLSN, Value: uint64(r.next), To: r.end, Uncommitted: !r.committed})
 	r.err = err
 	if err != nil {
 		return

@@ -243,7 +243,7 @@ func (v *visit) due(ctx context.Context, tail fragment.LSN) (end fragment.LSN, e
 		}
 	}
 	if cutoff != noCutoff && end > v.first {
-		stream, err := v.cfg.Logs.Read(ctx, api.ReadRequest{Log: v.id, From: api.FromTime, Time: cutoff, Sparse: true})
+		stream, err := v.cfg.Logs.Read(ctx, api.ReadRequest{Log: v.id, From: api.FromTime, Time: cutoff})
 		if err != nil {
 			return 0, err
 		}

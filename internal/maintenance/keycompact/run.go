@@ -247,7 +247,7 @@ type entry struct {
 }
 
 func (v *visit) request(from, to fragment.LSN) api.ReadRequest {
-	return api.ReadRequest{Log: v.id, From: api.FromLSN, Value: uint64(from), To: to, KafkaBatches: true, Sparse: true}
+	return api.ReadRequest{Log: v.id, From: api.FromLSN, Value: uint64(from), To: to}
 }
 
 func (v *visit) read(ctx context.Context, from, to fragment.LSN) (api.Stream, error) {

@@ -90,7 +90,7 @@ func (s *Service) resolve(ctx context.Context, log fragment.LogID, p api.CursorS
 	if err := s.shards.Confirm(ctx); err != nil {
 		return 0, err
 	}
-	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, From: p.From, Value: p.Value, Time: p.Time, Level: api.Level{Linearizable: true}, Sparse: true})
+	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, From: p.From, Value: p.Value, Time: p.Time, Level: api.Level{Linearizable: true}})
 	if err != nil {
 		return 0, err
 	}

@@ -205,7 +205,6 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 func (s *Service) seek(ctx context.Context, log fragment.LogID, start api.ReadRequest) (offset int64, _ error) {
 	start.Log = log
 	start.Level = api.Level{Linearizable: true}
-	start.Sparse = true
 	stream, err := s.cfg.Logs.Read(ctx, start)
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 		return 0, fmt.Errorf("%w: offset %d is trimmed; the first one left is %d", api.ErrInvalid, start.Value-1, trimmed.First-1)

@@ -28,7 +28,7 @@ func (a acknowledged) Rows(ctx context.Context, log fragment.LogID, from fragmen
 		return rows, err
 	}
 	// No index has the entries yet, so each batch stands for a row.
-	stream, err := a.Read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), KafkaBatches: true, Sparse: true, Uncommitted: true})
+	stream, err := a.Read(ctx, api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(from), Uncommitted: true})
 	if err != nil {
 		return nil, err
 	}

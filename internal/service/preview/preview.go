@@ -185,7 +185,7 @@ func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*
 		return nil, err
 	}
 	stream, err := s.Router.Read(ctx, api.ReadRequest{
-		Log: r.Log, From: api.FromTime, Time: r.Before, Level: api.Level{Linearizable: true}, Limit: 1, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: r.Log, From: api.FromTime, Time: r.Before, Level: api.Level{Linearizable: true}, Limit: 1, Uncommitted: true,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: find the first entry at that time: %v", api.ErrUnavailable, err)

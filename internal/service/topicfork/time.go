@@ -119,7 +119,7 @@ func (c *call) searchFrom(ctx context.Context, since, until fragment.Micros, cou
 // seek returns the first LSN of a time or later, between the end of the cleaned part and the fork point.
 func (c *call) seek(ctx context.Context, p *partition, t fragment.Micros) (fragment.LSN, error) {
 	stream, err := c.Logs.Read(ctx, api.ReadRequest{
-		Log: p.log.ID, From: api.FromTime, Time: t, Level: api.Level{AtLeast: p.at - 1}, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: p.log.ID, From: api.FromTime, Time: t, Level: api.Level{AtLeast: p.at - 1}, Uncommitted: true,
 	})
 	if err != nil {
 		return 0, err

@@ -3570,13 +3570,13 @@ type ReadRequest struct {
 	Follow bool   `protobuf:"varint,8,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
 	// The client decodes batches of version 2, which hold Kafka record batches. Otherwise the
-	// node turns them into batches of version 1: see docs/kafka/README.md.
+	// read fails with ERROR_REASON_INVALID when it meets one.
 	KafkaBatches bool `protobuf:"varint,10,opt,name=kafka_batches,json=kafkaBatches,proto3" json:"kafka_batches,omitempty"`
-	// The client decodes sparse batches (version 3). Otherwise a read in the cleaned part of a log
-	// fails with ERROR_REASON_INVALID, whose what is "compacted".
+	// The client decodes sparse batches (version 3). Otherwise the read fails with
+	// ERROR_REASON_INVALID when it meets one, as in the cleaned part of a log.
 	Sparse bool `protobuf:"varint,11,opt,name=sparse,proto3" json:"sparse,omitempty"`
 	// Also return open and aborted transactions, and their markers. Otherwise aborted entries and
-	// markers come as a sparse batch or, without sparse, as empty entries with the header "wpd.skipped".
+	// markers come as a sparse batch.
 	Uncommitted bool `protobuf:"varint,12,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
 	// Without follow, fail with ERROR_REASON_INVALID if the log's restore has not finished.
 	WholeLog bool `protobuf:"varint,13,opt,name=whole_log,json=wholeLog,proto3" json:"whole_log,omitempty"`

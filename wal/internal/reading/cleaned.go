@@ -3,7 +3,6 @@ package reading
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"sync/atomic"
@@ -115,14 +114,6 @@ func (s *Service) cleanedAtTime(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	return s.baseOf(l, m, r.Memory).ResumeAt(ctx, r.Time)
 }
 
-// unlessSparse refuses a read at a cleaned LSN, unless the reader knows sparse batches.
-func unlessSparse(m *fsm.Log, r api.ReadRequest, lsn fragment.LSN) error {
-	if r.Sparse || !m.Base.Holds(lsn) {
-		return nil
-	}
-	return fmt.Errorf("%w, and this client is too old to read log %q before LSN %d: upgrade the client", api.ErrCompacted, m.Name, m.First)
-}
-
 // cleanedPart is a stream's state while it reads a base.
 type cleanedPart struct {
 	*base.Reader
@@ -160,8 +151,8 @@ func (st *stream) leaveBase() {
 
 // fromBase returns the rest of the block that covers st.next.
 func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
-	if err := unlessSparse(m, st.r, st.next); err != nil {
-		return api.Chunk{}, err
+	if st.isScout {
+		return api.Chunk{}, errScoutOvertaken
 	}
 	if err := st.s.fresh(ctx, st.l, st.r.Level.MaxLag); err != nil {
 		return api.Chunk{}, err

@@ -115,7 +115,7 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	lsn, lacks, err := visibility.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
 		level := api.Level{AtLeast: to - 1, ByDefault: r.Level.ByDefault}
 		st, err := s.Read(ctx, l, api.ReadRequest{
-			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: level, KafkaBatches: true, Sparse: true, Memory: r.Memory,
+			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: level, Memory: r.Memory,
 		}, false)
 		if err != nil {
 			return 0, 0, err
@@ -188,7 +188,7 @@ func (st *stream) decide(ctx context.Context, b fragment.Batch, m *fsm.Log) (vis
 		err := st.findMarker(ctx, b.Txn(), horizon)
 		return st.lookahead, err
 	})
-	if errors.Is(err, api.ErrCompacted) {
+	if errors.Is(err, errScoutOvertaken) {
 		return visibility.Wait, nil // the base has the entries now
 	}
 	if err != nil {
@@ -200,6 +200,9 @@ func (st *stream) decide(ctx context.Context, b fragment.Batch, m *fsm.Log) (vis
 	return o, nil
 }
 
+// errScoutOvertaken ends the search for a marker in the cleaned part of a log, which has no markers.
+var errScoutOvertaken = errors.New("the log was cleaned during the search for a marker")
+
 // findMarker reads ahead with a second stream. That is kept, so it reads each slice at most once.
 func (st *stream) findMarker(ctx context.Context, first, horizon fragment.LSN) error {
 	if err := st.s.awaitTail(ctx, st.l, 0, func(durable fragment.LSN) bool { return durable >= horizon }); err != nil {
@@ -209,7 +212,7 @@ func (st *stream) findMarker(ctx context.Context, first, horizon fragment.LSN) e
 		if st.scout == nil || st.scout.next != st.next {
 			st.closeScout()
 			r := api.ReadRequest{Uncommitted: true, Memory: st.r.Memory}
-			st.scout = &stream{s: st.s, l: st.l, r: r, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l, r.Memory)}
+			st.scout = &stream{s: st.s, l: st.l, r: r, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l, r.Memory), isScout: true}
 		}
 		st.lookahead = visibility.NewLookahead(st.next)
 		st.scout.next = st.next
@@ -242,22 +245,11 @@ func (st *stream) closeScout() {
 	}
 }
 
-// blank replaces the batches of a chunk by one without entries. A reader that does not know sparse batches
-// would report a gap as data loss, so it gets empty entries.
+// blank replaces the batches of a chunk by one without entries.
 func (st *stream) blank(c *api.Chunk) {
-	var b fragment.Batch
-	if st.r.Sparse {
-		var none fragment.SparseBuilder
-		none.Reset(c.From)
-		b = none.Finish(st.l.id, c.To, fragment.BatchMeta{})
-	} else {
-		var empty fragment.BatchBuilder
-		c.To = min(c.To, c.Batches[0].To(), c.From+fragment.BatchEntriesMax)
-		for range c.To - c.From {
-			_ = empty.Add([]fragment.Header{{Key: api.SkippedHeader}}, nil) // they are within all limits
-		}
-		b = empty.Finish(fragment.BatchMeta{})
-	}
+	var none fragment.SparseBuilder
+	none.Reset(c.From)
+	b := none.Finish(st.l.id, c.To, fragment.BatchMeta{})
 	like := c.Batches[0]
 	b.Stamp(fragment.Stamp{Log: st.l.id, Attachment: like.Attachment(), Epoch: like.Epoch(), From: c.From, Time: like.Time()})
 	c.Batches = []fragment.Batch{b}

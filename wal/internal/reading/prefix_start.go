@@ -103,7 +103,7 @@ func (st *prefixStream) heldFrom(ctx context.Context, r *partReader) (fragment.L
 		*search = markerSearch{log: r.m.ID, next: r.first, start: r.first}
 	}
 	search.start = txns.Stable(min(search.start, r.first))
-	stored := st.s.transientStream(r.log, api.ReadRequest{Value: uint64(search.next), To: txns.Version, Uncommitted: true, Sparse: true})
+	stored := st.s.transientStream(r.log, api.ReadRequest{Value: uint64(search.next), To: txns.Version, Uncommitted: true})
 	defer stored.Close() //nolint:errcheck // it only frees
 	stored.counted = fsm.NoEnd
 	for {

@@ -3,7 +3,6 @@ package reading
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
@@ -21,10 +20,6 @@ func (st *stream) fromSparse(ctx context.Context, chunk api.Chunk, stored fragme
 	if st.onlySkips() {
 		st.ended = true
 		return api.Chunk{}, nil
-	}
-	if !st.r.Sparse {
-		return api.Chunk{}, fmt.Errorf("%w, or was imported with gaps, and this client is too old to read log %q at LSN %d: upgrade the client",
-			api.ErrCompacted, st.l.name, st.next)
 	}
 	if err := st.fill(ctx, &chunk, []fragment.Batch{stored}, stored.Len()); err != nil {
 		return api.Chunk{}, err

@@ -44,6 +44,7 @@ type stream struct {
 	held      bool                  // an open transaction has ended the stream
 	scout     *stream               // see findMarker
 	lookahead *visibility.Lookahead // what scout has seen
+	isScout   bool
 
 	markersDue bool         // at r.To, the stream calls extendOverMarkers
 	skipsFrom  fragment.LSN // r.To before that; 0: not extended
@@ -65,9 +66,6 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		return nil, err
 	}
 	r.Level.Stable = false
-	if !r.KafkaBatches {
-		r.Memory = r.Memory.Holding() // see expander
-	}
 	var start, tail fragment.LSN
 	var unconfirmed bool
 	var err error
@@ -86,9 +84,6 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	m, err := s.meta.Log(l.id)
 	if err == nil {
 		err = checkWhole(m, r) // the confirmation may have shown that the topic has grown
-	}
-	if err == nil {
-		err = unlessSparse(m, r, start)
 	}
 	if err == nil {
 		err = s.awaitEarlier(ctx, l, m, r, start, tail)
@@ -119,7 +114,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		}
 		l.Release()
 	})
-	return inKnownCodecs(st, l.id, r), nil
+	return st, nil
 }
 
 // startOrReach is startOf for a client that may have seen its LSN at another node, while this node lags.
@@ -344,7 +339,7 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 				ended = true
 				break
 			}
-			if outcome == visibility.Skip && st.r.Sparse {
+			if outcome == visibility.Skip {
 				end = min(unlimited, st.have.row.End())
 			}
 		} else if st.outcome(b, m) != outcome {

@@ -235,8 +235,6 @@ func (s *search) lsnAt(ctx context.Context, partition int, at Position) (fragmen
 }
 
 func (s *search) resolve(ctx context.Context, r api.ReadRequest) (fragment.LSN, error) {
-	r.KafkaBatches = true
-	r.Sparse = true
 	r.Limit = 1
 	stream, err := s.logs.Read(ctx, r)
 	if err != nil {

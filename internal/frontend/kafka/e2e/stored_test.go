@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -25,7 +24,6 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -52,32 +50,6 @@ func entriesOf(t *testing.T, log *wpd.Log, opts ...wpd.ReadOption) (all []fragme
 		all = append(all, fragment.Entry{Headers: e.Headers, Data: e.Data})
 	}
 	return all
-}
-
-// releasedEntriesOf reads as a client that does not know batches of Kafka records.
-func releasedEntriesOf(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) (all []fragment.Entry, _ error) {
-	t.Helper()
-	stream, err := c.Node(c.Up()[0]).Node().Logs().Read(t.Context(), api.ReadRequest{Log: log.ID()})
-	require.NoError(t, err)
-	defer stream.Close()
-	for {
-		chunk, err := stream.Next(t.Context())
-		if err != nil {
-			return all, err
-		}
-		for _, b := range chunk.Batches {
-			require.NotEqual(t, fragment.CodecKafka, b.Codec())
-			require.NoError(t, b.Verify(log.ID()))
-			entries, err := b.Entries()
-			require.NoError(t, err)
-			for lsn := b.From(); lsn < min(b.To(), chunk.To); lsn++ {
-				if e, ok := entries.Next(); ok && lsn >= chunk.From {
-					all = append(all, e)
-				}
-			}
-			require.NoError(t, entries.Err())
-		}
-	}
 }
 
 type keepOpen struct{ blobstore.Raw }
@@ -167,9 +139,6 @@ func TestBothKindsOfBatch(t *testing.T) {
 				t.Helper()
 				log := openLog(t, c, name)
 				require.Equal(t, want[from:to], entriesOf(t, log))
-				released, err := releasedEntriesOf(t, c, log)
-				require.Equal(t, io.EOF, err)
-				require.Equal(t, want[from:to], released)
 				require.Len(t, entriesOf(t, log, wpd.Where(`headers["kafka.key"] == "500"`)), 2-from/n)
 				got := recordsOf(t, conn.Fetch(name, 0, int64(from)))
 				require.Len(t, got, to-from)
@@ -214,9 +183,6 @@ func TestLargeHeadersAreTaken(t *testing.T) {
 		whole := []wpd.Header{{Key: "kafka.key", Value: key}, timestamp, {Key: "stack", Value: stack}}
 		require.Equal(t, whole, entriesOf(t, log)[0].Headers)
 		require.Equal(t, whole, entriesOf(t, log, wpd.Where("lsn == 1"))[0].Headers)
-		released, err := releasedEntriesOf(t, c, log)
-		require.Equal(t, io.EOF, err)
-		require.Equal(t, []wpd.Header{timestamp, {Key: "kafka.omitted", Value: []byte(`"kafka.key" (20000 bytes), "stack" (24000 bytes)`)}}, released[0].Headers)
 	})
 }
 
@@ -283,8 +249,6 @@ func TestLargestBatches(t *testing.T) {
 			got := entriesOf(t, log, opts...)
 			require.True(t, len(got) == 2 && bytes.Equal(noise, got[0].Data) && bytes.Equal(zeros, got[1].Data))
 		}
-		_, err = releasedEntriesOf(t, c, log)
-		require.ErrorContains(t, err, "too old for the Kafka record at LSN 1")
 		requireWholeBucket(t, c)
 	})
 }

@@ -13,11 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -172,32 +170,6 @@ func TestLostMarkerIsNeverGuessed(t *testing.T) {
 		for name, want := range map[string]string{"t~0": "lost a", "fork": "lost lost a"} { // only the source's state has the outcome
 			require.Equal(w, want, w.committed(name))
 			require.Equal(w, want, w.offline(w.bucket(), name, offline.ReadOptions{}))
-		}
-	})
-}
-
-// A released client announces neither sparse batches nor those of Kafka, and reports any gap as data loss.
-func TestReleasedReaderGetsEveryLSN(t *testing.T) {
-	inWorld(t, 1, nil, func(w *world) {
-		h, log, big := w.interleave(4), w.log("t~0").ID(), w.producer("big", 2)
-		w.ok(big.send(0, slices.Repeat([]string{"x"}, 2500)...), big.end(false))
-		h = append(h, slices.Repeat(history{{}}, 2501)...)
-		stream := must(w.Node(0).Node().Logs().Read(w.Context(), api.ReadRequest{Log: log, Follow: true}))
-		defer stream.Close()
-		for lsn := fragment.LSN(1); int(lsn) <= len(h); {
-			for _, b := range must(stream.Next(w.Context())).Batches {
-				_, _, err := fragment.ReadBatch(b.Bytes(), log)
-				require.Equal(w, []any{nil, byte(1), lsn}, []any{err, b.Bytes()[4], b.From()})
-				entries := must(b.Entries())
-				for e, ok := entries.Next(); ok; e, ok = entries.Next() {
-					if s := h[lsn-1]; s.visible != 0 {
-						require.Equal(w, s.value, string(e.Data))
-					} else if len(e.Data) > 0 || len(e.Headers) != 1 || e.Headers[0].Key != api.SkippedHeader {
-						w.Fatalf("LSN %d is %+v", lsn, e)
-					}
-					lsn++
-				}
-			}
 		}
 	})
 }

@@ -195,7 +195,7 @@ func (s *search) read(ctx context.Context, in span) error {
 // Their timestamps are unknown, and one old loss must not be the answer to every search.
 func (s *search) unlessEarlier(ctx context.Context, lost *api.DataLossError) error {
 	at := fragment.Micros(min(s.millis, math.MaxInt64/1000) * 1000)
-	stream, err := s.Logs.Read(ctx, api.ReadRequest{Log: s.log, From: api.FromTime, Time: at, Sparse: true})
+	stream, err := s.Logs.Read(ctx, api.ReadRequest{Log: s.log, From: api.FromTime, Time: at})
 	if err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (s *search) unlessEarlier(ctx context.Context, lost *api.DataLossError) err
 // stream reads a span up to the first error, and moves its start along.
 func (s *search) stream(ctx context.Context, in *span) error {
 	stream, err := s.Logs.Read(ctx, api.ReadRequest{
-		Log: s.log, From: api.FromLSN, Value: uint64(in.from), To: in.to, Level: api.Level{AtLeast: in.to - 1}, KafkaBatches: true, Sparse: true, Uncommitted: true,
+		Log: s.log, From: api.FromLSN, Value: uint64(in.from), To: in.to, Level: api.Level{AtLeast: in.to - 1}, Uncommitted: true,
 	})
 	if err != nil {
 		return err

@@ -120,7 +120,7 @@ func (t *trimmer) byLimits(ctx context.Context) (fragment.LSN, error) {
 // byAge returns the first entry that has not expired, and notes its time. Lost entries have
 // no time: they expire only with a later entry.
 func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, error) {
-	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromTime, Time: t.cutoff, Limit: 1, KafkaBatches: true, Sparse: true, Uncommitted: true})
+	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromTime, Time: t.cutoff, Limit: 1, Uncommitted: true})
 	if err != nil {
 		return 0, err
 	}
@@ -264,7 +264,7 @@ func (t *trimmer) advance(ctx context.Context, w *walk, to fragment.LSN) error {
 
 // advanceInSlice continues a walk batch by batch, up to an LSN in the same slice.
 func (t *trimmer) advanceInSlice(ctx context.Context, w *walk, to fragment.LSN, sliceBytes uint64) error {
-	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromLSN, Value: uint64(w.end), To: to, KafkaBatches: true, Sparse: true, Uncommitted: true})
+	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromLSN, Value: uint64(w.end), To: to, Uncommitted: true})
 	if err != nil {
 		return err
 	}

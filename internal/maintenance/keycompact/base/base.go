@@ -50,7 +50,7 @@ type Base struct {
 func OnNode(b fragment.Base, read func(context.Context, api.ReadRequest) (api.Stream, error)) *Base {
 	return &Base{Base: b, Open: func(ctx context.Context, from, to fragment.LSN) (Pieces, error) {
 		// A read at the base's tail makes a node that lags catch up.
-		r := api.ReadRequest{Log: b.Log, From: api.FromLSN, Value: uint64(b.Tail), To: to, KafkaBatches: true}
+		r := api.ReadRequest{Log: b.Log, From: api.FromLSN, Value: uint64(b.Tail), To: to}
 		stream, err := read(ctx, r)
 		if short, ok := errors.AsType[*api.BeyondTailError](err); ok && ctx.Err() == nil {
 			from = min(from, short.Tail) // the rest is lost
