@@ -13,7 +13,7 @@ import (
 type sensors struct {
 	group  *raftBackend
 	pauses *health.Pauses
-	node   atomic.Pointer[health.LinkSensors] // nil before SetSensors
+	node   atomic.Pointer[health.Sensors] // nil before SetSensors
 }
 
 // SetSensors supplies the measurements of the bucket and of the other disks. It is for package node.
@@ -21,21 +21,8 @@ func SetSensors(m *Member, s health.Sensors) {
 	if m.prober == nil {
 		return
 	}
-	all, ok := s.(health.LinkSensors)
-	if !ok {
-		all = writeOnlySensors{s}
-	}
-	m.prober.sensors.node.Store(&all)
+	m.prober.sensors.node.Store(&s)
 }
-
-// writeOnlySensors completes sensors that have only the released methods.
-type writeOnlySensors struct{ health.Sensors }
-
-func (writeOnlySensors) Traffic() health.Traffic { return health.Traffic{} }
-
-func (writeOnlySensors) TryRead(context.Context) error { return nil }
-
-func (writeOnlySensors) PauseTraffic(context.Context) func() { return func() {} }
 
 // Delays implements health.Sensors.
 func (s *sensors) Delays() (d health.Delays) {
@@ -47,7 +34,7 @@ func (s *sensors) Delays() (d health.Delays) {
 	return d
 }
 
-// Traffic implements health.LinkSensors.
+// Traffic implements health.Sensors.
 func (s *sensors) Traffic() health.Traffic {
 	if node := s.node.Load(); node != nil {
 		return (*node).Traffic()
@@ -64,7 +51,7 @@ func (s *sensors) TryBucket(ctx context.Context) error {
 	return err
 }
 
-// TryRead implements health.LinkSensors.
+// TryRead implements health.Sensors.
 func (s *sensors) TryRead(ctx context.Context) error {
 	if node := s.node.Load(); node != nil {
 		return (*node).TryRead(ctx)
@@ -72,7 +59,7 @@ func (s *sensors) TryRead(ctx context.Context) error {
 	return nil
 }
 
-// PauseTraffic implements health.LinkSensors.
+// PauseTraffic implements health.Sensors.
 func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
 	if node := s.node.Load(); node != nil {
 		return (*node).PauseTraffic(ctx)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"io"
 	"time"
 
@@ -36,7 +35,7 @@ func freezeMoment(ctx context.Context, n *Node) (*fsm.Frozen, backup.Moment, err
 	if err == nil {
 		return m.Metadata, backup.Moment{LastFragments: m.LastFragments}, nil
 	}
-	failed := backup.Moment{Failure: err.Error(), Temporary: !errors.Is(err, moment.ErrOlderNode)}
+	failed := backup.Moment{Failure: err.Error(), Temporary: true}
 	metadata, err := n.member.Freeze(ctx)
 	return metadata, failed, refusal("save the metadata", err)
 }

@@ -23,8 +23,6 @@ type sensors struct {
 	cache    *diskcache.Cache // nil: there is none
 }
 
-var _ health.LinkSensors = (*sensors)(nil)
-
 // attach gives the sensors to the member. It returns the view of the bucket that the logs must use. The caller must call close.
 func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
@@ -57,10 +55,10 @@ func (s *sensors) Delays() health.Delays {
 	return d
 }
 
-// Traffic implements health.LinkSensors.
+// Traffic implements health.Sensors.
 func (s *sensors) Traffic() health.Traffic { return s.bucket.Traffic() }
 
-// PauseTraffic implements health.LinkSensors.
+// PauseTraffic implements health.Sensors.
 func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
 	return link.Of(s.bucket).Pause(ctx)
 }
@@ -68,5 +66,5 @@ func (s *sensors) PauseTraffic(ctx context.Context) (resume func()) {
 // TryBucket implements health.Sensors.
 func (s *sensors) TryBucket(ctx context.Context) error { return s.writes.Write(ctx) }
 
-// TryRead implements health.LinkSensors.
+// TryRead implements health.Sensors.
 func (s *sensors) TryRead(ctx context.Context) error { return s.trial.Read(ctx) }

@@ -45,7 +45,7 @@ type journalService struct {
 }
 
 func (s *journalService) enter(ctx context.Context, name *peerv1.JournalName) (journal.Member, error) {
-	if _, err := s.peers.enter(ctx); err != nil {
+	if err := s.peers.admit(ctx); err != nil {
 		return nil, err
 	}
 	if name.GetMember() != s.identity {

@@ -31,8 +31,7 @@ type pauseService struct {
 }
 
 func (s *pauseService) PauseWrites(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
-	ctx, err := s.peers.enter(ctx)
-	if err != nil {
+	if err := s.peers.admit(ctx); err != nil {
 		return nil, err
 	}
 	return s.serve(ctx, q)

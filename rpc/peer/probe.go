@@ -38,8 +38,7 @@ type probeService struct {
 }
 
 func (s *probeService) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peerv1.ProbeResponse, error) {
-	ctx, err := s.peers.enter(ctx)
-	if err != nil {
+	if err := s.peers.admit(ctx); err != nil {
 		return nil, err
 	}
 	f := s.try(ctx, health.ProbeRequest{

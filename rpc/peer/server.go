@@ -37,12 +37,16 @@ func Register(cluster string, h Handlers) func(grpc.ServiceRegistrar) {
 	}
 }
 
-type senderKey struct{}
-
 // Sender is the identity of the node that makes a call.
-func Sender(ctx context.Context) string {
-	s, _ := ctx.Value(senderKey{}).(string)
-	return s
+func Sender(ctx context.Context) string { return onlyValue(ctx, rpc.MetadataNode) }
+
+// onlyValue returns a value of the call's metadata, or "" unless there is exactly one.
+func onlyValue(ctx context.Context, key string) string {
+	values := metadata.ValueFromIncomingContext(ctx, key)
+	if len(values) != 1 {
+		return ""
+	}
+	return values[0]
 }
 
 // identityBytesMax is more than any identity has.
@@ -55,23 +59,20 @@ type service struct {
 	h       Handlers
 }
 
-// enter identifies the calling node, and refuses one from another cluster.
-func (s *service) enter(ctx context.Context) (context.Context, error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	cluster, node := md.Get(rpc.MetadataCluster), md.Get(rpc.MetadataNode)
-	switch {
-	case len(cluster) != 1 || cluster[0] != s.cluster:
-		return nil, &api.WrongClusterError{Have: s.cluster}
-	case len(node) != 1 || node[0] == "" || len(node[0]) > identityBytesMax:
-		return nil, fmt.Errorf("%w: the call does not say which node makes it", api.ErrInvalid)
+// admit refuses a call from another cluster, and one that does not name its node.
+func (s *service) admit(ctx context.Context) error {
+	if onlyValue(ctx, rpc.MetadataCluster) != s.cluster {
+		return &api.WrongClusterError{Have: s.cluster}
 	}
-	return context.WithValue(ctx, senderKey{}, node[0]), nil
+	if node := Sender(ctx); node == "" || len(node) > identityBytesMax {
+		return fmt.Errorf("%w: the call does not say which node makes it", api.ErrInvalid)
+	}
+	return nil
 }
 
 // answer serves a unary call with h.
 func answer[Q, A any](ctx context.Context, s *service, q Q, h func(context.Context, Q) (*A, error)) (*A, error) {
-	ctx, err := s.enter(ctx)
-	if err != nil {
+	if err := s.admit(ctx); err != nil {
 		return nil, err
 	}
 	a, err := h(ctx, q)
@@ -132,8 +133,8 @@ func (s *service) Tail(ctx context.Context, q *peerv1.TailRequest) (*peerv1.Tail
 }
 
 func (s *service) Follow(q *peerv1.FollowRequest, stream grpc.ServerStreamingServer[peerv1.FollowResponse]) error {
-	ctx, err := s.enter(stream.Context())
-	if err != nil {
+	ctx := stream.Context()
+	if err := s.admit(ctx); err != nil {
 		return err
 	}
 	return toStatus(s.h.Follow(ctx, q, func(message []byte) error {

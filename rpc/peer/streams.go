@@ -97,8 +97,8 @@ type streamService struct {
 const streamRequestBytesMax = 14 << 20
 
 func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, peerv1.DoResponse]) error {
-	ctx, err := s.peers.enter(call.Context())
-	if err != nil {
+	ctx := call.Context()
+	if err := s.peers.admit(ctx); err != nil {
 		return err
 	}
 	var encoded []byte

@@ -2,27 +2,19 @@ package peer
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type subscribeFunc = func(context.Context, *peerv1.SubscribeRequest) error
 
-// Subscribe makes the call of that name at the node at addr. The error matches errors.ErrUnsupported if that node is
-// too old for it. It is for package node.
+// Subscribe makes the call of that name at the node at addr. It is for package node.
 func (c *Client) Subscribe(ctx context.Context, addr string, q *peerv1.SubscribeRequest) error {
 	_, err := askOn(ctx, c, addr, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.SubscribeResponse, error) {
 		return peerv1.NewFeedServiceClient(x).Subscribe(ctx, q, opts...)
 	})
-	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("the node at %s sends no slices in its feeds: %w", addr, errors.ErrUnsupported)
-	}
 	return err
 }
 

@@ -57,8 +57,7 @@ type transactionService struct {
 }
 
 func (s *transactionService) Transact(ctx context.Context, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
-	ctx, err := s.peers.enter(ctx)
-	if err != nil {
+	if err := s.peers.admit(ctx); err != nil {
 		return nil, err
 	}
 	return s.serve(ctx, q)

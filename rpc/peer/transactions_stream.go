@@ -42,8 +42,8 @@ func transactInPieces(c peerv1.TransactionServiceClient, ctx context.Context, q 
 }
 
 func (s *transactionService) TransactStream(stream peerv1.TransactionService_TransactStreamServer) error {
-	ctx, err := s.peers.enter(stream.Context())
-	if err != nil {
+	ctx := stream.Context()
+	if err := s.peers.admit(ctx); err != nil {
 		return err
 	}
 	first, err := stream.Recv()

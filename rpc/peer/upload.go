@@ -2,27 +2,19 @@ package peer
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type uploadFunc = func(context.Context, *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error)
 
-// UploadChain makes the call of that name at the node at addr. The error matches errors.ErrUnsupported if that node is
-// too old for it. It is for package node.
+// UploadChain makes the call of that name at the node at addr. It is for package node.
 func (c *Client) UploadChain(ctx context.Context, addr string, q *peerv1.UploadChainRequest) error {
 	_, err := askOn(ctx, c, addr, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.UploadChainResponse, error) {
 		return peerv1.NewUploadServiceClient(x).UploadChain(ctx, q, opts...)
 	})
-	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("the node at %s is too old to upload a chain on request: %w", addr, errors.ErrUnsupported)
-	}
 	return err
 }
 

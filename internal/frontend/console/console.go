@@ -149,8 +149,6 @@ func (c *console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.serveOwn(w, r, name, own)
 	case methods[name] != 0:
 		c.serveRPC(w, r, name)
-	case previewers[name].preview != nil: // a page that an earlier release has served
-		c.fail(w, r, fmt.Errorf("%w: the console makes this change only after a preview; reload the page", api.ErrInvalid))
 	default:
 		c.fail(w, r, fmt.Errorf("the console's call %.200q: %w", name, api.ErrNotFound))
 	}

@@ -177,7 +177,7 @@ func TestConsoleChangesLogThatIsInUse(t *testing.T) {
 
 func TestConsoleRemovesNothingWithoutPreview(t *testing.T) {
 	w := newConfirmWorld(t)
-	require.Contains(t, w.call(400, "", logService+"DeleteLog", `{"logId":1}`).at("error", "message"), "reload the page")
+	w.call(404, "", logService+"DeleteLog", `{"logId":1}`)
 	w.confirm(409, "", logService+"DeleteLog", `{"logId":1}`, "{}")
 	w.confirm(409, "", logService+"ConfigureLog", `{"logId":1,"configVersion":1,"config":{"retentionBytes":1000000000}}`, "{}")
 	w.confirm(200, "", logService+"ConfigureLog", `{"logId":1,"configVersion":1,"config":{"contentType":"text/plain"}}`, "{}")

@@ -45,11 +45,6 @@ type Sensors interface {
 	// TryBucket stores [TrialBytes]. It makes one request, without retries, hedging or a wait for the node's limits,
 	// and returns when ctx ends. It may return [ErrDeclined].
 	TryBucket(ctx context.Context) error
-}
-
-// LinkSensors is all that a check uses. It is apart from [Sensors], which a released function takes.
-type LinkSensors interface {
-	Sensors
 	// Traffic makes no request, and does not block.
 	Traffic() Traffic
 	// TryRead is like TryBucket, and reads a byte.
@@ -83,13 +78,13 @@ const slowerBy = 4
 
 // Run checks this node. If bucketLimit is positive, it also tries the bucket for that long, or for up to
 // [Limits.BucketLimitMax] while the node's own transfers keep its link busy.
-func Run(ctx context.Context, s LinkSensors, l Limits, bucketLimit time.Duration) Check {
+func Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Check {
 	c := Check{Quick: true}
 	if bucketLimit > 0 {
 		c = checkBucket(ctx, s, l, bucketLimit)
 	}
 	if ctx.Err() != nil {
-		c.Fault = 0 // the requests did not get their time: a leader of an earlier version waits less long
+		c.Fault = 0 // the requests did not get their time
 	}
 	delays := s.Delays()
 	c.Fault = cmp.Or(delays.stalled(l.Stall), c.Fault)

@@ -76,7 +76,7 @@ func (t *trials) lost(overdue time.Duration) bool {
 	return waiting >= hungFault && waiting <= t.ended && overdue >= slowerBy*t.slowestRead
 }
 
-func (t *trials) write(ctx context.Context, s LinkSensors) {
+func (t *trials) write(ctx context.Context, s Sensors) {
 	began := time.Now()
 	err := s.TryBucket(ctx)
 	t.mu.Lock()
@@ -92,7 +92,7 @@ func (t *trials) write(ctx context.Context, s LinkSensors) {
 	}
 }
 
-func (t *trials) read(ctx context.Context, s LinkSensors) {
+func (t *trials) read(ctx context.Context, s Sensors) {
 	began := time.Now()
 	err := s.TryRead(ctx)
 	t.mu.Lock()
@@ -109,7 +109,7 @@ func (t *trials) read(ctx context.Context, s LinkSensors) {
 }
 
 // checkBucket makes a check's requests in parallel.
-func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) Check {
+func checkBucket(ctx context.Context, s Sensors, l Limits, limit time.Duration) Check {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	before := s.Traffic()
@@ -143,7 +143,7 @@ func checkBucket(ctx context.Context, s LinkSensors, l Limits, limit time.Durati
 // await returns when ctx ends, or the check's time is over. That time is extended while the link is busy, because the
 // requests may then wait behind the node's own bytes. A link is busy if it carries at least the rate that a check needs.
 // A check that is quick waits for its last reads only for Limits.Bucket.
-func (t *trials) await(ctx context.Context, s LinkSensors, l Limits, limit time.Duration) {
+func (t *trials) await(ctx context.Context, s Sensors, l Limits, limit time.Duration) {
 	began := time.Now()
 	before := s.Traffic()
 	ahead := min(before.JustSent, 2*CheckBytes) // bounded, so that a link which hangs after a burst is still found soon

@@ -21,7 +21,7 @@ type Checker struct {
 }
 
 // Run is the package's Run, in the light of the earlier checks.
-func (k *Checker) Run(ctx context.Context, s LinkSensors, l Limits, bucketLimit time.Duration) Check {
+func (k *Checker) Run(ctx context.Context, s Sensors, l Limits, bucketLimit time.Duration) Check {
 	extraTime := l.BucketLimitMax() - bucketLimit
 	if bucketLimit <= 0 || extraTime <= 0 {
 		return Run(ctx, s, l, bucketLimit)
@@ -70,6 +70,6 @@ func (k *Checker) record(c Check, l Limits, bucketLimit time.Duration, paused bo
 }
 
 // withoutExcuse makes a busy link look idle.
-type withoutExcuse struct{ LinkSensors }
+type withoutExcuse struct{ Sensors }
 
-func (s withoutExcuse) Traffic() Traffic { return Traffic{Stored: s.LinkSensors.Traffic().Stored} }
+func (s withoutExcuse) Traffic() Traffic { return Traffic{Stored: s.Sensors.Traffic().Stored} }

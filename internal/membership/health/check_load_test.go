@@ -30,7 +30,7 @@ func (s *loadedSensors) PauseTraffic(context.Context) func() {
 }
 
 // faultsIn makes checks in a row for a time, and counts those that fail.
-func faultsIn(k *Checker, s LinkSensors, span time.Duration) (faults int) {
+func faultsIn(k *Checker, s Sensors, span time.Duration) (faults int) {
 	for began := time.Now(); time.Since(began) < span; time.Sleep(time.Second) {
 		if k.Run(context.Background(), s, defaults, time.Second).Fault != 0 {
 			faults++

@@ -46,10 +46,6 @@ func (s *Service) groupsOf(ctx context.Context, l *fsm.Log) (all []group, _ erro
 			continue
 		}
 		partitions := g.GetTopics()[i].GetPartitions()
-		if len(partitions) == 0 {
-			err = errors.New("the coordinator of a group runs an earlier release")
-			continue
-		}
 		next := make(map[int]fragment.LSN, len(partitions))
 		for _, p := range partitions {
 			if p.Offset != nil {

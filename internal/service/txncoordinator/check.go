@@ -2,7 +2,6 @@ package txncoordinator
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -23,9 +22,6 @@ import (
 // A check is a stage without entries and without a transactional id. The log's writer applies the rules of the
 // write to it, so a refusal is as final as that of the write. A check that passes stores nothing, does not wait for
 // the bucket, and reserves the tail: see reservations. It promises nothing, and the write tests the condition again.
-//
-// An older node takes a check for a write. It refuses the same parts, and fails the others with api.ErrInvalid,
-// because they cannot join a transaction without an id.
 
 // reservePatience is how long an append waits for the reservations of others before it writes anyway.
 // It outlasts the reservations of a coordinator that has died.
@@ -73,7 +69,6 @@ func (s *Service) checkPartsOnce(ctx context.Context, p txn.Producer, req atomic
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case errors.Is(err, api.ErrInvalid): // an older node; if the part is really invalid, the write says so
 			case err != nil:
 				failures[i] = partError(req.logNames[i], err)
 			case len(answer.GetAppended().GetParts()) == 0:

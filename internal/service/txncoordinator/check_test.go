@@ -15,22 +15,16 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-const (
-	checkedTail fragment.LSN   = 5
-	olderLog    fragment.LogID = 9 // its writer does not know checks
-)
+const checkedTail fragment.LSN = 5
 
 // checkedLogs is the writers of logs whose tail is always checkedTail.
 type checkedLogs struct {
 	Router
 	txn.Logs
-	service *Service
 }
 
 func newCheckedLogs() *Service {
-	logs := &checkedLogs{}
-	logs.service = &Service{cfg: Config{Router: logs}}
-	return logs.service
+	return &Service{cfg: Config{Router: &checkedLogs{}}}
 }
 
 func (l *checkedLogs) Participant() txn.Logs { return l }
@@ -42,11 +36,7 @@ func (l *checkedLogs) CheckPart(_ context.Context, _ txn.Producer, part api.Atom
 	return nil
 }
 
-func (l *checkedLogs) Transact(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest, here peer.TransactFunc) (*peerv1.TransactResponse, error) {
-	if log == olderLog {
-		_, err := l.service.Join(q.GetId(), txn.Producer{ID: q.GetProducer()}, false)(ctx, log)
-		return nil, err
-	}
+func (l *checkedLogs) Transact(ctx context.Context, _ fragment.LogID, q *peerv1.TransactRequest, here peer.TransactFunc) (*peerv1.TransactResponse, error) {
 	return here(ctx, q)
 }
 
@@ -101,13 +91,5 @@ func TestReservationsRefuseNoAppend(t *testing.T) {
 		require.Equal(t, []fragment.LogID{1}, reserved)
 		require.GreaterOrEqual(t, waited, reservePatience)
 		require.True(t, s.reservations.reserve(2, checkedTail+1, txn.Producer{ID: 3}), "the tail has moved")
-	})
-}
-
-func TestCheckPassesAtAnOlderNode(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		reserved, waited := passCheck(t, newCheckedLogs(), 1, conditional(1, olderLog, checkedTail))
-		require.Equal(t, []fragment.LogID{1}, reserved)
-		require.Zero(t, waited)
 	})
 }

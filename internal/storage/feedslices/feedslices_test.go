@@ -80,7 +80,8 @@ func TestInterest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		x, w := NewInterest(), &writer{}
 		var sending sync.WaitGroup
-		sending.Go(func() { x.Send(t.Context(), w, "n1", 7, slog.New(slog.DiscardHandler)) })
+		ctx, cancel := context.WithCancel(t.Context())
+		sending.Go(func() { x.Send(ctx, w, "n1", 7, slog.New(slog.DiscardHandler)) })
 		require.Empty(t, w.got())
 
 		stays := x.Wait(1)
@@ -101,11 +102,9 @@ func TestInterest(t *testing.T) {
 		w.fail(nil)
 		require.Equal(t, [][]uint64{{1}}, w.got())
 
-		w.fail(errors.ErrUnsupported)
 		stays()
-		x.Wait(4)()
+		cancel()
 		sending.Wait()
-		require.Len(t, w.got(), 1, "an older writer is asked once")
 	})
 }
 

@@ -2,7 +2,6 @@ package feedslices
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -16,8 +15,7 @@ const sendPause = 50 * time.Millisecond
 
 var sendBackoff = retry.Backoff{Min: sendPause, Max: 5 * time.Second}
 
-// Subscriber calls [Registry.Set] at the node that writes a chain, named by its identity. The error matches
-// errors.ErrUnsupported if that node is too old for it.
+// Subscriber calls [Registry.Set] at the node that writes a chain, named by its identity.
 type Subscriber interface {
 	Subscribe(ctx context.Context, node string, epoch fragment.Epoch, logs []uint64) error
 }
@@ -98,8 +96,7 @@ func (x *Interest) take() []uint64 {
 	return ids
 }
 
-// Send keeps the subscription of one open feed up to date, until ctx ends or the writer turns out to be too old.
-// Calls must not overlap.
+// Send keeps the subscription of one open feed up to date, until ctx ends. Calls must not overlap.
 func (x *Interest) Send(ctx context.Context, to Subscriber, node string, epoch fragment.Epoch, logger *slog.Logger) {
 	ids := x.take()
 	if len(ids) == 0 && x.awaitChange(ctx) { // a new feed has no logs either
@@ -115,7 +112,7 @@ func (x *Interest) Send(ctx context.Context, to Subscriber, node string, epoch f
 			continue
 		}
 		logger.Debug("subscribe to the slices of a chain", "chain", epoch, "node", node, "err", err)
-		if errors.Is(err, errors.ErrUnsupported) || retry.Sleep(ctx, sendBackoff.Delay(failures)) != nil {
+		if retry.Sleep(ctx, sendBackoff.Delay(failures)) != nil {
 			return
 		}
 		failures++

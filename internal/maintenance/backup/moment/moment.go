@@ -9,7 +9,6 @@ package moment
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -33,12 +32,7 @@ const (
 	uploadWait = 30 * time.Second
 	// uploadWaitInTransactions replaces it in a cluster with transactions. Their commits wait meanwhile, in a pause that expires.
 	uploadWaitInTransactions = 4 * time.Second
-	// levelPauses is the feature level that a node's binary knows if it can pause. The cluster's may be lower.
-	levelPauses = 6
 )
-
-// ErrOlderNode means that there is no moment to be had until a node is upgraded.
-var ErrOlderNode = errors.New("runs an older version, which cannot pause its writes")
 
 // Meta is a node's metadata.
 type Meta interface {
@@ -72,8 +66,8 @@ func (c Cluster) Take(ctx context.Context, until time.Time) (Moment, error) {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
 	for attempt := 1; ; attempt++ {
 		m, err := c.attempt(ctx)
-		if err == nil || errors.Is(err, ErrOlderNode) {
-			return m, err
+		if err == nil {
+			return m, nil
 		}
 		wait := backoff.Jittered(attempt)
 		if wait >= time.Until(until) || retry.Sleep(ctx, wait) != nil {
@@ -87,7 +81,7 @@ func (c Cluster) attempt(ctx context.Context) (Moment, error) {
 	var err error
 	wait := uploadWait
 	c.Meta.View(func(s *fsm.State) {
-		p.writers, err = pausableWriters(s)
+		p.writers, err = writersOf(s.Unsealed())
 		if s.UsesTransactions() {
 			wait = uploadWaitInTransactions
 		}
@@ -107,15 +101,6 @@ func (c Cluster) attempt(ctx context.Context) (Moment, error) {
 	}
 	last, err := p.atAll(ctx, peerv1.PauseStep_PAUSE_STEP_FINISH, wait)
 	return Moment{Metadata: metadata, LastFragments: last}, err
-}
-
-func pausableWriters(s *fsm.State) (map[writer]bool, error) {
-	for chain := range s.Unsealed() {
-		if n, ok := s.Node(chain.Node); ok && chain.State == fsm.ChainOpen && n.Feature < levelPauses {
-			return nil, fmt.Errorf("node %s %w", n.Name, ErrOlderNode)
-		}
-	}
-	return writersOf(s.Unsealed())
 }
 
 // writersOf refuses a chain that is being sealed: only the seal tells how much of it was acknowledged.

@@ -59,12 +59,11 @@ func start(name string, level uint64) []*fsmpb.Command {
 func TestFailedAttemptLeavesNoWriterPaused(t *testing.T) {
 	type steps = []peerv1.PauseStep
 	for name, c := range map[string]struct {
-		before, meanwhile []*fsmpb.Command
-		failsAtB          peerv1.PauseStep
-		stepsAtA          steps
-		want              string
+		meanwhile []*fsmpb.Command
+		failsAtB  peerv1.PauseStep
+		stepsAtA  steps
+		want      string
 	}{
-		"older node":    {before: start("c", 5), want: "node c runs an older version"},
 		"dead writer":   {failsAtB: check, stepsAtA: steps{check}, want: "node b"},
 		"busy writer":   {failsAtB: begin, stepsAtA: steps{check, begin, cancel}, want: "node b"},
 		"expired pause": {failsAtB: finish, stepsAtA: steps{check, begin, finish}, want: "node b"},
@@ -76,7 +75,6 @@ func TestFailedAttemptLeavesNoWriterPaused(t *testing.T) {
 			m.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection))
 			m.apply(start("a", 6)...)
 			m.apply(start("b", 6)...)
-			m.apply(c.before...)
 			var taken steps
 			call := func(_ context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
 				if q.Identity == "a" {
