@@ -47,7 +47,7 @@ func TestJournalLifetime(t *testing.T) {
 		}
 		fence := func() (held journal.Held) {
 			c.Await("the peer answers", func() bool {
-				held, err = node.RemoteJournals(writer.Node(), peer.Node()).Fence(ctx, info.Epoch)
+				held, err = node.RemoteJournals(writer.Node(), peer.Node()).Fence(ctx, info.Epoch, nil)
 				return err == nil
 			})
 			return held

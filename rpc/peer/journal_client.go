@@ -170,7 +170,7 @@ func splitRecords(records []journal.Record, add func([]byte), flush func() error
 }
 
 // Fence implements journal.Member.
-func (m *remoteJournals) Fence(ctx context.Context, epoch fragment.Epoch) (held journal.Held, err error) {
+func (m *remoteJournals) Fence(ctx context.Context, epoch fragment.Epoch, progress journal.Progress) (held journal.Held, err error) {
 	err = m.call(ctx, func(ctx context.Context, service peerv1.JournalServiceClient) error {
 		stream, err := service.Fence(ctx, &peerv1.FenceRequest{Journal: m.name(epoch)})
 		if err != nil {
@@ -183,7 +183,7 @@ func (m *remoteJournals) Fence(ctx context.Context, epoch fragment.Epoch) (held 
 			if err != nil {
 				return err
 			}
-			journal.ReportProgress(ctx)
+			progress.Report()
 			// The parsed records end where rest begins, so appending does not touch them.
 			if records, rest, err = journal.ParseRecords(records, append(rest, a.GetRecords()...)); err != nil {
 				return err

@@ -184,13 +184,13 @@ func (s *journalService) Fence(q *peerv1.FenceRequest, stream grpc.ServerStreami
 	}
 	// Reading a large journal takes long. Empty responses tell the sealer that it goes on.
 	told := time.Now()
-	ctx := journal.WithProgress(stream.Context(), func() {
+	progress := func() {
 		if time.Since(told) >= fenceProgressEvery {
 			told = time.Now()
 			_ = stream.Send(&peerv1.FenceResponse{}) // if the stream is broken, the next send fails too
 		}
-	})
-	held, err := local.Fence(ctx, fragment.Epoch(q.GetJournal().GetChainEpoch()))
+	}
+	held, err := local.Fence(stream.Context(), fragment.Epoch(q.GetJournal().GetChainEpoch()), progress)
 	if err != nil {
 		return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
 	}

@@ -73,9 +73,9 @@ func TestJournalStream(t *testing.T) {
 			time.Sleep(time.Second)
 
 			var read, received int
-			held, err := remote.Fence(journal.WithProgress(t.Context(), func() { received++ }), 1)
+			held, err := remote.Fence(t.Context(), 1, func() { received++ })
 			require.NoError(t, err)
-			_, err = store.Fence(journal.WithProgress(t.Context(), func() { read++ }), 1)
+			_, err = store.Fence(t.Context(), 1, func() { read++ })
 			require.NoError(t, err)
 			require.Greater(t, min(read, received), 1+maxBytes/(256<<10), "each part counts as progress")
 			require.True(t, held.Intact)
@@ -94,17 +94,17 @@ func TestJournalNeverPassesForEmpty(t *testing.T) {
 		o := journaltest.Options(t)
 		member := serveJournals(t, journaltest.Open(t, o))
 
-		_, err := member("n2-old").Fence(t.Context(), 1)
+		_, err := member("n2-old").Fence(t.Context(), 1, nil)
 		require.ErrorContains(t, err, `the journal is on node "n2-old", but node "n2-00" has its address now`)
 		err = member("n2-old").Replicate(t.Context(), 1, &journaltest.Script{Acked: func(uint64) { t.Error("acknowledged") }})
 		require.ErrorContains(t, err, "has its address now")
 		require.False(t, errors.Is(err, journal.ErrDamaged), "the right node may come back")
 
-		held, err := member(journalNode).Fence(t.Context(), 1)
+		held, err := member(journalNode).Fence(t.Context(), 1, nil)
 		require.NoError(t, err)
 		require.Equal(t, journal.Held{Intact: true}, held)
 		require.NoError(t, os.RemoveAll(o.Dir))
-		held, err = member(journalNode).Fence(t.Context(), 1)
+		held, err = member(journalNode).Fence(t.Context(), 1, nil)
 		require.NoError(t, err)
 		require.False(t, held.Intact)
 		require.Contains(t, held.Damage, "the file is missing")
@@ -120,11 +120,11 @@ type slowJournal struct {
 	calls    atomic.Int32
 }
 
-func (j *slowJournal) Fence(ctx context.Context, _ fragment.Epoch) (journal.Held, error) {
+func (j *slowJournal) Fence(ctx context.Context, _ fragment.Epoch, progress journal.Progress) (journal.Held, error) {
 	j.calls.Add(1)
 	for began := time.Now(); time.Since(began) < time.Minute && ctx.Err() == nil; time.Sleep(time.Second) {
 		if time.Since(began) < j.progress || j.healed.Load() {
-			journal.ReportProgress(ctx)
+			progress.Report()
 		}
 	}
 	return journal.Held{Intact: true, Last: 7}, ctx.Err()

@@ -18,7 +18,6 @@ var contextValues = map[string]struct {
 	"internal/security/auth/call.go":            {1, "the caller's identity"},
 	"internal/telemetry/changelog/changelog.go": {1, "the caller's front end and address"},
 	"rpc/forwarded.go":                          {1, "the call comes from another node; rpc.WithForwarded is released"},
-	"rpc/peer/server.go":                        {1, "the calling node"},
 
 	// Traces and deadlines.
 	"internal/telemetry/tracing/context.go":      {2, "the span and its provider"},
@@ -53,7 +52,6 @@ var contextValues = map[string]struct {
 	"internal/contract/logservice/adapt_context.go":   {1, "requests that pass another program's api.Service"},
 	"internal/maintenance/gc/reserve/call.go":         {2, "a collector's claim on the reserve, through blobstore.Bucket"},
 	"internal/storage/feedslices/subscription.go":     {1, "a feed's subscription, through wal.Service.Feed and segment.Writer.Feed"},
-	"internal/storage/journal/fencing.go":             {1, "the progress of Member.Fence, which rpc/peer exports"},
 
 	// No option.
 	"segment/reader.go": {1, "marks the reads that a read makes, so that they do not count as callers"},

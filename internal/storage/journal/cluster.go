@@ -52,8 +52,8 @@ func Absent(err error) Member { return absent{err} }
 
 type absent struct{ err error }
 
-func (a absent) Replicate(context.Context, fragment.Epoch, Source) error { return a.err }
-func (a absent) Fence(context.Context, fragment.Epoch) (Held, error)     { return Held{}, a.err }
+func (a absent) Replicate(context.Context, fragment.Epoch, Source) error       { return a.err }
+func (a absent) Fence(context.Context, fragment.Epoch, Progress) (Held, error) { return Held{}, a.err }
 
 // DirName is the directory for journals within a data directory.
 const DirName = "journal"

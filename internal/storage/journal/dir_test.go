@@ -48,11 +48,11 @@ func TestOutageWhileTheDiskIsAway(t *testing.T) {
 			acked, err := write(t, s, batch(0, 1, 2))
 			requireOutage(t, err)
 			require.Zero(t, acked)
-			_, err = s.Fence(t.Context(), epoch)
+			_, err = s.Fence(t.Context(), epoch, nil)
 			requireOutage(t, err)
-			_, err = s.Fence(t.Context(), epoch+1)
+			_, err = s.Fence(t.Context(), epoch+1, nil)
 			requireOutage(t, err)
-			_, err = journal.Unfenced(s).Fence(t.Context(), epoch)
+			_, err = journal.Unfenced(s).Fence(t.Context(), epoch, nil)
 			requireOutage(t, err)
 			back()
 
@@ -104,7 +104,7 @@ func TestDiskThatIsMountedAfterTheStartIsNotALoss(t *testing.T) {
 	require.ErrorIs(t, err, journal.ErrDamaged)
 
 	back()
-	_, err = s.Fence(t.Context(), epoch)
+	_, err = s.Fence(t.Context(), epoch, nil)
 	require.NotErrorIs(t, err, journal.ErrDamaged)
 	require.ErrorContains(t, err, "restart the node")
 	members := journal.Cluster{Running: func(string) (string, bool) { return "", true }}
@@ -122,7 +122,7 @@ func TestDeletedDirectoryAcknowledgesNothing(t *testing.T) {
 	acked, err := write(t, s, batch(0, 2, 2))
 	require.ErrorIs(t, err, journal.ErrDamaged)
 	require.Zero(t, acked)
-	_, err = s.Fence(t.Context(), epoch+1)
+	_, err = s.Fence(t.Context(), epoch+1, nil)
 	requireOutage(t, err)
 	require.NoError(t, s.Delete(t.Context(), epoch))
 }

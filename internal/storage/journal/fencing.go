@@ -21,28 +21,23 @@ const FenceStall = 15 * time.Second
 // ErrStalled means that a member has made no progress for FenceStall.
 var ErrStalled = fmt.Errorf("no answer for %v", FenceStall)
 
-type progressKey struct{}
+// Progress is told whenever Member.Fence has read or received a part of the journal. It may be nil.
+type Progress func()
 
-// WithProgress returns a context for Member.Fence, which then calls f on its own goroutine
-// whenever it has read or received a part of the journal.
-func WithProgress(ctx context.Context, f func()) context.Context {
-	return context.WithValue(ctx, progressKey{}, f)
-}
-
-// ReportProgress calls the function that was given to WithProgress, if any.
-func ReportProgress(ctx context.Context) {
-	if f, ok := ctx.Value(progressKey{}).(func()); ok {
-		f()
+// Report calls p, unless it is nil.
+func (p Progress) Report() {
+	if p != nil {
+		p()
 	}
 }
 
 type progressReader struct {
-	ctx context.Context
-	r   io.ReaderAt
+	r        io.ReaderAt
+	progress Progress
 }
 
 func (p progressReader) ReadAt(b []byte, offset int64) (int, error) {
-	defer ReportProgress(p.ctx)
+	defer p.progress.Report()
 	return p.r.ReadAt(b, offset)
 }
 
@@ -56,7 +51,7 @@ type fencedMember struct {
 // WithStallLimit returns a member whose Fence fails with ErrStalled when m makes no progress.
 func WithStallLimit(m Member) Member { return &fencedMember{Member: m} }
 
-func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
+func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch, progress Progress) (Held, error) {
 	if held := m.intact.Load(); held != nil {
 		return *held, nil
 	}
@@ -64,7 +59,10 @@ func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, e
 	defer cancel(nil)
 	stall := time.AfterFunc(FenceStall, func() { cancel(ErrStalled) })
 	defer stall.Stop()
-	held, err := fenceOrGiveUp(WithProgress(ctx, func() { stall.Reset(FenceStall) }), m.Member, epoch)
+	held, err := fenceOrGiveUp(ctx, m.Member, epoch, func() {
+		stall.Reset(FenceStall)
+		progress.Report()
+	})
 	switch {
 	case err == nil && held.Intact:
 		m.intact.Store(&held)
@@ -76,14 +74,14 @@ func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, e
 
 // fenceOrGiveUp is Member.Fence, but returns when ctx ends even if the member is this node's store
 // and its disk hangs. That leaves at most one goroutine for each journal, since others wait for its lock.
-func fenceOrGiveUp(ctx context.Context, m Member, epoch fragment.Epoch) (Held, error) {
+func fenceOrGiveUp(ctx context.Context, m Member, epoch fragment.Epoch, progress Progress) (Held, error) {
 	type answer struct {
 		held Held
 		err  error
 	}
 	answered := make(chan answer, 1)
 	go func() {
-		held, err := m.Fence(ctx, epoch)
+		held, err := m.Fence(ctx, epoch, progress)
 		answered <- answer{held, err}
 	}()
 	select {

@@ -194,7 +194,7 @@ func FuzzFile(f *testing.F) {
 		} else {
 			require.ErrorIs(t, err, journal.ErrFenced)
 		}
-		after, err := s.Fence(t.Context(), epoch)
+		after, err := s.Fence(t.Context(), epoch, nil)
 		require.NoError(t, err)
 		require.Equal(t, held, after)
 	})

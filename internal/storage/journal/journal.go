@@ -67,7 +67,7 @@ type Member interface {
 	Replicate(ctx context.Context, epoch fragment.Epoch, src Source) error
 	// Fence makes the member refuse further records, durably, and returns what it holds.
 	// An error says nothing about the journal.
-	Fence(ctx context.Context, epoch fragment.Epoch) (Held, error)
+	Fence(ctx context.Context, epoch fragment.Epoch, progress Progress) (Held, error)
 }
 
 // Held is the content of a journal.

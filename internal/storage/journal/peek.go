@@ -16,7 +16,7 @@ func Unfenced(s *Store) Member { return unfenced{s} }
 
 type unfenced struct{ *Store }
 
-func (u unfenced) Fence(_ context.Context, epoch fragment.Epoch) (Held, error) {
+func (u unfenced) Fence(_ context.Context, epoch fragment.Epoch, _ Progress) (Held, error) {
 	path := u.path(epoch)
 	c, err := u.scanFile(epoch)
 	if err != nil {

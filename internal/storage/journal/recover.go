@@ -65,7 +65,7 @@ func recoverWithGrace(ctx context.Context, epoch fragment.Epoch, members []Membe
 	answers := make(chan answer, len(members))
 	for i, m := range members {
 		wg.Go(func() {
-			held, err := m.Fence(ctx, epoch)
+			held, err := m.Fence(ctx, epoch, nil)
 			answers <- answer{i, held, err}
 		})
 	}

@@ -36,13 +36,13 @@ func (n *node) Replicate(ctx context.Context, e fragment.Epoch, src journal.Sour
 	return n.store.Load().Replicate(ctx, e, src)
 }
 
-func (n *node) Fence(ctx context.Context, e fragment.Epoch) (journal.Held, error) {
+func (n *node) Fence(ctx context.Context, e fragment.Epoch, progress journal.Progress) (journal.Held, error) {
 	if n.silent.Load() {
 		<-ctx.Done()
 		return journal.Held{}, ctx.Err()
 	}
 	time.Sleep(time.Duration(n.delay.Load()))
-	return n.store.Load().Fence(ctx, e)
+	return n.store.Load().Fence(ctx, e, progress)
 }
 
 func (n *node) restart(t *testing.T) { n.store.Store(restart(t, n.store.Load(), n.options)) }

@@ -244,7 +244,7 @@ func (s *Store) append(ctx context.Context, j *journal, b Batch) (last uint64, e
 		}
 	}
 	if j.file == nil && j.err == nil {
-		c, err := s.load(ctx, j, false)
+		c, err := s.load(ctx, j, false, nil)
 		if err != nil {
 			return 0, err
 		}
@@ -313,7 +313,7 @@ func (s *Store) checkComplete(j *journal, c *contents) {
 }
 
 // Fence implements Member. A journal that never existed is created, fenced and empty.
-func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
+func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch, progress Progress) (Held, error) {
 	j, err := s.journal(epoch)
 	if err != nil {
 		return Held{}, err
@@ -340,7 +340,7 @@ func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
 		}
 	}
 	// The answer comes from the disk, so a member needs no memory for records.
-	c, err := s.load(ctx, j, true)
+	c, err := s.load(ctx, j, true, progress)
 	if err != nil {
 		return Held{}, err
 	}
@@ -356,7 +356,7 @@ func (s *Store) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
 
 // load reads the journal's file, or creates it. Afterwards j.file or j.err is set, unless it
 // returns an error, which may pass.
-func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, err error) {
+func (s *Store) load(ctx context.Context, j *journal, fence bool, progress Progress) (c contents, err error) {
 	known, err := s.isRegistered(ctx, j.epoch)
 	if err != nil {
 		return c, err
@@ -378,7 +378,7 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 		if err != nil {
 			return c, err
 		}
-		if c, err = scan(progressReader{ctx, d}, info.Size(), j.epoch); err != nil {
+		if c, err = scan(progressReader{d, progress}, info.Size(), j.epoch); err != nil {
 			return c, err
 		}
 	}

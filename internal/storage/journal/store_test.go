@@ -47,7 +47,7 @@ func mustWrite(t testing.TB, s *journal.Store, batches ...journal.Batch) uint64 
 
 func fence(t testing.TB, m journal.Member, maxBytes int) journal.Held {
 	t.Helper()
-	held, err := m.Fence(t.Context(), epoch)
+	held, err := m.Fence(t.Context(), epoch, nil)
 	require.NoError(t, err)
 	require.NoError(t, journaltest.Check(held, perFragment, maxBytes))
 	return held

@@ -74,7 +74,7 @@ func journalLife(t *testing.T, dir string) {
 		}
 		require.NoError(t, s.Close())
 	}
-	held, err := journaltest.Open(t, o).Fence(t.Context(), journalEpoch)
+	held, err := journaltest.Open(t, o).Fence(t.Context(), journalEpoch, nil)
 	require.NoError(t, err)
 	if held.Intact {
 		fmt.Fprintln(words, "fenced", held.Last)
@@ -129,7 +129,7 @@ func checkJournal(t *testing.T, r *crash.Recording, op int, fate crash.Fate) {
 	if err := s.Replicate(t.Context(), journalEpoch, src); fenced || !errors.Is(err, io.EOF) {
 		require.ErrorIs(t, err, journal.ErrFenced, "before operation %d", op)
 	}
-	held, err := s.Fence(t.Context(), journalEpoch)
+	held, err := s.Fence(t.Context(), journalEpoch, nil)
 	require.NoError(t, err)
 	require.True(t, held.Intact, "before operation %d: %s", op, held.Damage)
 	require.Equal(t, last, held.Last, "before operation %d", op)

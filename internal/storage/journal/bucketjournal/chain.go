@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
 const (
@@ -47,6 +48,8 @@ func parseChainName(s string) (c chainName, ok bool) {
 type chainSlots struct {
 	store *blobcore.Bucket
 	name  chainName
+
+	progress journal.Progress // of a fence
 }
 
 func (c chainSlots) markerKey() string   { return markersPrefix + c.name.String() }

@@ -29,7 +29,7 @@ func (c chainSlots) findTop(ctx context.Context) (top, error) {
 		h, err := c.header(ctx, n)
 		if errors.Is(err, journal.ErrDamaged) {
 			damage = cmp.Or(damage, err)
-			journal.ReportProgress(ctx)
+			c.progress.Report()
 			continue
 		}
 		return top{slot: n, header: h, damage: damage}, err
@@ -55,7 +55,7 @@ func (c chainSlots) fence(ctx context.Context) (_ top, end uint64, _ error) {
 		if passed.slot == 0 {
 			return t, end, err
 		}
-		journal.ReportProgress(ctx)
+		c.progress.Report()
 	}
 }
 
@@ -80,7 +80,7 @@ func (c chainSlots) createFence(ctx context.Context, t top) (end uint64, passed 
 		}
 		switch h, err := decodeHeader(key, exists.Head); {
 		case errors.Is(err, journal.ErrDamaged): // the read of the records reports it
-			journal.ReportProgress(ctx)
+			c.progress.Report()
 		case err != nil || h.fence:
 			return n, top{}, err
 		case n > t.slot:
@@ -154,7 +154,7 @@ func recordsAfter(last uint64, slots []storedSlot) (records []journal.Record) {
 func (c chainSlots) readSlots(ctx context.Context, slots []uint64) ([]storedSlot, error) {
 	stored := make([]storedSlot, len(slots))
 	err := eachSlot(ctx, slots, func(ctx context.Context, n uint64) error {
-		defer journal.ReportProgress(ctx)
+		defer c.progress.Report()
 		i, _ := slices.BinarySearch(slots, n)
 		s := &stored[i]
 		b, _, err := c.store.ReadRange(ctx, c.key(n), 0, blobcore.ObjectBytesMax)

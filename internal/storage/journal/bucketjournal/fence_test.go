@@ -19,7 +19,7 @@ func (p *process) fenceLater() (wait func() journal.Held) {
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		held, err = p.chainMembers()[0].Fence(p.rig.t.Context(), rigChain.epoch)
+		held, err = p.chainMembers()[0].Fence(p.rig.t.Context(), rigChain.epoch, nil)
 		done <- err
 	}()
 	time.Sleep(time.Millisecond)
@@ -76,7 +76,7 @@ func TestSealerPassesSlotsThatItsListingLacks(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		held, err := sealer.chainMembers()[0].Fence(ctx, rigChain.epoch)
+		held, err := sealer.chainMembers()[0].Fence(ctx, rigChain.epoch, nil)
 		require.NoError(t, err)
 		w.requireAnswer(held, 4)
 	})
@@ -179,7 +179,7 @@ func TestFailuresAreNoDamage(t *testing.T) {
 				}
 				return q.do()
 			})
-			_, err := member.Fence(t.Context(), rigChain.epoch)
+			_, err := member.Fence(t.Context(), rigChain.epoch, nil)
 			require.ErrorIs(t, err, errInjected, key)
 			require.NotErrorIs(t, err, journal.ErrDamaged, key)
 		}
@@ -190,7 +190,7 @@ func TestFailuresAreNoDamage(t *testing.T) {
 		newer[8]++
 		le.PutUint32(newer, fragment.Checksum([]byte(rigKeys.key(1)), newer[4:headerBytes]))
 		r.zones[0].Put(rigKeys.key(1), newer)
-		_, err := member.Fence(t.Context(), rigChain.epoch)
+		_, err := member.Fence(t.Context(), rigChain.epoch, nil)
 		require.ErrorIs(t, err, errNewer)
 		require.NotErrorIs(t, err, journal.ErrDamaged)
 	})

@@ -39,7 +39,7 @@ func (m *member) Replicate(ctx context.Context, epoch fragment.Epoch, src journa
 			return err
 		}
 		name := chainName{epoch, m.nonce}
-		m.writer = startWriter(ctx, chainSlots{store, name}, m.named.ID, m.set.cfg.Budget, b.CreatePrice)
+		m.writer = startWriter(ctx, chainSlots{store: store, name: name}, m.named.ID, m.set.cfg.Budget, b.CreatePrice)
 		m.set.mu.Lock()
 		b.written[name] = m.writer.activity
 		m.set.mu.Unlock()
@@ -48,12 +48,13 @@ func (m *member) Replicate(ctx context.Context, epoch fragment.Epoch, src journa
 }
 
 // Fence implements journal.Member.
-func (m *member) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+func (m *member) Fence(ctx context.Context, epoch fragment.Epoch, progress journal.Progress) (journal.Held, error) {
+	name := chainName{epoch, m.nonce}
 	b, store, err := m.set.find(ctx, m.named)
 	if err != nil {
-		return m.set.peekFormer(ctx, chainName{epoch, m.nonce}, m.named, m.all, err)
+		return m.set.peekFormer(ctx, name, m.named, m.all, err, progress)
 	}
-	held, err := fenceAndRead(ctx, chainSlots{store, chainName{epoch, m.nonce}}, m.named.ID)
+	held, err := fenceAndRead(ctx, chainSlots{store: store, name: name, progress: progress}, m.named.ID)
 	if err != nil {
 		b.check.send() // so that Status shows whether this node can use the bucket
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)

@@ -41,12 +41,13 @@ func (unfencedMember) Replicate(context.Context, fragment.Epoch, journal.Source)
 	return errors.ErrUnsupported
 }
 
-func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch, progress journal.Progress) (journal.Held, error) {
+	name := chainName{epoch, m.nonce}
 	b, store, err := m.set.find(ctx, m.named)
 	if err != nil {
-		return m.set.peekFormer(ctx, chainName{epoch, m.nonce}, m.named, m.all, err)
+		return m.set.peekFormer(ctx, name, m.named, m.all, err, progress)
 	}
-	held, err := chainSlots{store, chainName{epoch, m.nonce}}.peek(ctx)
+	held, err := chainSlots{store: store, name: name, progress: progress}.peek(ctx)
 	if err != nil {
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
 	}
@@ -59,11 +60,11 @@ func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journa
 // peekFormer answers for a member that no bucket is known to be, for the reason missing. A bucket that has lost
 // its identity may still have slots, and the nonce in their keys shows that they are the chain's. It may have been
 // emptied in between, so the answer is never intact.
-func (s *Set) peekFormer(ctx context.Context, name chainName, named fragment.JournalBucket, all []fragment.JournalBucket, missing error) (journal.Held, error) {
+func (s *Set) peekFormer(ctx context.Context, name chainName, named fragment.JournalBucket, all []fragment.JournalBucket, missing error, progress journal.Progress) (journal.Held, error) {
 	var joined journal.Held
 	found := false
 	for _, b := range s.formerMembers(named, all) {
-		slots := chainSlots{b.store, name}
+		slots := chainSlots{store: b.store, name: name, progress: progress}
 		listed, err := slots.list(ctx)
 		if err != nil {
 			return journal.Held{}, fmt.Errorf("%w; journal bucket %s: %w", missing, b.URL, err)

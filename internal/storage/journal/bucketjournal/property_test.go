@@ -216,8 +216,8 @@ func (m watchedMember) Replicate(ctx context.Context, epoch fragment.Epoch, src 
 	return m.Member.Replicate(ctx, epoch, &watchedSource{Source: src, m: m})
 }
 
-func (m watchedMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
-	held, err := m.Member.Fence(ctx, epoch)
+func (m watchedMember) Fence(ctx context.Context, epoch fragment.Epoch, progress journal.Progress) (journal.Held, error) {
+	held, err := m.Member.Fence(ctx, epoch, progress)
 	m.s.locked(func() {
 		if !m.s.sealed && ctx.Err() == nil {
 			m.s.answers = append(m.s.answers, memberAnswer{m.i, held, err})

@@ -61,7 +61,7 @@ func askMember[T any](ctx context.Context, s *Set, name chainName, named fragmen
 	if err != nil {
 		return none, err
 	}
-	value, err := ask(chainSlots{store, name}, ctx)
+	value, err := ask(chainSlots{store: store, name: name}, ctx)
 	if err == nil {
 		// Last, so that a bucket which was emptied at any time before does not pass for a short or unfenced journal.
 		err = checkIdentity(ctx, store, named.ID)

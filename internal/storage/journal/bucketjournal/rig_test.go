@@ -60,7 +60,7 @@ func withRig(t *testing.T, n int, test func(*testing.T, *rig)) {
 
 // slots returns the numbers of the chain's slots in a zone.
 func (r *rig) slots(zone int) []uint64 {
-	slots, err := chainSlots{blobcore.New(r.zones[zone], blobcore.Options{}), rigChain}.list(r.t.Context())
+	slots, err := chainSlots{store: blobcore.New(r.zones[zone], blobcore.Options{}), name: rigChain}.list(r.t.Context())
 	require.NoError(r.t, err)
 	return slots
 }
@@ -189,7 +189,7 @@ func (p *process) chainMembers() []journal.Member { return p.Members(rigChain.no
 
 // fence returns the answer of the first member.
 func (p *process) fence() journal.Held {
-	held, err := p.chainMembers()[0].Fence(p.rig.t.Context(), rigChain.epoch)
+	held, err := p.chainMembers()[0].Fence(p.rig.t.Context(), rigChain.epoch, nil)
 	require.NoError(p.rig.t, err)
 	return held
 }

@@ -151,7 +151,7 @@ func (s *Set) unusableLocked(named fragment.JournalBucket) error {
 // requiredMember predicts a sealer's answer, without its records.
 type requiredMember struct{ unfencedMember }
 
-func (m requiredMember) Fence(ctx context.Context, epoch fragment.Epoch) (journal.Held, error) {
+func (m requiredMember) Fence(ctx context.Context, epoch fragment.Epoch, progress journal.Progress) (journal.Held, error) {
 	var unusable error
 	err := m.set.await(ctx, func() bool {
 		unusable = m.set.unusableLocked(m.named)
@@ -160,7 +160,7 @@ func (m requiredMember) Fence(ctx context.Context, epoch fragment.Epoch) (journa
 	if err := cmp.Or(err, unusable); err != nil {
 		return journal.Held{}, err
 	}
-	held, err := journal.WithStallLimit(m.unfencedMember).Fence(ctx, epoch)
+	held, err := journal.WithStallLimit(m.unfencedMember).Fence(ctx, epoch, progress)
 	if errors.Is(err, errOvertaken) { // a writer that uploads soon needs none of the slots that were in doubt
 		return journal.Held{Intact: true}, nil
 	}

@@ -61,7 +61,7 @@ func (s *Set) sweepStrays(ctx context.Context, b *bucket) error {
 	var failures []error
 	for name := range slots {
 		if !slices.Contains(marked, name) {
-			failures = append(failures, chainSlots{store, name}.deleteRecords(ctx))
+			failures = append(failures, chainSlots{store: store, name: name}.deleteRecords(ctx))
 		}
 	}
 	return errors.Join(failures...)

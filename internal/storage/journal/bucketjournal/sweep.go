@@ -109,7 +109,7 @@ func (s *Set) sweep(ctx context.Context, b *bucket) error {
 		}
 		own := written[name]
 		ended := own != nil && own.life.Err() != nil
-		if err := (chainSlots{store, name}).sweep(ctx, ended && own.over()); err != nil {
+		if err := (chainSlots{store: store, name: name}).sweep(ctx, ended && own.over()); err != nil {
 			failures = append(failures, err)
 		} else if ended {
 			s.mu.Lock()
