@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -52,12 +53,12 @@ func (nobody) Settled(error) {}
 // batches.
 func (f *flusher) flush(t testing.TB) (bytes int) {
 	for _, b := range f.batches {
-		if err := f.w.Reserve(t.Context(), b.Len()); err != nil {
+		if err := f.w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()); err != nil {
 			t.Fatal(err)
 		}
 		b.Stamp(fragment.Stamp{Log: 1, Attachment: 1, Epoch: f.epoch, From: f.next})
 		f.next = b.To()
-		if _, err := f.w.Append(1, b, 0, nobody{}); err != nil {
+		if _, err := f.w.Append(segment.Write{State: fragment.LogState{Log: 1, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Done: nobody{}}); err != nil {
 			t.Fatal(err)
 		}
 		bytes += b.Len()

@@ -53,7 +53,7 @@ func TestArrivalAgain(t *testing.T) {
 	var all Builder
 	batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}, randomItems(r, 10, 100)...)
 	batch.Stamp(Stamp{Log: 1, Attachment: 2, Epoch: 5, From: 1, Time: 1})
-	all.Add(1, batch)
+	all.Add(1, batch, 0)
 	whole := object(freeze(&all, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{}).Object)
 	damaged := slices.Clone(whole)
 	damaged[headLen+batchHeaderLen+5] ^= 1
@@ -88,7 +88,7 @@ func TestArrivalOfSlice(t *testing.T) {
 	for range 5 {
 		batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(from)}, randomItems(r, 10, 100)...)
 		batch.Stamp(Stamp{Log: 1, Attachment: 2, Epoch: 5, From: from, Time: 1})
-		all.Add(1, batch)
+		all.Add(1, batch, 0)
 		from = batch.To()
 	}
 	f := freeze(&all, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{})
@@ -132,7 +132,7 @@ func BenchmarkArrival(b *testing.B) {
 	for range 8 {
 		batch := makeBatch(b, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(from)}, randomItems(r, 15, 65<<10)...)
 		batch.Stamp(Stamp{Log: 1, Attachment: 2, Epoch: 5, From: from, Time: 1})
-		all.Add(1, batch)
+		all.Add(1, batch, 0)
 		from = batch.To()
 	}
 	object := object(freeze(&all, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{}).Object)

@@ -160,7 +160,7 @@ func fill(b testing.TB, logs, batchBytes int) *Builder {
 	for i := 0; builder.Len() < FragmentBytes; i++ {
 		batch := build(b, CodecNone, payload)
 		batch.Stamp(Stamp{Log: LogID(1 + i%logs), Attachment: 1, Epoch: 0x2a, From: LSN(1 + i/logs*batch.Count()), Time: Micros(i / logs)})
-		builder.Add(LogID(1+i%logs), batch)
+		builder.Add(LogID(1+i%logs), batch, 0)
 	}
 	return &builder
 }

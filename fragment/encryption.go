@@ -139,13 +139,8 @@ type Encrypter struct {
 	left int64       // bytes until the next salt
 }
 
-// NewEncrypter returns an Encrypter for a key of 32 bytes, which it keeps.
-func NewEncrypter(log LogID, id KeyID, key []byte) (*Encrypter, error) {
-	return NewVersionEncrypter(log, id, 0, key)
-}
-
-// NewVersionEncrypter is NewEncrypter for a version of a key. Any version but 0 needs feature level 5.
-func NewVersionEncrypter(log LogID, id KeyID, version uint32, key []byte) (*Encrypter, error) {
+// NewEncrypter returns an Encrypter for a version of a key. The key has 32 bytes, and the Encrypter keeps it.
+func NewEncrypter(log LogID, id KeyID, version uint32, key []byte) (*Encrypter, error) {
 	tokens, err := deriveCipher(key, nil, "wpd retry", log)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ var (
 )
 
 func encrypt(t testing.TB, log LogID, b Batch) Batch {
-	e, err := NewEncrypter(log, testKeyID, testKey)
+	e, err := NewEncrypter(log, testKeyID, 0, testKey)
 	require.NoError(t, err)
 	encrypted, err := e.Encrypt(b)
 	require.NoError(t, err)
@@ -83,7 +83,7 @@ func TestRetryToken(t *testing.T) {
 	require.NotEqual(t, first.PayloadChecksum(), second.PayloadChecksum())
 	var state ProducerState
 	state.Remember(first)
-	e, err := NewEncrypter(4, testKeyID, testKey)
+	e, err := NewEncrypter(4, testKeyID, 0, testKey)
 	require.NoError(t, err)
 	require.Equal(t, state.Batches[0].Sum, e.RetryToken(batches["none"].Unstamped()))
 	require.NotEqual(t, state.Batches[0].Sum, e.RetryToken(batches["s2"]))
@@ -93,7 +93,7 @@ func TestRetryToken(t *testing.T) {
 
 func TestEncrypterChangesSalt(t *testing.T) {
 	plain := storedBatches(t)["none"]
-	e, err := NewEncrypter(4, testKeyID, testKey)
+	e, err := NewEncrypter(4, testKeyID, 0, testKey)
 	require.NoError(t, err)
 	var d Decrypter
 	var salts []string
@@ -134,7 +134,7 @@ func TestGoldenEncrypted(t *testing.T) {
 	if _, err := os.Stat(path); *update && err != nil {
 		var b Builder
 		for _, batch := range plain {
-			b.Add(1, encrypt(t, 1, batch))
+			b.Add(1, encrypt(t, 1, batch), 0)
 		}
 		d := &Directory{Attached: []Attached{{Log: 1, Attachment: 11, Name: "orders", First: 1, Trim: 1, Key: testKeyID}}}
 		b.Layout(d)
@@ -144,7 +144,7 @@ func TestGoldenEncrypted(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, testKeyID, f.Directory.Attached[0].Key)
 	require.Len(t, f.Batches[0], len(plain))
-	e, err := NewEncrypter(1, testKeyID, testKey)
+	e, err := NewEncrypter(1, testKeyID, 0, testKey)
 	require.NoError(t, err)
 	for i, stored := range f.Batches[0] {
 		got, err := new(Decrypter).Decrypt(nil, stored, 1, testKey)
@@ -160,7 +160,7 @@ func TestGoldenKeyVersion(t *testing.T) {
 	const path, version = "testdata/encrypted_version.hex", 0x0a0b0c0d
 	plain := storedBatches(t)["extended"]
 	if _, err := os.Stat(path); *update && err != nil {
-		e, err := NewVersionEncrypter(4, testKeyID, version, testKey)
+		e, err := NewEncrypter(4, testKeyID, version, testKey)
 		require.NoError(t, err)
 		stored, err := e.Encrypt(plain)
 		require.NoError(t, err)

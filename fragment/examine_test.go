@@ -17,7 +17,7 @@ func examined(t *testing.T) []byte {
 			from = 1
 		}
 		batch.Stamp(Stamp{Log: log, Attachment: Attachment(log), Epoch: 3, From: from, Time: 7})
-		b.Add(log, batch)
+		b.Add(log, batch, 0)
 	}
 	d := &Directory{PrevEnds: []End{{Log: 1, Attachment: 1, LSN: 1}}}
 	return object(freeze(&b, Head{Kind: KindFragment, Epoch: 3, N: 5}, d).Object)

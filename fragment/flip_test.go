@@ -91,7 +91,7 @@ func TestLargeFlips(t *testing.T) {
 		for range 20 {
 			batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, Codec: codecs[r.IntN(3)]}, randomItems(r, 100, 700)...)
 			batch.Stamp(s)
-			b.Add(log, batch)
+			b.Add(log, batch, 0)
 			s.From = batch.To()
 		}
 	}
@@ -125,7 +125,7 @@ func TestZerosBehindMagic(t *testing.T) {
 	var b Builder
 	batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}, randomItems(newRand(t), 1, 100)...)
 	batch.Stamp(Stamp{Log: 1, Attachment: 2, Epoch: 5, From: 1, Time: 1})
-	b.Add(1, batch)
+	b.Add(1, batch, 0)
 	all := object(freeze(&b, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{}).Object)
 	for _, from := range []int{offHeadVersion, headLen + offBatchVersion} {
 		lost := slices.Clone(all)

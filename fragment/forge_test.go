@@ -68,7 +68,7 @@ func TestForgedDirectory(t *testing.T) {
 			for range 3 {
 				batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}, item{data: make([]byte, 50)})
 				batch.Stamp(s)
-				b.Add(log, batch)
+				b.Add(log, batch, 0)
 				s.From, s.Time = batch.To(), s.Time+1
 			}
 		}

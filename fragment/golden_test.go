@@ -72,7 +72,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		var b Builder
 		for _, log := range logs {
 			for _, batch := range goldenBatches(t)[log] {
-				b.Add(log, batch)
+				b.Add(log, batch, 0)
 			}
 		}
 		b.Layout(d)
@@ -95,13 +95,13 @@ func goldens(t testing.TB) map[string]Frozen {
 	}
 	job := Job{Incarnation: 1, Index: 77}
 	var pack PackBuilder
-	pack.Add(900, goldenBatches(t)[900][1])
+	pack.Add(900, goldenBatches(t)[900][1], 0)
 	for _, b := range goldenBatches(t)[1] {
-		pack.Add(1, b)
+		pack.Add(1, b, 0)
 	}
 	later := makeBatch(t, BatchMeta{Producer: 5, ProducerEpoch: 4, FirstSeq: 9, LowestSeq: 9}, item{data: []byte("behind a kept fragment")})
 	later.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: 50, Time: 1_790_000_000_000_009})
-	pack.Add(1, later)
+	pack.Add(1, later, 0)
 	compacted := &Index{From: 1, To: 10, Compacted: true, States: goldenStates(t)[:2], Objects: []IndexObject{
 		{ID: ObjectID{N: 4}, Bytes: 1 << 22}, {ID: ObjectID{Job: job, N: 1}, Bytes: 900},
 	}, Logs: []IndexLog{
@@ -125,7 +125,7 @@ func goldens(t testing.TB) map[string]Frozen {
 	member.SetTxn(300)
 	for i, b := range []Batch{member, NewMarker(200, true, 0), NewMarker(250, false, 0)} {
 		b.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: 300 + LSN(i), Time: 2000})
-		transacted.Add(1, b)
+		transacted.Add(1, b, 0)
 	}
 	txns := []LogState{{Log: 1, Attachment: 11, End: 303, Time: 2000, Txns: &TxnState{
 		Version: 303, Open: []OpenTxn{{280, 19, 0, 7, 1000}, {300, 1 << 62, 32766, 1 << 50, 2000}}, Floor: 9, Aborted: []LSN{9, 250},

@@ -34,7 +34,7 @@ func goldenImports(t testing.TB) Frozen {
 	for _, source := range []Batch{sparseOf(6, CodecNone, 1000, 2000), dense, gap} {
 		batch := forImport(t, source)
 		batch.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: next, Time: source.Time()})
-		b.Add(1, batch)
+		b.Add(1, batch, 0)
 		next = batch.To()
 	}
 	d := &Directory{Attached: []Attached{

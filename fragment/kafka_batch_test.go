@@ -31,7 +31,7 @@ func goldenRecords(t testing.TB) Frozen {
 	add := func(batch Batch, _ KafkaFindings, err error) {
 		require.NoError(t, err)
 		batch.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: next, Time: 1_790_000_000_000_000})
-		b.Add(1, batch)
+		b.Add(1, batch, 0)
 		next = batch.To()
 	}
 	for codec := range int16(5) {
@@ -64,7 +64,7 @@ func TestGoldenRecords(t *testing.T) {
 }
 
 func TestRecordTimeNeedsNoKey(t *testing.T) {
-	e, err := NewEncrypter(1, testKeyID, testKey)
+	e, err := NewEncrypter(1, testKeyID, 0, testKey)
 	require.NoError(t, err)
 	var got []string
 	for _, b := range goldenRecords(t).Batches[0][4:] {
@@ -124,7 +124,7 @@ func TestSliceOfManyRecords(t *testing.T) {
 		le.PutUint32(b.b[offBatchRawLength:], KafkaRawBytesMax)
 		le.PutUint32(b.b[offBatchPayloadSum:], payloadSum(b.b, batchHeaderLen))
 		b.Stamp(Stamp{Log: 1, Attachment: 1, Epoch: 0x2a, From: 1 + i*6_000_000})
-		builder.Add(1, b)
+		builder.Add(1, b, 0)
 	}
 	f, err := Decode(object(freeze(&builder, goldenHead(KindFragment, 3), &Directory{}).Object))
 	require.NoError(t, err)

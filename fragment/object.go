@@ -53,12 +53,9 @@ type building struct {
 	batches []Batch
 }
 
-// Add puts a stamped batch behind those of its log.
-func (b *Builder) Add(log LogID, batch Batch) { b.AddBounded(log, batch, 0) }
-
-// AddBounded is Add with a bound of the timestamps of the batch's records. A batch with CodecKafka
-// has its own.
-func (b *Builder) AddBounded(log LogID, batch Batch, bound TimeBound) {
+// Add puts a stamped batch behind those of its log. bound limits the timestamps of its records; 0 means unknown. A
+// batch with CodecKafka has its own bound.
+func (b *Builder) Add(log LogID, batch Batch, bound TimeBound) {
 	if millis, ok := batch.RecordTimeMax(); ok {
 		bound = BoundAt(millis)
 	}
@@ -100,9 +97,6 @@ const (
 
 // Len is about how large the fragment would be, in bytes.
 func (b *Builder) Len() int { return b.bytes }
-
-// Slices is the number of logs that have batches here.
-func (b *Builder) Slices() int { return len(b.slices) }
 
 // Frozen is a fragment whose bytes will not change any more.
 type Frozen struct {

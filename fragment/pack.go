@@ -44,15 +44,13 @@ type PackBuilder struct {
 
 // Add puts a stamped batch behind those of its log. The batch starts a new slice unless it
 // continues the log's last one. The batches of a log must come in the order of their LSNs.
-func (p *PackBuilder) Add(log LogID, b Batch) { p.AddBounded(log, b, 0) }
-
-// AddBounded is Add with a bound as in Builder.AddBounded.
-func (p *PackBuilder) AddBounded(log LogID, b Batch, bound TimeBound) {
+// bound is that of Builder.Add.
+func (p *PackBuilder) Add(log LogID, b Batch, bound TimeBound) {
 	if s := p.open.slices[log]; s != nil && (s.slice.End() != b.From() || s.slice.Attachment != b.Attachment()) {
 		p.done = append(p.done, s)
 		delete(p.open.slices, log)
 	}
-	p.open.AddBounded(log, b, bound)
+	p.open.Add(log, b, bound)
 }
 
 // Len is about how large the pack would be, in bytes; 0 while it is empty.

@@ -11,8 +11,8 @@ import (
 // goldenTimes has slices, rows and states with and without bounds.
 func goldenTimes(t testing.TB) Frozen {
 	var b Builder
-	b.Add(1, goldenBatches(t)[1][0])
-	b.AddBounded(900, goldenBatches(t)[900][1], BoundAt(1_789_999_999_990))
+	b.Add(1, goldenBatches(t)[1][0], 0)
+	b.Add(900, goldenBatches(t)[900][1], BoundAt(1_789_999_999_990))
 	rows := []Row{
 		{N: 3, Offset: 112, Length: 500, First: 100, Count: 4, TimeMin: 1000, TimeMax: 2999, RecordTime: BoundAt(1 << 50)},
 		{N: 4, Offset: 112, Length: 99, First: 104, Count: 1, TimeMin: 3000, TimeMax: 3000, RecordTime: BoundAt(-1)},
@@ -85,7 +85,7 @@ func TestTimeStepsKeepAnOutlierApart(t *testing.T) {
 func TestBoundBelowARecordIsDamage(t *testing.T) {
 	f := goldenRecords(t)
 	var b Builder
-	b.Add(1, f.Batches[0][0])
+	b.Add(1, f.Batches[0][0], 0)
 	d := &Directory{}
 	b.Layout(d)
 	require.EqualValues(t, 1_700_000_000_000, d.Slices[0].RecordTime.Millis())

@@ -43,7 +43,7 @@ func rebuild(f Frozen) Frozen {
 	var b Builder
 	for i, s := range f.Directory.Slices {
 		for _, batch := range f.Batches[i] {
-			b.Add(s.Log, batch)
+			b.Add(s.Log, batch, 0)
 		}
 	}
 	d := *f.Directory
@@ -106,7 +106,7 @@ func TestPoints(t *testing.T) {
 	for range 100 {
 		batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}, item{data: make([]byte, 10_000)})
 		batch.Stamp(s)
-		b.Add(s.Log, batch)
+		b.Add(s.Log, batch, 0)
 		s.From = batch.To()
 	}
 	f := freeze(&b, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{})

@@ -120,7 +120,7 @@ func randomFragment(t testing.TB, r *rand.Rand, entryMax int) Frozen {
 		for range 1 + r.IntN(5) {
 			batch := makeBatch(t, randomMeta(r), randomItems(r, 1+r.IntN(6), entryMax)...)
 			batch.Stamp(s)
-			b.Add(s.Log, batch)
+			b.Add(s.Log, batch, 0)
 			s.From, s.Time = batch.To(), s.Time+Micros(r.IntN(3))
 		}
 		d.PrevEnds = append(d.PrevEnds, End{s.Log, s.Attachment, s.From})

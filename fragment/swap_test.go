@@ -16,7 +16,7 @@ func twin(t testing.TB, h Head, attachment Attachment, from LSN, data string) Fr
 		for i := range LSN(3) {
 			batch := makeBatch(t, BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1 + uint64(i)}, item{data: []byte(data)})
 			batch.Stamp(Stamp{Log: log, Attachment: attachment, Epoch: h.Epoch, From: from + i, Time: 9})
-			b.Add(log, batch)
+			b.Add(log, batch, 0)
 		}
 	}
 	return freeze(&b, h, d)

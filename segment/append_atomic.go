@@ -10,18 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// AppendAtomic is Append for any number of batches of one log, together with a change of its
-// state. They go into one fragment and one journal record, so a crash keeps all or nothing.
-// s names the log, and says where it ends after the batches. It has no producers.
-func (w *Writer) AppendAtomic(s fragment.LogState, batches []fragment.Batch, waiter Waiter) (uint64, error) {
-	return w.AppendAtomicReady(s, batches, 0, waiter)
-}
-
-// AppendAtomicReady is AppendAtomic with Append's hint of how many bytes are ready.
-func (w *Writer) AppendAtomicReady(s fragment.LogState, batches []fragment.Batch, ready int, waiter Waiter) (uint64, error) {
-	return w.append(s, batches, 0, true, ready, waiter)
-}
-
 func (f *filling) addAtomic(s fragment.LogState, batches []fragment.Batch, bound fragment.TimeBound) {
 	for _, b := range batches {
 		f.add(s.Log, b, bound)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 )
 
 // instant is a store that takes everything at once and keeps nothing.
@@ -38,12 +39,12 @@ func BenchmarkAppend(b *testing.B) {
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := w.Reserve(b.Context(), batch.Len()); err != nil {
+				if err := w.Reserve(b.Context(), fairqueue.Flow{}, batch.Len()); err != nil {
 					b.Fatal(err)
 				}
 				batch.Stamp(stamp)
 				d.wg.Add(1)
-				if _, err := w.Append(1, batch, 0, &d); err != nil {
+				if _, err := w.Append(single(1, batch, 0, &d)); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -66,11 +67,11 @@ func BenchmarkAppendManyLogs(b *testing.B) {
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		x := batches[i%1000]
-		if err := w.Reserve(b.Context(), x.Len()); err != nil {
+		if err := w.Reserve(b.Context(), fairqueue.Flow{}, x.Len()); err != nil {
 			b.Fatal(err)
 		}
 		d.wg.Add(1)
-		if _, err := w.Append(fragment.LogID(i%1000+1), x, 0, &d); err != nil {
+		if _, err := w.Append(single(fragment.LogID(i%1000+1), x, 0, &d)); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -103,7 +104,7 @@ func BenchmarkSlice(b *testing.B) {
 	rows := w.segment.rows(stay{1, 1}, 1, 1)
 	for name, bytesMax := range map[string]int64{"cold": 0, "cached": 64 << 20} {
 		b.Run(name, func(b *testing.B) {
-			r := NewReader(s, NewCache(bytesMax))
+			r := NewReader(s, NewCache(bytesMax), nil)
 			b.SetBytes(int64(rows[0].Length))
 			for b.Loop() {
 				x, err := r.Slice(b.Context(), testChain.Epoch, stayOf(1), rows[0])

@@ -21,14 +21,6 @@ type DiskCache interface {
 	Put(key string, data []byte)
 }
 
-// NewReaderWithDisk is NewReader with a second cache, which the reader asks before the
-// store. nil: none.
-func NewReaderWithDisk(store Store, cache *Cache, disk DiskCache) *Reader {
-	r := NewReader(store, cache)
-	r.disk = disk
-	return r
-}
-
 // diskSliceKey names a slice that was read by its range. A fragment that was read whole
 // is stored under its own key.
 func diskSliceKey(e fragment.Epoch, row fragment.Row) string {

@@ -35,7 +35,7 @@ func (d *mapDisk) Get(key string, accept func([]byte) error) bool {
 // coldGets reads logs with an empty cache in memory, and returns the number of GETs.
 func coldGets(t *testing.T, b *built, v View, d *mapDisk, logs ...fragment.LogID) (gets int) {
 	t.Helper()
-	r := NewReaderWithDisk(b.store, NewCache(16<<20), d)
+	r := NewReader(b.store, NewCache(16<<20), d)
 	defer r.Close()
 	for _, log := range logs {
 		gets += getsOf(t, b, r, v, log)
@@ -88,12 +88,12 @@ func TestOnlyVerifiedBytesEnterTheDiskCache(t *testing.T) {
 	damaged[fragment.HeadLen+30] ^= 1
 	b.mem.Put(chainKey(1), damaged)
 	b.mem.Put(chainKey(2), other.object(2))
-	x, err := NewReader(b.store, nil).Final(t.Context(), v)
+	x, err := NewReader(b.store, nil, nil).Final(t.Context(), v)
 	require.NoError(t, err)
 	rows := x.Find(1, 1)
 	require.Len(t, rows, 2)
 	for _, row := range rows {
-		r := NewReaderWithDisk(b.store, NewCache(16<<20), d)
+		r := NewReader(b.store, NewCache(16<<20), d)
 		r.cache.putSlice(keyOf(testChain.Epoch, row), 2, b.sent[2][:1], 1) // makes the first read a whole one
 		for range 2 {
 			s, err := r.Slice(t.Context(), testChain.Epoch, stayOf(1), row)
@@ -103,7 +103,7 @@ func TestOnlyVerifiedBytesEnterTheDiskCache(t *testing.T) {
 		r.Close()
 	}
 	b.mem.Put(v.Sealed.Index.Key, []byte("damaged"))
-	_, err = NewReaderWithDisk(b.store, nil, d).Final(t.Context(), v) // rebuilds it
+	_, err = NewReader(b.store, nil, d).Final(t.Context(), v) // rebuilds it
 	require.NoError(t, err)
 	require.Empty(t, d.entries)
 }

@@ -38,7 +38,7 @@ func TestCatchUpKeepsWhatWasJustWritten(t *testing.T) {
 		cache := NewCache(24 << 10)
 		b := historyThenTail(t, Options{Cache: cache, CutFragments: 100})
 		v := b.sealed()
-		r := NewReader(b.store, cache)
+		r := NewReader(b.store, cache, nil)
 		defer r.Close()
 		x, err := r.Final(t.Context(), v)
 		require.NoError(t, err)
@@ -65,9 +65,9 @@ func TestCatchUpKeepsTheTailOfAFollowedChain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := historyThenTail(t, Options{})
 		f := newWatcher(testChain, nil)
-		require.NoError(t, f.Walk(t.Context(), b.store))
+		require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 		v := View{Chain: testChain, Open: f}
-		r := NewReader(b.store, NewCache(16<<10))
+		r := NewReader(b.store, NewCache(16<<10), nil)
 		defer r.Close()
 		gets := func(log fragment.LogID) int {
 			before := b.Count(blobtest.Read)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -170,7 +171,7 @@ func TestRowsDuringCuts(t *testing.T) {
 			durable[sl.Log] = sl.End()
 		}
 	}})
-	r := NewReader(s, cache)
+	r := NewReader(s, cache, nil)
 	defer r.Close()
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -225,8 +226,8 @@ func TestProducersExpireAtCuts(t *testing.T) {
 		w := create(t, s, Options{Commit: made.commit})
 		add := func(p fragment.ProducerID, seq uint64, from fragment.LSN) {
 			b := makeBatch(1, p, seq, from, 1, 10)
-			require.NoError(t, w.Reserve(t.Context(), b.Len()))
-			_, err := w.Append(1, b, 0, newAck(t))
+			require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()))
+			_, err := w.Append(single(1, b, 0, newAck(t)))
 			require.NoError(t, err)
 			require.NoError(t, w.Flush(t.Context()))
 		}

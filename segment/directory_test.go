@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -85,8 +86,8 @@ func TestNotes(t *testing.T) {
 		})
 		require.NoError(t, err)
 		b := makeBatch(1, 5, 4, 4, 2, 10)
-		require.NoError(t, w.Reserve(t.Context(), b.Len()))
-		m, err := w.Append(1, b, 0, newAck(t))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()))
+		m, err := w.Append(single(1, b, 0, newAck(t)))
 		require.NoError(t, err)
 		require.Equal(t, n, m)
 		require.NoError(t, w.Flush(t.Context()))
@@ -103,12 +104,12 @@ func TestNotes(t *testing.T) {
 
 		// A producer opened behind its batch, in the same fragment.
 		c := makeBatch(1, 5, 6, 6, 1, 10)
-		require.NoError(t, w.Reserve(t.Context(), c.Len()))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, c.Len()))
 		hold := newAck(t)
 		w.mu.Lock()
 		w.inFlight++ // keep it open
 		w.mu.Unlock()
-		n, err = w.Append(1, c, 0, hold)
+		n, err = w.Append(single(1, c, 0, hold))
 		require.NoError(t, err)
 		m, err = w.Note(nil, fragment.LogState{Log: 1, Attachment: 1, End: 7,
 			Producers: []fragment.ProducerState{{ID: 5, Name: "five", Epoch: 2, Last: 6, Time: 1 << 60}}})
@@ -140,8 +141,8 @@ func TestAttachmentsDoNotShareFragments(t *testing.T) {
 		require.Equal(t, n+1, m)
 		b := makeBatch(1, 5, 4, 4, 2, 10)
 		b.Stamp(fragment.Stamp{Log: 1, Attachment: 3, Epoch: testChain.Epoch, From: 4})
-		require.NoError(t, w.Reserve(t.Context(), b.Len()))
-		m, err = w.Append(1, b, 0, newAck(t))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()))
+		m, err = w.Append(single(1, b, 0, newAck(t)))
 		require.NoError(t, err)
 		require.Equal(t, n+2, m)
 		require.NoError(t, w.Close(t.Context()))

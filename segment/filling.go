@@ -110,7 +110,7 @@ func (t *touched) producer(id fragment.ProducerID) *fragment.ProducerState {
 }
 
 func (f *filling) add(log fragment.LogID, b fragment.Batch, bound fragment.TimeBound) {
-	f.builder.AddBounded(log, b, bound)
+	f.builder.Add(log, b, bound)
 	f.latest = b.Len()
 	t := f.log(log, b.Attachment())
 	t.state.End, t.state.Time = b.To(), b.Time()

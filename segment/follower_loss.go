@@ -17,15 +17,6 @@ import (
 // holeListPatience is far above the time that a short listing takes.
 const holeListPatience = time.Second
 
-// WalkPastLosses is WalkChecked for a Follower that has no feed, and so must tell a lost object from the chain's end.
-// A hole is a loss if a later object proves that it was durable, by the rules of a sealer. Any other hole is the end,
-// because creates finish out of order. The walk goes on behind a lost or damaged object, whose entries become lost rows.
-//
-// The ends of logs may then be too low: see CheckEnd.
-func (f *Follower) WalkPastLosses(ctx context.Context, store Store, fresh func(context.Context) error) error {
-	return f.walk(ctx, store, fresh, true)
-}
-
 // Losses returns the lost objects that the Follower has passed, in order.
 func (f *Follower) Losses() []LostError {
 	f.mu.RLock()
@@ -75,7 +66,7 @@ func (f *Follower) isLost(ctx context.Context, store Store, n uint64, l link, fr
 func (f *Follower) provenDurable(ctx context.Context, store Store, n uint64) (bool, error) {
 	s := &scan{loader: loader{store: store, chain: f.chain}}
 	err := retry.IfSlow(ctx, holeListPatience, func(ctx context.Context) (err error) {
-		s.listed, err = ListChainFrom(ctx, store, f.chain.Epoch, n)
+		s.listed, err = ListChain(ctx, store, f.chain.Epoch, n)
 		return err
 	})
 	if err != nil || s.listed.Len() == 0 {
@@ -112,7 +103,7 @@ func (f *Follower) reviseLosses(ctx context.Context, store Store, fresh func(con
 		return nil
 	}
 	again := NewFollower(f.chain, f.Cuts(), FollowerOptions{})
-	if err := again.WalkPastLosses(ctx, store, fresh); err != nil {
+	if err := again.Walk(ctx, store, WalkOptions{Fresh: fresh, PastLosses: true}); err != nil {
 		return err
 	}
 	f.mu.Lock()

@@ -20,9 +20,9 @@ func TestWalkChecksRecoveredFragments(t *testing.T) {
 	require.NoError(t, err)
 
 	f := newWatcher(testChain, nil)
-	require.ErrorIs(t, f.WalkChecked(t.Context(), s, func(context.Context) error { return ErrStale }), ErrStale)
+	require.ErrorIs(t, f.Walk(t.Context(), s, WalkOptions{Fresh: func(context.Context) error { return ErrStale }}), ErrStale)
 	require.Empty(t, f.ends)
 
-	require.NoError(t, f.Walk(t.Context(), s))
+	require.NoError(t, f.Walk(t.Context(), s, WalkOptions{}))
 	require.Equal(t, map[stay]fragment.LSN{{1, 1}: 2}, f.ends)
 }

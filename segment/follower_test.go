@@ -65,7 +65,7 @@ func requireState(t testing.TB, want, got fragment.LogState) {
 func requireFollows(t testing.TB, s *store, w *Writer, f *watcher) {
 	t.Helper()
 	require.Equal(t, w.Durable(), f.Durable())
-	r := NewReader(s, NewCache(1<<20))
+	r := NewReader(s, NewCache(1<<20), nil)
 	defer r.Close()
 	have, want := View{Chain: testChain, Open: f}, View{Chain: testChain, Open: w}
 	logs := make(map[fragment.LogID]bool)

@@ -11,33 +11,37 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
+// WalkOptions configures Follower.Walk.
+type WalkOptions struct {
+	// Fresh is the staleness check of the metadata whose cuts the caller has passed to Committed. Once objects are
+	// collected, a hole, a seal or a gap may be found where a fragment was. So a walk that has read anything other than
+	// a fragment of the writer uses it only if Fresh then returns nil. nil: nothing is ever collected.
+	Fresh func(context.Context) error
+
+	// PastLosses is for a Follower that has no feed, and so must tell a lost object from the chain's end. A hole is a
+	// loss if a later object proves that it was durable, by the rules of a sealer. Any other hole is the end, because
+	// creates finish out of order. The walk goes on behind a lost or damaged object, whose entries become lost rows.
+	// The ends of logs may then be too low: see CheckEnd.
+	PastLosses bool
+}
+
 // Walk advances the Follower by reading the bucket, up to the first missing object or the end of the chain. It needs no
 // writer. It finds everything that was durable when it reached that position. Concurrent walks run one after another.
 //
 // Errors: the context's; the store's; one that matches fragment.ErrCorrupt if an object is damaged. The Follower then
 // knows the objects before it, and only a sealer can decide about the rest.
-//
-// Walk is right only if nothing of the chain is ever collected: see WalkChecked.
-func (f *Follower) Walk(ctx context.Context, store Store) error {
-	return f.WalkChecked(ctx, store, func(context.Context) error { return nil })
-}
-
-// WalkChecked is Walk for a chain whose objects may be collected. A hole, a seal or a gap may then be found where a
-// fragment was. So after reading anything other than a fragment of the writer, it calls fresh, and uses the result only
-// if fresh returns nil. fresh is the staleness check of the metadata whose cuts the caller has passed to Committed.
-func (f *Follower) WalkChecked(ctx context.Context, store Store, fresh func(context.Context) error) error {
-	return f.walk(ctx, store, fresh, false)
-}
-
-// walk is WalkChecked or, with pastLosses, WalkPastLosses.
-func (f *Follower) walk(ctx context.Context, store Store, fresh func(context.Context) error, pastLosses bool) error {
+func (f *Follower) Walk(ctx context.Context, store Store, o WalkOptions) error {
+	fresh := o.Fresh
+	if fresh == nil {
+		fresh = func(context.Context) error { return nil }
+	}
 	select {
 	case f.walking <- struct{}{}:
 		defer func() { <-f.walking }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if pastLosses {
+	if o.PastLosses {
 		if err := f.reviseLosses(ctx, store, fresh); err != nil {
 			return err
 		}
@@ -61,7 +65,7 @@ func (f *Follower) walk(ctx context.Context, store Store, fresh func(context.Con
 		}
 		if i := slices.IndexFunc(links, link.needsCheck); i >= 0 {
 			lost := false
-			if pastLosses {
+			if o.PastLosses {
 				links = links[:i+1] // a later hole needs its own check
 				lost, err = f.isLost(ctx, store, n+uint64(i), links[i], fresh)
 			} else {

@@ -21,7 +21,7 @@ import (
 func requireWalked(t testing.TB, b *built, f *watcher) {
 	t.Helper()
 	require.Equal(t, b.n, f.Durable())
-	r := NewReader(b.store, NewCache(1<<20))
+	r := NewReader(b.store, NewCache(1<<20), nil)
 	defer r.Close()
 	v := View{Chain: testChain, Open: f}
 	for log, sent := range b.sent {
@@ -48,7 +48,7 @@ func TestWalk(t *testing.T) {
 				require.False(t, known)
 				time.Sleep(time.Hour)
 				before := b.Count(blobtest.Any)
-				require.NoError(t, f.Walk(t.Context(), b.store))
+				require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 				require.Less(t, b.Count(blobtest.Any)-before, 24+64+n/64+40+64)
 				_, at, known := f.Current()
 				require.True(t, known)
@@ -62,7 +62,7 @@ func TestWalk(t *testing.T) {
 				}
 				before = b.Count(blobtest.Any)
 				time.Sleep(time.Hour)
-				require.NoError(t, f.Walk(t.Context(), b.store))
+				require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 				require.Equal(t, before+1, b.Count(blobtest.Any), "where nothing came, one read says so")
 				_, at, _ = f.Current()
 				require.Zero(t, time.Since(at))
@@ -78,21 +78,21 @@ func TestWalkStopsAtAHole(t *testing.T) {
 	late := b.object(9)
 	b.mem.Lose(chainKey(9))
 	f := newWatcher(testChain, nil)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.EqualValues(t, 8, f.Durable())
 	require.False(t, f.Ended())
 
 	b.mem.Put(chainKey(9), late)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	requireWalked(t, b, f)
 
 	_, err := Seal(t.Context(), b.store, b.request(8))
 	require.NoError(t, err)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.True(t, f.Ended())
 	requireWalked(t, b, f)
 	before := b.Count(blobtest.Any)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.Equal(t, before, b.Count(blobtest.Any), "nothing comes behind the end")
 }
 
@@ -104,7 +104,7 @@ func TestWalkOverAGap(t *testing.T) {
 	b.mem.Put(chainKey(30), []byte("damaged"))
 	b.mem.Lose(chainKey(20)) // fragments 28 and up say that it was durable
 	f := newWatcher(testChain, nil)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.EqualValues(t, 19, f.Durable())
 
 	r := b.request(8)
@@ -112,20 +112,20 @@ func TestWalkOverAGap(t *testing.T) {
 	s.Logger = slog.New(slog.DiscardHandler)
 	_, err := s.place(t.Context(), 20, fragment.KindGap, "of a test")
 	require.NoError(t, err)
-	require.ErrorIs(t, f.Walk(t.Context(), b.store), fragment.ErrCorrupt)
+	require.ErrorIs(t, f.Walk(t.Context(), b.store, WalkOptions{}), fragment.ErrCorrupt)
 	require.EqualValues(t, 29, f.Durable())
 	other := newWatcher(testChain, nil)
-	require.ErrorIs(t, other.Walk(t.Context(), b.store), fragment.ErrCorrupt)
+	require.ErrorIs(t, other.Walk(t.Context(), b.store, WalkOptions{}), fragment.ErrCorrupt)
 	require.EqualValues(t, 29, other.Durable())
 	_, at, known := other.Current()
 	require.True(t, known, "what lies before the damage is there")
 	require.True(t, at.IsZero())
 
 	b.mem.Put(chainKey(30), whole)
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.EqualValues(t, 40, f.Durable())
 	lost := whole20(b)
-	reader := NewReader(b.store, nil)
+	reader := NewReader(b.store, nil, nil)
 	defer reader.Close()
 	for log, sent := range b.sent {
 		got, damage := readAll(t, reader, View{Chain: testChain, Open: f}, stayOf(log), 1)
@@ -142,14 +142,14 @@ func TestWalkPastLosses(t *testing.T) {
 		whole := b.object(20)
 		b.mem.Lose(chainKey(20))
 		f := newWatcher(testChain, b.cuts[:cuts])
-		require.ErrorIs(t, f.WalkPastLosses(t.Context(), b.store, func(context.Context) error { return ErrStale }), ErrStale)
+		require.ErrorIs(t, f.Walk(t.Context(), b.store, WalkOptions{Fresh: func(context.Context) error { return ErrStale }, PastLosses: true}), ErrStale)
 		require.Empty(t, f.Losses(), "it may have been collected")
 
-		require.NoError(t, f.WalkPastLosses(t.Context(), b.store, fresh))
+		require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{Fresh: fresh, PastLosses: true}))
 		require.EqualValues(t, 30, f.Durable())
 		require.Equal(t, []LostError{{Object: chainKey(20), Epoch: testChain.Epoch, N: 20}}, f.Losses())
 		lost := whole20(b)
-		reader := NewReader(b.store, nil)
+		reader := NewReader(b.store, nil, nil)
 		for log, sent := range b.sent {
 			require.NoError(t, f.CheckEnd(log))
 			got, damage := readAll(t, reader, View{Chain: testChain, Open: f.Follower}, stayOf(log), 1)
@@ -159,7 +159,7 @@ func TestWalkPastLosses(t *testing.T) {
 		reader.Close()
 
 		b.mem.Put(chainKey(20), whole)
-		require.NoError(t, f.WalkPastLosses(t.Context(), b.store, fresh))
+		require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{Fresh: fresh, PastLosses: true}))
 		require.Empty(t, f.Losses())
 		requireWalked(t, b, f)
 	}
@@ -181,19 +181,19 @@ func TestWalkErrors(t *testing.T) {
 		b := build(t, 12, Options{}, threeLogs)
 		f := newWatcher(testChain, nil)
 		rule := b.Add(blobtest.Fault{Kind: blobtest.Read, Before: errors.New("503")})
-		require.ErrorContains(t, f.Walk(t.Context(), b.store), "503")
+		require.ErrorContains(t, f.Walk(t.Context(), b.store, WalkOptions{}), "503")
 		require.Positive(t, rule.Hits())
 		_, _, known := f.Current()
 		require.False(t, known)
 		rule.Remove()
 		hang := b.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true})
 		first := make(chan error)
-		go func() { first <- f.Walk(t.Context(), b.store) }()
+		go func() { first <- f.Walk(t.Context(), b.store, WalkOptions{}) }()
 		synctest.Wait()
 		require.Positive(t, hang.Waiting())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		require.ErrorIs(t, f.Walk(ctx, b.store), context.DeadlineExceeded)
+		require.ErrorIs(t, f.Walk(ctx, b.store, WalkOptions{}), context.DeadlineExceeded)
 		hang.Release()
 		require.NoError(t, <-first)
 		requireWalked(t, b, f)
@@ -232,7 +232,7 @@ func TestWalkAndFeedAtOnce(t *testing.T) {
 			wg.Go(func() {
 				for ctx.Err() == nil {
 					time.Sleep(3 * time.Millisecond)
-					if err := f.Walk(ctx, s); ctx.Err() == nil && err != nil {
+					if err := f.Walk(ctx, s, WalkOptions{}); ctx.Err() == nil && err != nil {
 						t.Error(err)
 					}
 				}
@@ -265,7 +265,7 @@ func TestCommittedCuts(t *testing.T) {
 	b := build(t, 200, Options{CutFragments: 50}, threeLogs)
 	require.Len(t, b.cuts, 4)
 	f := newWatcher(testChain, b.cuts[:1])
-	require.NoError(t, f.Walk(t.Context(), b.store))
+	require.NoError(t, f.Walk(t.Context(), b.store, WalkOptions{}))
 	require.Equal(t, b.cuts[:1], f.Cuts())
 	require.Zero(t, f.resets)
 	f.Committed(b.cuts[:3])
@@ -281,7 +281,7 @@ func TestCommittedCuts(t *testing.T) {
 	late.Committed(b.cuts[:3])
 	require.Equal(t, 1, late.resets, "where ends are now, nobody was told")
 	require.EqualValues(t, 150, late.Durable())
-	require.NoError(t, late.Walk(t.Context(), b.store))
+	require.NoError(t, late.Walk(t.Context(), b.store, WalkOptions{}))
 	requireWalked(t, b, late)
 
 	var all []loadedIndex

@@ -13,7 +13,7 @@ const (
 	recordEmpty  = 0 // adds nothing; it proves that its fragment was begun
 	recordBatch  = 1 // the log's id as a uvarint, and a stamped batch
 	recordNote   = 2 // a fragment without slices that holds the arguments of one Writer.Note
-	recordAtomic = 3 // the length of such a fragment, the fragment, and the batches of one Writer.AppendAtomic
+	recordAtomic = 3 // the length of such a fragment, the fragment, and the batches of one Write
 )
 
 func emptyRecord() []byte { return []byte{recordEmpty} }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 )
 
 func kafkaChange(id int64, from fragment.LSN) *fragment.KafkaState {
@@ -27,8 +28,8 @@ func TestSealersAgreeOnKafkaProducers(t *testing.T) {
 			batch := makeBatch(log, 0, 1, next[log], 1, 1)
 			state := fragment.LogState{Log: log, Attachment: batch.Attachment(), End: batch.To(), Time: batch.Time(), Kafka: kafkaChange(id, batch.From())}
 			state.Kafka.Producers[0].Batches[0].Time = batch.Time()
-			require.NoError(t, w.Reserve(t.Context(), batch.Len()))
-			_, err := w.AppendAtomic(state, []fragment.Batch{batch}, newAck(t))
+			require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, batch.Len()))
+			_, err := w.Append(Write{State: state, Batches: []fragment.Batch{batch}, Done: newAck(t)})
 			require.NoError(t, err)
 		}
 		if id%50 == 49 {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 )
 
@@ -32,8 +33,8 @@ func TestLargestBatchFitsItsObject(t *testing.T) {
 		require.NoError(t, err)
 		b.Stamp(fragment.Stamp{Log: 1, Attachment: 1, Epoch: testChain.Epoch, From: next, Time: 1})
 		next++
-		require.NoError(t, w.Reserve(t.Context(), b.Len()))
-		n, err := w.Append(1, b, 0, newAck(t))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()))
+		n, err := w.Append(single(1, b, 0, newAck(t)))
 		require.NoError(t, err)
 		require.NoError(t, w.Flush(t.Context()))
 		require.Len(t, whole(t, s, n).Batches, 1)

@@ -37,7 +37,7 @@ func newBlockWorld(t *testing.T, logs fragment.LogID) *blockWorld {
 		w.mem.Put(key, w.body)
 	}
 	w.Store = blobcore.New(w.mem, blobcore.Options{})
-	w.reader = NewReader(w, NewCache(1<<20))
+	w.reader = NewReader(w, NewCache(1<<20), nil)
 	t.Cleanup(w.reader.Close)
 	return w
 }
@@ -89,7 +89,7 @@ func TestBlocksStayCachedAsTheyAreStored(t *testing.T) {
 	const logs = 60
 	w := newBlockWorld(t, logs)
 	stored := int64(cachedBytes+2*w.part.Blocks[0].Length) * logs
-	w.reader = NewReader(w, NewCache(stored/5*7))
+	w.reader = NewReader(w, NewCache(stored/5*7), nil)
 	t.Cleanup(w.reader.Close)
 	for round := range 2 {
 		w.reads = nil

@@ -34,7 +34,7 @@ func TestRowsAroundLostIndexes(t *testing.T) {
 				mem.Put(keys[n%2], b)
 			}
 		}
-		r := NewReader(blobcore.New(mem, blobcore.Options{}), nil)
+		r := NewReader(blobcore.New(mem, blobcore.Options{}), nil, nil)
 		for n := uint64(1); n <= count; n++ {
 			end := n
 			for isLost(end) {

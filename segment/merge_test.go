@@ -132,7 +132,7 @@ func TestMergeCuts(t *testing.T) {
 // requireReads reads all batches back by their LSNs.
 func requireReads(t testing.TB, s *store, a *appender, v View) {
 	t.Helper()
-	r := NewReader(s, NewCache(8<<20))
+	r := NewReader(s, NewCache(8<<20), nil)
 	defer r.Close()
 	for log, sent := range a.sent {
 		k := Stay{Log: log, Attachment: fragment.Attachment(log)}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -206,11 +207,11 @@ func (m *model) append(r *rand.Rand, log fragment.LogID, stop chan struct{}) {
 		}
 		p := fragment.ProducerID(1 + r.IntN(3))
 		b := makeBatch(log, p, seqs[p]+1, next, 1+r.IntN(4), r.IntN(300))
-		if err := m.w.Reserve(context.Background(), b.Len()); err != nil {
+		if err := m.w.Reserve(context.Background(), fairqueue.Flow{}, b.Len()); err != nil {
 			return
 		}
 		x := &intent{batch: b, bytes: bytes.Clone(b.Bytes())}
-		if _, err := m.w.Append(log, b, 0, m.waiter(x)); err != nil {
+		if _, err := m.w.Append(single(log, b, 0, m.waiter(x))); err != nil {
 			m.w.Unreserve(b.Len())
 			return
 		}
@@ -240,7 +241,7 @@ func (m *model) follow() (unfollow func()) {
 				return
 			case <-time.After(time.Duration(m.walks.Int64N(int64(50 * time.Millisecond)))):
 			}
-			if err := f.Walk(m.t.Context(), m.s); err != nil {
+			if err := f.Walk(m.t.Context(), m.s, WalkOptions{}); err != nil {
 				m.t.Error(err)
 				return
 			}
@@ -328,7 +329,7 @@ func (m *model) read() {
 	t := m.t
 	last := len(m.cuts) - 1
 	v := View{Chain: m.chain, Cuts: m.cuts[:last], Sealed: &m.cuts[last]}
-	r := NewReader(m.s, NewCache(1<<20))
+	r := NewReader(m.s, NewCache(1<<20), nil)
 	defer r.Close()
 	acked := 0
 	for log, sent := range m.sent {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -261,10 +262,10 @@ func TestReserveEndsWithTheChain(t *testing.T) {
 		s.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: chainKey(1), Hang: true})
 		a := newAppender(t, w)
 		a.add(1, 100)
-		require.NoError(t, w.Reserve(t.Context(), roomBytes-1<<10))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, roomBytes-1<<10))
 		a.add(2, 100) // will find the seal
 		told := make(chan error)
-		go func() { told <- w.Reserve(t.Context(), 1<<20) }()
+		go func() { told <- w.Reserve(t.Context(), fairqueue.Flow{}, 1<<20) }()
 		require.ErrorIs(t, <-told, ErrSealed)
 		w.Unreserve(roomBytes - 1<<10)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -23,7 +23,7 @@ type Reader struct {
 	flight singleflight.Group // one read serves all that wait for it
 	wg     sync.WaitGroup     // reads in progress, including those whose callers have given up
 
-	callers sync.WaitGroup  // that still wait for a read, apart from other reads
+	callers sync.WaitGroup  // that still wait for a read
 	life    context.Context // ends the reads that only Close waits for
 	end     context.CancelFunc
 
@@ -33,13 +33,14 @@ type Reader struct {
 	wholes recentKeys     // fragments that were read whole
 }
 
-// NewReader makes a reader; cache may be shared with writers. nil: none.
-func NewReader(store Store, cache *Cache) *Reader {
+// NewReader makes a reader that asks cache, then disk, and then the store. Either cache may be nil. The one in memory
+// may be shared with writers.
+func NewReader(store Store, cache *Cache, disk DiskCache) *Reader {
 	if cache == nil {
 		cache = NewCache(0)
 	}
 	life, end := context.WithCancel(context.Background())
-	return &Reader{store: store, cache: cache, life: life, end: end, busy: make(map[string]int)}
+	return &Reader{store: store, cache: cache, disk: disk, life: life, end: end, busy: make(map[string]int)}
 }
 
 // Close waits for reads under way. It cancels those whose callers have all given up, because they would go on through
@@ -59,11 +60,8 @@ func (r *Reader) Shutdown(ctx context.Context) {
 	r.Close()
 }
 
-// withinRead marks the context of a read, which may need other reads.
-type withinRead struct{}
-
 // once runs f once for all concurrent callers with the same key. A caller whose ctx ends stops waiting, and the read
-// continues for the others.
+// continues for the others. f must not call once: Close would take it for a caller, and never cancel it.
 func (r *Reader) once(ctx context.Context, key string, f func(ctx context.Context) (any, error)) (any, error) {
 	r.mu.Lock()
 	if r.closed {
@@ -71,13 +69,11 @@ func (r *Reader) once(ctx context.Context, key string, f func(ctx context.Contex
 		return nil, fmt.Errorf("read %s: %w", key, ErrClosed)
 	}
 	r.wg.Add(1) // here, not in the read's goroutine, or Close could miss it
-	if ctx.Value(withinRead{}) == nil {
-		r.callers.Add(1)
-		defer r.callers.Done()
-	}
+	r.callers.Add(1)
+	defer r.callers.Done()
 	r.mu.Unlock()
 	c := r.flight.DoChan(key, func() (any, error) {
-		shared, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), withinRead{}, true))
+		shared, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
 		defer context.AfterFunc(r.life, cancel)()
 		return f(shared)

@@ -65,7 +65,7 @@ func TestReadWholeChain(t *testing.T) {
 			b := build(t, 150, Options{CutFragments: cut}, threeLogs)
 			v := b.sealed()
 			for _, bytesMax := range []int64{0, 4 << 10, 64 << 20} {
-				r := NewReader(b.store, NewCache(bytesMax))
+				r := NewReader(b.store, NewCache(bytesMax), nil)
 				for log, sent := range b.sent {
 					got, damage := readAll(t, r, v, stayOf(log), 1)
 					require.Empty(t, damage)
@@ -87,7 +87,7 @@ func TestReadWithoutIndex(t *testing.T) {
 	b.mem.Lose(b.cuts[0].Index.Key)
 	b.mem.Put(b.cuts[2].Index.Key, []byte("damaged"))
 	b.mem.Lose(v.Sealed.Index.Key)
-	r := NewReader(b.store, NewCache(1<<20))
+	r := NewReader(b.store, NewCache(1<<20), nil)
 	defer r.Close()
 	for log, sent := range b.sent {
 		got, damage := readAll(t, r, v, stayOf(log), 1)
@@ -110,7 +110,7 @@ func TestColdFragmentIsReadOnce(t *testing.T) {
 					return all
 				})
 				v := b.sealed()
-				r := NewReader(b.store, NewCache(64<<20))
+				r := NewReader(b.store, NewCache(64<<20), nil)
 				_, err := r.Rows(t.Context(), v, stayOf(1), 1, 1)
 				require.NoError(t, err)
 				b.Add(blobtest.Fault{Kind: blobtest.Read, Delay: 50 * time.Millisecond})
@@ -157,7 +157,7 @@ func TestMostOfAFragmentIsReadWhole(t *testing.T) {
 		return nil
 	})
 	for _, order := range [][]fragment.LogID{{1, 2}, {2}} {
-		r := NewReader(s, NewCache(64<<20))
+		r := NewReader(s, NewCache(64<<20), nil)
 		asked = nil
 		for _, log := range order {
 			got, damage := readAll(t, r, v, stayOf(log), 1)
@@ -197,7 +197,7 @@ func TestEvictedFragmentIsReadByRanges(t *testing.T) {
 		}
 		return nil
 	})
-	r := NewReader(s, NewCache(2*logs*size))
+	r := NewReader(s, NewCache(2*logs*size), nil)
 	defer r.Close()
 	for pair := range slices.Chunk(b.attached, 2) {
 		for n := range fragments {
@@ -221,7 +221,7 @@ func TestReaderGivesUp(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			b := build(t, 5, Options{}, threeLogs)
 			v := b.sealed()
-			r := NewReader(b.store, nil)
+			r := NewReader(b.store, nil, nil)
 			rows, err := r.Rows(t.Context(), v, stayOf(1), 1, 1)
 			require.NoError(t, err)
 			b.Add(blobtest.Fault{Kind: blobtest.Read, Delay: time.Second})
@@ -255,7 +255,7 @@ func TestDamagedSlices(t *testing.T) {
 	b := build(t, 2, Options{}, func(int) []fragment.LogID { return []fragment.LogID{1, 2, 1, 1, 1, 2} })
 	v := b.sealed()
 	whole := b.object(1)
-	rows, err := NewReader(b.store, nil).Rows(t.Context(), v, stayOf(1), 1, 9)
+	rows, err := NewReader(b.store, nil, nil).Rows(t.Context(), v, stayOf(1), 1, 9)
 	require.NoError(t, err)
 	require.Len(t, rows, 2)
 	one := b.sent[1][0].Len()
@@ -265,7 +265,7 @@ func TestDamagedSlices(t *testing.T) {
 				body := bytes.Clone(whole)
 				body[int(rows[0].Offset)+i*one+at] ^= 1
 				b.mem.Put(chainKey(1), body)
-				r := NewReader(b.store, NewCache(16<<20))
+				r := NewReader(b.store, NewCache(16<<20), nil)
 				if warm { // the other log is there: this one is read with all
 					_, damage := readAll(t, r, v, stayOf(2), 1)
 					require.Empty(t, damage)
@@ -284,19 +284,19 @@ func TestDamagedSlices(t *testing.T) {
 	}
 	b.mem.Put(chainKey(1), whole)
 	b.Add(blobtest.Fault{Kind: blobtest.Read, Flip: 20, Count: 1})
-	s, err := NewReader(b.store, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
+	s, err := NewReader(b.store, nil, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
 	require.NoError(t, err)
 	require.Empty(t, s.Damage)
 	requireBatches(t, b.sent[1][:4], s.Batches)
 
 	b.mem.Put(chainKey(1), whole[:len(whole)/2]) // cut off
-	s, err = NewReader(b.store, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
+	s, err = NewReader(b.store, nil, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
 	require.NoError(t, err)
 	require.NotEmpty(t, s.Damage)
 	require.EqualValues(t, 5, s.Damage[len(s.Damage)-1].To)
 
 	b.lose(1)
-	s, err = NewReader(b.store, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
+	s, err = NewReader(b.store, nil, nil).Slice(t.Context(), testChain.Epoch, stayOf(1), rows[0])
 	require.NoError(t, err)
 	require.Len(t, s.Damage, 1)
 	require.ErrorIs(t, s.Damage[0].Err, fs.ErrNotExist)
@@ -319,7 +319,7 @@ func TestForeignFragment(t *testing.T) {
 	}
 	for name, warm := range map[string]bool{"part": false, "whole": true} {
 		b.mem.Put(chainKey(1), theirs)
-		r := NewReader(b.store, NewCache(16<<20))
+		r := NewReader(b.store, NewCache(16<<20), nil)
 		if warm { // somebody reads another slice of it
 			_, err := r.whole(t.Context(), chainKey(1), testChain.Epoch, Stay{}, fragment.Row{N: 1}, fragment.ObjectBytesMax)
 			require.NoError(t, err)
@@ -349,7 +349,7 @@ func TestReadLostFragment(t *testing.T) {
 	b := build(t, 20, Options{}, threeLogs)
 	b.lose(5) // logs 1, 2 and 3
 	v := b.sealed()
-	r := NewReader(b.store, NewCache(1<<20))
+	r := NewReader(b.store, NewCache(1<<20), nil)
 	defer r.Close()
 	for log, sent := range b.sent {
 		got, damage := readAll(t, r, v, stayOf(log), 1)

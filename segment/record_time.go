@@ -8,13 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// AppendBounded is AppendAtomicReady for batches whose records have timestamps within a bound,
-// which may be zero. A single batch without a change of state is appended as by Append.
-func (w *Writer) AppendBounded(s fragment.LogState, batches []fragment.Batch, bound fragment.TimeBound, ready int, waiter Waiter) (uint64, error) {
-	atomic := len(batches) != 1 || s.Stream != nil || s.Kafka != nil || s.Txns != nil // otherwise the journal record is smaller
-	return w.append(s, batches, bound, atomic, ready, waiter)
-}
-
 // addRecordTimes extends the states at the end of a cut by the bounds of its rows. It uses only the
 // index before and the rows, so that a rebuilt index is identical byte for byte.
 func addRecordTimes(x *fragment.Index) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 )
 
 // No cut is merged, and the first has a timestamp in the future.
@@ -21,8 +22,8 @@ func TestSkipEarlierBisectsTheCuts(t *testing.T) {
 		if lsn == 1 {
 			bound = fragment.BoundAt(1 << 50)
 		}
-		require.NoError(t, w.Reserve(ctx, b.Len()))
-		_, err := w.AppendBounded(fragment.LogState{Log: 1, Attachment: 1}, []fragment.Batch{b}, bound, 0, newAck(t))
+		require.NoError(t, w.Reserve(ctx, fairqueue.Flow{}, b.Len()))
+		_, err := w.Append(Write{State: fragment.LogState{Log: 1, Attachment: 1}, Batches: []fragment.Batch{b}, Bound: bound, Done: newAck(t)})
 		require.NoError(t, err)
 		require.NoError(t, w.Flush(ctx))
 		require.NoError(t, w.CutNow(ctx))
@@ -31,7 +32,7 @@ func TestSkipEarlierBisectsTheCuts(t *testing.T) {
 	v, k := View{Chain: testChain, Cuts: w.Cuts()}, Stay{Log: 1, Attachment: 1, First: 1}
 	require.Len(t, v.Cuts, cuts)
 	skip := func(from fragment.LSN, millis int64) (_ fragment.LSN, gets int) {
-		r, before := NewReader(s, NewCache(1<<20)), s.Count(blobtest.Read)
+		r, before := NewReader(s, NewCache(1<<20), nil), s.Count(blobtest.Read)
 		defer r.Close()
 		next, err := r.SkipEarlier(ctx, v, k, from, millis)
 		require.NoError(t, err)

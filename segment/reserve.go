@@ -6,14 +6,10 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 )
 
-// Reserve waits for buffer space for a batch of n bytes. Every Append needs a Reserve or TryReserve first. If no Append
-// follows, call Unreserve. Errors: the context's; those of Append if the chain ends during the wait.
-func (w *Writer) Reserve(ctx context.Context, n int) error {
-	return w.ReserveFor(ctx, fairqueue.Flow{}, n)
-}
-
-// ReserveFor is Reserve for one of the flows that take turns in Options.Backlog.
-func (w *Writer) ReserveFor(ctx context.Context, flow fairqueue.Flow, n int) error {
+// Reserve waits for buffer space for a batch of n bytes. Flows take turns in Options.Backlog. Every Append needs a
+// Reserve or TryReserve first. If no Append follows, call Unreserve.
+// Errors: the context's; those of Append if the chain ends during the wait.
+func (w *Writer) Reserve(ctx context.Context, flow fairqueue.Flow, n int) error {
 	if w.TryReserve(n) {
 		return nil
 	}

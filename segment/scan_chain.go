@@ -24,13 +24,8 @@ type Listing struct {
 // foreignMax bounds the foreign keys that a listing keeps.
 const foreignMax = 100
 
-// ListChain lists the objects of a chain.
-func ListChain(ctx context.Context, store Store, e fragment.Epoch) (Listing, error) {
-	return ListChainFrom(ctx, store, e, 0)
-}
-
-// ListChainFrom lists the objects of a chain from object from on.
-func ListChainFrom(ctx context.Context, store Store, e fragment.Epoch, from uint64) (Listing, error) {
+// ListChain lists the objects of a chain from object from on.
+func ListChain(ctx context.Context, store Store, e fragment.Epoch, from uint64) (Listing, error) {
 	var l Listing
 	after := ""
 	if from > 0 {

@@ -18,7 +18,7 @@ func ScanObjects(ctx context.Context, store Store, c Chain, ids []fragment.Objec
 // Reader.Slice, and end the scan.
 func ScanRows(ctx context.Context, store Store, e fragment.Epoch, k Stay, rows []fragment.Row) iter.Seq2[Slice, error] {
 	return func(yield func(Slice, error) bool) {
-		r := NewReader(store, NewCache(0))
+		r := NewReader(store, NewCache(0), nil)
 		defer r.Close()
 		inOrder(ctx, ScanOptions{Only: k}.ahead(), Listing{Runs: []Run{{0, uint64(len(rows))}}}.all(), func(ctx context.Context, i uint64) (Slice, error) {
 			return r.Slice(ctx, e, k, rows[i])

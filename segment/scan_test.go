@@ -61,7 +61,7 @@ func (w *scanWorld) mark(k fragment.Kind, n uint64) {
 // beyond the end.
 func (w *scanWorld) scan(o segment.ScanOptions) string {
 	w.t.Helper()
-	l, err := segment.ListChain(w.t.Context(), w.store, 1)
+	l, err := segment.ListChain(w.t.Context(), w.store, 1, 0)
 	require.NoError(w.t, err)
 	out, beyond := "", ""
 	for x, err := range segment.ScanChain(w.t.Context(), w.store, w.chain, l, o) {
@@ -135,7 +135,7 @@ func TestScanLate(t *testing.T) {
 	w := newScanWorld(t)
 	w.fragments(1, 4)
 	w.fragment(5, 3)
-	l, err := segment.ListChain(t.Context(), w.store, 1)
+	l, err := segment.ListChain(t.Context(), w.store, 1, 0)
 	require.NoError(t, err)
 	w.fragment(4, 3)
 	var last *segment.Scanned
@@ -153,7 +153,7 @@ func TestListChain(t *testing.T) {
 	w.fragments(1, 4)
 	w.fragments(9, 10)
 	w.mem.Put(fragment.ChainPrefix(1)+"5", nil)
-	l, err := segment.ListChain(t.Context(), w.store, 1)
+	l, err := segment.ListChain(t.Context(), w.store, 1, 0)
 	require.NoError(t, err)
 	require.Equal(t, []segment.Run{{From: 0, To: 4}, {From: 9, To: 10}}, l.Runs)
 	require.Equal(t, []string{fragment.ChainPrefix(1) + "5"}, l.Foreign)
@@ -199,7 +199,7 @@ func TestSalvage(t *testing.T) {
 		require.NoError(t, bb.Add(nil, []byte("some entry")))
 		x := bb.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: seq, LowestSeq: seq})
 		x.Stamp(fragment.Stamp{Log: log, Attachment: a, Epoch: 1, From: from, Time: 1})
-		b.Add(log, x)
+		b.Add(log, x, 0)
 		seq++
 		return x.Len()
 	}

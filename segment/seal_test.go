@@ -363,7 +363,7 @@ func TestSealWithAndWithoutSums(t *testing.T) {
 	require.NoError(t, err)
 	requireSame(t, x.Content, y.Content)
 	b.check(x, 91, true)
-	got, damage := readAll(t, NewReader(b.store, nil), View{Chain: testChain, Sealed: &Cut{From: 1, To: x.At, Index: x.Index}}, stayOf(3), 1)
+	got, damage := readAll(t, NewReader(b.store, nil, nil), View{Chain: testChain, Sealed: &Cut{From: 1, To: x.At, Index: x.Index}}, stayOf(3), 1)
 	require.Len(t, damage, 1)
 	require.Len(t, got, len(b.sent[3])-1)
 }

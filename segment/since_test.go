@@ -44,7 +44,7 @@ func TestScanReadsASmallFragmentOnce(t *testing.T) {
 	logs := []fragment.LogID{1, 2, 3, 4, 5, 6}
 	b := build(t, 1, Options{}, func(int) []fragment.LogID { return logs })
 	v := b.sealed()
-	r := NewReader(b.store, NewCache(16<<20))
+	r := NewReader(b.store, NewCache(16<<20), nil)
 	var reads []*SliceRead
 	for _, log := range logs {
 		rows, err := r.Rows(t.Context(), v, stayOf(log), 1, 1)

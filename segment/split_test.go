@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -38,7 +39,7 @@ func TestSealOfStatesThatExceedAnObject(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, sealed.Index, again.Index)
 
-	r := NewReader(s, NewCache(1<<20))
+	r := NewReader(s, NewCache(1<<20), nil)
 	defer r.Close()
 	v := View{Chain: testChain, Sealed: &Cut{From: 1, To: sealed.At, Index: sealed.Index}}
 	for log := fragment.LogID(1); log <= logs; log++ {
@@ -100,15 +101,15 @@ func TestFollowerForgetsProducersThatCutsCover(t *testing.T) {
 	s, made := newStore(), &commits{}
 	w := create(t, s, Options{Commit: made.commit})
 	f := NewFollower(testChain, nil, FollowerOptions{})
-	r := NewReader(s, NewCache(1<<20))
+	r := NewReader(s, NewCache(1<<20), nil)
 	defer r.Close()
 	for n := range uint64(rounds) {
 		b := makeBatch(1, fragment.ProducerID(n+1), 1, fragment.LSN(n+1), 1, 10)
-		require.NoError(t, w.Reserve(t.Context(), b.Len()))
-		_, err := w.Append(1, b, 0, newAck(t))
+		require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, b.Len()))
+		_, err := w.Append(single(1, b, 0, newAck(t)))
 		require.NoError(t, err)
 		require.NoError(t, w.Flush(t.Context()))
-		require.NoError(t, f.Walk(t.Context(), s))
+		require.NoError(t, f.Walk(t.Context(), s, WalkOptions{}))
 		f.Committed(made.all())
 
 		held, _ := f.State(1)

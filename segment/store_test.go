@@ -50,7 +50,7 @@ func TestFirstSliceIsReadWithItsMargins(t *testing.T) {
 	for secondBytes, whole := range map[int]bool{50: true, 1_000_000: false} {
 		b, v := twoSlices(t, secondBytes)
 		s := &trickling{store: b.store}
-		got, damage := readAll(t, NewReader(s, nil), v, stayOf(1), 1)
+		got, damage := readAll(t, NewReader(s, nil, nil), v, stayOf(1), 1)
 		require.Empty(t, damage)
 		requireBatches(t, b.sent[1], got)
 		require.Equal(t, whole, bytes.Equal(s.gave, b.object(1)))
@@ -81,7 +81,7 @@ func TestDamageAroundAFirstSlice(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b.mem.Put(chainKey(1), c.body)
-			got, damage := readAll(t, NewReader(&trickling{store: b.store}, nil), v, stayOf(1), 1)
+			got, damage := readAll(t, NewReader(&trickling{store: b.store}, nil, nil), v, stayOf(1), 1)
 			requireBatches(t, b.sent[1][:c.kept], got)
 			if c.kept == 3 {
 				require.Empty(t, damage)

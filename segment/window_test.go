@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -53,8 +54,8 @@ func TestWindowIsUsed(t *testing.T) {
 				inFlight, start := make(freed, fragment.InFlightMax), time.Now()
 				for range fragments * (fragment.FragmentBytes / batch.Len()) {
 					inFlight <- struct{}{}
-					require.NoError(t, w.Reserve(t.Context(), batch.Len()))
-					_, err := w.Append(1, batch, 5*batch.Len(), inFlight)
+					require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, batch.Len()))
+					_, err := w.Append(single(1, batch, 5*batch.Len(), inFlight))
 					require.NoError(t, err)
 				}
 				require.NoError(t, w.Flush(t.Context()))

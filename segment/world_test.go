@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -147,10 +148,10 @@ func (a *appender) add(log fragment.LogID, size int) (*ack, uint64) {
 func (a *appender) put(log fragment.LogID, size int, x Waiter) (uint64, error) {
 	from := max(a.next[log], 1)
 	b := makeBatch(log, fragment.ProducerID(log), uint64(from), from, 1, size)
-	if err := a.w.Reserve(context.Background(), b.Len()); err != nil {
+	if err := a.w.Reserve(context.Background(), fairqueue.Flow{}, b.Len()); err != nil {
 		return 0, err
 	}
-	n, err := a.w.Append(log, b, a.ready, x)
+	n, err := a.w.Append(single(log, b, a.ready, x))
 	if err != nil {
 		a.w.Unreserve(b.Len())
 		return 0, err
@@ -225,4 +226,9 @@ func requireSame(t testing.TB, want, got *fragment.Index, what ...any) {
 		}
 	}
 	t.Fatalf("[%d, %d) and [%d, %d): states: want %+v, got %+v %v", want.From, want.To, got.From, got.To, want.States, got.States, what)
+}
+
+// single is a write of one batch without a change of state.
+func single(log fragment.LogID, b fragment.Batch, ready int, done Waiter) Write {
+	return Write{State: fragment.LogState{Log: log, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Ready: ready, Done: done}
 }

@@ -106,20 +106,34 @@ func (w *Writer) Err() error {
 	return w.err
 }
 
-// Append takes a stamped batch, for which space was reserved. The writer owns its bytes from now on. It never blocks on
-// the store. ready is roughly how many bytes the client has ready to append, including these; 0 means unknown. It
-// returns the number of the batch's fragment; see After. With a Journal, waiter is settled when the batch is committed.
-//
-// Errors: ErrSealed, ErrClosed, *ForeignError. The chain has then ended, and the caller keeps the batch and its
-// reservation.
-func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter Waiter) (uint64, error) {
-	return w.append(fragment.LogState{Log: log, Attachment: b.Attachment()}, []fragment.Batch{b}, 0, false, ready, waiter)
+// Write is any number of batches of one log, together with a change of its state. They go into one fragment and one
+// journal record, so a crash keeps all or nothing.
+type Write struct {
+	// State names the log and its attachment, and says where it ends after the batches. It has no producers.
+	State fragment.LogState
+	// Batches are stamped, and space was reserved for them.
+	Batches []fragment.Batch
+	// Bound limits the timestamps of the batches' records. 0 means unknown.
+	Bound fragment.TimeBound
+	// Ready is roughly how many bytes the client has ready to append, including these. 0 means unknown.
+	Ready int
+	// Done is settled when the write is durable or, with a Journal, committed.
+	Done Waiter
 }
 
-// append puts batches into the open fragment, and into one journal record. With atomic, the state goes with them.
-func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fragment.TimeBound, atomic bool, ready int, waiter Waiter) (uint64, error) {
+// plain reports whether the write is one batch without a change of state. That has a smaller journal record.
+func (x *Write) plain() bool {
+	return len(x.Batches) == 1 && x.State.Stream == nil && x.State.Kafka == nil && x.State.Txns == nil
+}
+
+// Append puts a write into the open fragment, and returns that fragment's number; see After. The writer owns the bytes
+// of the batches from then on. It never blocks on the store.
+//
+// Errors: ErrSealed, ErrClosed, *ForeignError. The chain has then ended, and the caller keeps the batches and their
+// reservation.
+func (w *Writer) Append(x Write) (uint64, error) {
 	size := 0
-	for _, b := range batches {
+	for _, b := range x.Batches {
 		size += b.Len()
 	}
 	w.mu.Lock()
@@ -128,28 +142,28 @@ func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, bound fra
 		return 0, w.err
 	}
 	at := time.Now()
-	if ready > 0 {
-		w.linger.expect(at, ready)
+	if x.Ready > 0 {
+		w.linger.expect(at, x.Ready)
 	}
-	if w.open.hasOtherAttachment(s.Log, s.Attachment) || !w.fitsLocked(size) {
+	if w.open.hasOtherAttachment(x.State.Log, x.State.Attachment) || !w.fitsLocked(size) {
 		w.closeLocked(true)
 	}
 	w.makeSpaceLocked(size)
 	f := w.touchLocked()
 	w.linger.came(at, size)
-	f.addAtomic(s, batches, bound)
-	f.observe(waiter)
+	f.addAtomic(x.State, x.Batches, x.Bound)
+	f.observe(x.Done)
 	f.reserve(size, w.overhead)
 	if j := w.journal; j == nil {
-		f.waiters = append(f.waiters, waiter)
+		f.waiters = append(f.waiters, x.Done)
 	} else {
-		if atomic {
-			head, body := atomicRecord(f.n, s, batches)
-			w.recordLocked(f, head, body)
+		if x.plain() {
+			w.recordLocked(f, batchRecordHead(x.State.Log), x.Batches[0].Bytes())
 		} else {
-			w.recordLocked(f, batchRecordHead(s.Log), batches[0].Bytes())
+			head, body := atomicRecord(f.n, x.State, x.Batches)
+			w.recordLocked(f, head, body)
 		}
-		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
+		j.waiters = append(j.waiters, commitWaiter{j.last, x.Done})
 	}
 	w.flushLocked()
 	w.opts.Backlog.Release(int64(size + w.overhead)) // they count again once their fragment is closed

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -236,7 +237,7 @@ func TestBackPressure(t *testing.T) {
 		require.GreaterOrEqual(t, (len(a.sent[1])+1)*(size+1<<10), all)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		require.ErrorIs(t, w.Reserve(ctx, size), context.DeadlineExceeded)
+		require.ErrorIs(t, w.Reserve(ctx, fairqueue.Flow{}, size), context.DeadlineExceeded)
 		rule.Release()
 		<-done
 		require.NoError(t, w.Close(t.Context()))
@@ -313,11 +314,11 @@ func TestSharedRoom(t *testing.T) {
 		synctest.Wait()
 		require.Positive(t, rule.Waiting())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		require.ErrorIs(t, two.Reserve(ctx, 2<<20), context.DeadlineExceeded)
+		require.ErrorIs(t, two.Reserve(ctx, fairqueue.Flow{}, 2<<20), context.DeadlineExceeded)
 		cancel()
-		require.NoError(t, two.Reserve(t.Context(), 1<<20))
+		require.NoError(t, two.Reserve(t.Context(), fairqueue.Flow{}, 1<<20))
 		waits := make(chan error)
-		go func() { waits <- two.Reserve(t.Context(), 2<<20) }()
+		go func() { waits <- two.Reserve(t.Context(), fairqueue.Flow{}, 2<<20) }()
 		synctest.Wait()
 		rule.Release()
 		require.NoError(t, <-waits)
@@ -382,6 +383,6 @@ func TestConcurrentUse(t *testing.T) {
 	wg.Wait()
 	require.NoError(t, w.Close(t.Context()))
 	requireRoom(t, w)
-	_, err := w.Append(1, makeBatch(1, 1, 1, 1, 1, 1), 0, newAck(t))
+	_, err := w.Append(single(1, makeBatch(1, 1, 1, 1, 1, 1), 0, newAck(t)))
 	require.True(t, errors.Is(err, ErrClosed))
 }

@@ -156,7 +156,7 @@ func (f *family) forge(change func(*fragment.Frozen) bool) {
 		var b fragment.Builder
 		for i, s := range o.Directory.Slices {
 			for _, batch := range o.Batches[i] {
-				b.Add(s.Log, batch)
+				b.Add(s.Log, batch, 0)
 			}
 		}
 		b.Layout(o.Directory)

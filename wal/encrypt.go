@@ -54,7 +54,7 @@ func (s *Service) loadKey(ctx context.Context, l *log, wait bool) (err error) {
 		var e *fragment.Encrypter
 		secret, err := key.SecretOf(version)
 		if err == nil {
-			e, err = fragment.NewVersionEncrypter(l.id, l.keyID, version, secret)
+			e, err = fragment.NewEncrypter(l.id, l.keyID, version, secret)
 		}
 		if err != nil {
 			return fmt.Errorf("log %q: %w: %v", l.name, api.ErrKey, err)

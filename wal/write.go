@@ -271,7 +271,7 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 		w.journal, w.ack.Durability = c, api.DurabilityJournal
 	}
 	l.protocols.Record(&w.change, w.ack, &state)
-	n, err := c.Writer.AppendBounded(state, w.batches, w.times.bound(state.Time), w.ready, w.trace.waiter(c, w))
+	n, err := c.Writer.Append(segment.Write{State: state, Batches: w.batches, Bound: w.times.bound(state.Time), Ready: w.ready, Done: w.trace.waiter(c, w)})
 	if err != nil {
 		w.unstamp(plain)
 		w.batches, w.journal = plain, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -31,10 +32,10 @@ func BenchmarkLongChain(b *testing.B) {
 		_ = bb.Add(nil, []byte("entry"))
 		x := bb.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: i + 1, LowestSeq: i + 1})
 		x.Stamp(fragment.Stamp{Log: 1, Attachment: 1, Epoch: 1, From: fragment.LSN(i + 1), Time: fragment.Micros(i)})
-		if err := w.Reserve(ctx, x.Len()); err != nil {
+		if err := w.Reserve(ctx, fairqueue.Flow{}, x.Len()); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := w.Append(1, x, 0, ignore{}); err != nil {
+		if _, err := w.Append(segment.Write{State: fragment.LogState{Log: 1, Attachment: x.Attachment()}, Batches: []fragment.Batch{x}, Done: ignore{}}); err != nil {
 			b.Fatal(err)
 		}
 	}

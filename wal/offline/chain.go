@@ -69,7 +69,7 @@ func (c *chain) list(ctx context.Context, store segment.Store) (err error) {
 		return err
 	}
 	c.indexes = c.inUse(slices.DeleteFunc(c.indexes, c.mayBeCollected))
-	if c.listed, err = segment.ListChainFrom(ctx, store, c.epoch, c.start); err != nil {
+	if c.listed, err = segment.ListChain(ctx, store, c.epoch, c.start); err != nil {
 		return err
 	}
 	c.strays = append(c.strays, c.listed.Foreign...)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -24,8 +25,8 @@ func (w *world) forge(cw *segment.Writer, m *model, n int, change func(s *fragme
 	change(&s, &meta)
 	b := bb.Finish(meta)
 	b.Stamp(s)
-	require.NoError(w.t, cw.Reserve(w.t.Context(), b.Len()))
-	_, err := cw.Append(m.id, b, 0, ignore{})
+	require.NoError(w.t, cw.Reserve(w.t.Context(), fairqueue.Flow{}, b.Len()))
+	_, err := cw.Append(segment.Write{State: fragment.LogState{Log: m.id, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Done: ignore{}})
 	require.NoError(w.t, err)
 	w.flush(cw)
 	m.seq = meta.FirstSeq + uint64(n) - 1

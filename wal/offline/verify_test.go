@@ -363,7 +363,7 @@ func TestVerifyCrash(t *testing.T) {
 			from := fragment.LSN(len(m.entries) + 1)
 			b.Stamp(fragment.Stamp{Log: 1, Attachment: m.attachment, Epoch: 1, From: from + 10, Time: m.time})
 			var fb fragment.Builder
-			fb.Add(1, b)
+			fb.Add(1, b, 0)
 			d := &fragment.Directory{}
 			fb.Layout(d)
 			f := fb.Freeze(fragment.Head{Kind: fragment.KindFragment, Epoch: 1, N: 13, Nonce: w.identity(1).Nonce, Cluster: w.cluster, Durable: 10}, d)

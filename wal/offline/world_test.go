@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -116,8 +117,8 @@ func (w *world) append(cw *segment.Writer, m *model, n int) {
 	from := fragment.LSN(len(m.entries) + 1)
 	m.time += 10
 	b.Stamp(fragment.Stamp{Log: m.id, Attachment: m.attachment, Epoch: cw.Chain().Epoch, From: from, Time: m.time})
-	require.NoError(w.t, cw.Reserve(w.t.Context(), b.Len()))
-	at, err := cw.Append(m.id, b, 0, ignore{})
+	require.NoError(w.t, cw.Reserve(w.t.Context(), fairqueue.Flow{}, b.Len()))
+	at, err := cw.Append(segment.Write{State: fragment.LogState{Log: m.id, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Done: ignore{}})
 	require.NoError(w.t, err)
 	for i := range n {
 		m.entries = append(m.entries, fmt.Sprintf("%s/%d", m.name, int(from)+i))

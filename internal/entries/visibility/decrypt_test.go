@@ -11,7 +11,7 @@ import (
 
 // encrypt returns a batch of log 1 as it is stored under a version of a key.
 func encrypt(t *testing.T, b fragment.Batch, key *keys.Key, version keys.Version) fragment.Batch {
-	e, err := fragment.NewVersionEncrypter(1, fragment.KeyID(key.ID()), version, key.Secret())
+	e, err := fragment.NewEncrypter(1, fragment.KeyID(key.ID()), version, key.Secret())
 	require.NoError(t, err)
 	stored, err := e.Encrypt(b)
 	require.NoError(t, err)

@@ -64,8 +64,8 @@ func Open(c Config) *Run {
 	c.Keys = cmp.Or(c.Keys, keys.None)
 	r := &Run{
 		cfg:     c,
-		indexes: segment.NewReader(c.Store, segment.NewCache(indexCacheBytes)),
-		slices:  segment.NewReader(c.Store, nil),
+		indexes: segment.NewReader(c.Store, segment.NewCache(indexCacheBytes), nil),
+		slices:  segment.NewReader(c.Store, nil, nil),
 		chains:  make(map[fragment.Epoch]*chain),
 	}
 	r.Reader = Reader{
@@ -135,7 +135,7 @@ func (r *Run) walkTail(ctx context.Context, c *chain, view *segment.View) error 
 	if tail.Durable()+1 >= end {
 		return nil
 	}
-	if err := tail.Walk(ctx, r.cfg.Store); err != nil && !errs.Damaged(err) {
+	if err := tail.Walk(ctx, r.cfg.Store, segment.WalkOptions{}); err != nil && !errs.Damaged(err) {
 		return err
 	}
 	if next := tail.Durable() + 1; next < end {

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
@@ -103,7 +104,7 @@ func (w *world) encrypt(l *testLog, id fragment.KeyID) *testLog {
 	}
 	key, err := w.keys.Key(w.Context(), keys.ID(id))
 	require.NoError(w, err)
-	l.encrypter, err = fragment.NewEncrypter(l.id, id, key.Secret())
+	l.encrypter, err = fragment.NewEncrypter(l.id, id, 0, key.Secret())
 	require.NoError(w, err)
 	return l
 }
@@ -118,8 +119,8 @@ func (w *world) attach(id fragment.LogID, first fragment.LSN) *testLog {
 func (w *world) append(l *testLog, script string) {
 	for word := range strings.FieldsSeq(script) {
 		b := w.nextBatch(l, word)
-		require.NoError(w, w.writer.Reserve(w.Context(), b.Len()))
-		n, err := w.writer.Append(l.id, b, 0, unwatched{})
+		require.NoError(w, w.writer.Reserve(w.Context(), fairqueue.Flow{}, b.Len()))
+		n, err := w.writer.Append(segment.Write{State: fragment.LogState{Log: l.id, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Done: unwatched{}})
 		require.NoError(w, err)
 		require.NoError(w, w.writer.Flush(w.Context()))
 		l.objects[l.tail] = fragment.ChainKey(epoch, n)

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -38,8 +39,8 @@ func TestIdlePassOverABucketReadsNoFragment(t *testing.T) {
 		require.NoError(t, builder.Add(nil, []byte("entry")))
 		b := builder.Finish(fragment.BatchMeta{})
 		b.Stamp(fragment.Stamp{Log: 1, Attachment: 1, Epoch: 1, From: lsn, Time: fragment.Micros(noon.UnixMicro())})
-		require.NoError(t, writer.Reserve(ctx, b.Len()))
-		_, err := writer.Append(1, b, 0, unwatched{})
+		require.NoError(t, writer.Reserve(ctx, fairqueue.Flow{}, b.Len()))
+		_, err := writer.Append(segment.Write{State: fragment.LogState{Log: 1, Attachment: b.Attachment()}, Batches: []fragment.Batch{b}, Done: unwatched{}})
 		require.NoError(t, err)
 		require.NoError(t, writer.Flush(ctx))
 	}

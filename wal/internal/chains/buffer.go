@@ -66,7 +66,7 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, log fragment.LogID, n int) 
 		reserved, err = s.awaitHeadroom(waiting, c, n)
 	}
 	if err == nil && !reserved {
-		err = c.Writer.ReserveFor(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
+		err = c.Writer.Reserve(waiting, fairqueue.Flow{Tenant: auth.From(ctx).Tenant(), ID: uint64(log)}, n)
 	}
 	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
 		return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(

@@ -334,7 +334,7 @@ func (x *writer) send() outcome {
 	batch.Stamp(fragment.Stamp{Log: x.log, Attachment: x.attachment, Epoch: x.Epoch, From: lsn, Time: fragment.Micros(time.Now().UnixMicro())})
 	require.True(t, x.Writer.TryReserve(batch.Len()))
 	answer := make(outcome, 1)
-	_, err := x.Writer.Append(x.log, batch, 0, answer)
+	_, err := x.Writer.Append(segment.Write{State: fragment.LogState{Log: x.log, Attachment: batch.Attachment()}, Batches: []fragment.Batch{batch}, Done: answer})
 	require.NoError(t, err)
 	return answer
 }
@@ -353,7 +353,7 @@ func (n *node) entries(x *writer) (count int) {
 	t.Helper()
 	v, err := n.View(x.Epoch)
 	require.NoError(t, err)
-	r := segment.NewReader(blobcore.New(n.w.mem, blobcore.Options{}), segment.NewCache(1<<20))
+	r := segment.NewReader(blobcore.New(n.w.mem, blobcore.Options{}), segment.NewCache(1<<20), nil)
 	defer r.Close()
 	stay := segment.Stay{Log: x.log, Attachment: x.attachment, First: 1}
 	for lsn := fragment.LSN(1); ; {

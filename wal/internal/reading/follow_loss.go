@@ -37,10 +37,10 @@ func (s *Service) indexed(lost segment.LostError) bool {
 // walkOnce is the walk that suits this node. A read-only instance has no feed that would tell it of a lost object.
 func (f *follow) walkOnce(ctx context.Context, fresh func(context.Context) error) error {
 	if !f.s.meta.ReadOnly {
-		return f.chain.WalkChecked(ctx, f.s.meta.Store, fresh)
+		return f.chain.Walk(ctx, f.s.meta.Store, segment.WalkOptions{Fresh: fresh})
 	}
 	known := f.chain.Losses()
-	err := f.chain.WalkPastLosses(ctx, f.s.meta.Store, fresh)
+	err := f.chain.Walk(ctx, f.s.meta.Store, segment.WalkOptions{Fresh: fresh, PastLosses: true})
 	for _, lost := range f.chain.Losses() {
 		if !slices.Contains(known, lost) {
 			f.s.meta.Logger.Error("chain object is lost", "object", lost.Object)

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -80,7 +81,7 @@ func (f *follow) look() error {
 	ctx, cancel := context.WithTimeout(f.ctx, walkTimeout)
 	defer cancel()
 	f.chain.Committed(chainmeta.Cuts(c.Cuts)) // the next fragment may be compacted and collected
-	err := f.chain.WalkChecked(ctx, f.s.meta.Store, func(context.Context) error { return errUnchecked })
+	err := f.chain.Walk(ctx, f.s.meta.Store, segment.WalkOptions{Fresh: func(context.Context) error { return errUnchecked }})
 	if errors.Is(err, errUnchecked) {
 		return nil
 	}

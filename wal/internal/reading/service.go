@@ -71,7 +71,7 @@ type Service struct {
 
 // New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
 func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
-	reader := segment.NewReaderWithDisk(meta.Store, cfg.Cache, cfg.DiskCache)
+	reader := segment.NewReader(meta.Store, cfg.Cache, cfg.DiskCache)
 	subscriber, _ := cfg.Peers.(feedslices.Subscriber)
 	return &Service{
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader, subscriber: subscriber,

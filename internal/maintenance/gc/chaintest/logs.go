@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -65,8 +66,8 @@ func (w *World) Append(id fragment.LogID, entries, size int) {
 	batch := b.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(from), LowestSeq: uint64(from)})
 	batch.Stamp(fragment.Stamp{Log: id, Attachment: fragment.Attachment(id), Epoch: Epoch, From: from, Time: fragment.Micros(time.Now().UnixMicro())})
 	w.batches[id] = append(w.batches[id], batch)
-	require.NoError(w.t, w.writer.Reserve(w.t.Context(), batch.Len()))
-	_, err := w.writer.Append(id, batch, 0, unwatched{})
+	require.NoError(w.t, w.writer.Reserve(w.t.Context(), fairqueue.Flow{}, batch.Len()))
+	_, err := w.writer.Append(segment.Write{State: fragment.LogState{Log: id, Attachment: batch.Attachment()}, Batches: []fragment.Batch{batch}, Done: unwatched{}})
 	require.NoError(w.t, err)
 }
 
@@ -119,7 +120,7 @@ func (w *World) view() segment.View {
 // how many slices it took. All that was appended must be cut or sealed.
 func (w *World) Read(id fragment.LogID) (batches []fragment.Batch, lost []segment.Damage, slices int) {
 	w.t.Helper()
-	r := segment.NewReader(w.Store, segment.NewCache(64<<20))
+	r := segment.NewReader(w.Store, segment.NewCache(64<<20), nil)
 	defer r.Close()
 	stay, first := segment.Stay{Log: id, Attachment: fragment.Attachment(id), First: 1}, w.first(id)
 	for lsn := first; lsn < w.Tail(id); slices++ {

@@ -46,7 +46,7 @@ type Waiver interface {
 // FirstLoss returns the key of a replacement that is damaged or missing; "" if the dead objects may go.
 // holder has those objects. It goes through them only as long as some base is unread.
 func (r *Review) FirstLoss(ctx context.Context, holder segment.Store, dead iter.Seq2[Object, error]) (string, error) {
-	indexes := segment.NewReader(r.Store, segment.NewCache(indexCacheBytes))
+	indexes := segment.NewReader(r.Store, segment.NewCache(indexCacheBytes), nil)
 	defer indexes.Close()
 	k := r.newCheck(indexes)
 	err := r.checkNew(ctx, k)

@@ -92,7 +92,7 @@ func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at 
 				return err
 			}
 		}
-		w.pack.AddBounded(s.log, batch, row.RecordTime)
+		w.pack.Add(s.log, batch, row.RecordTime)
 	}
 	return nil
 }

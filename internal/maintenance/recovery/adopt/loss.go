@@ -133,7 +133,7 @@ func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, there listing,
 	if complete, err := a.listsAll(ctx, c, there); err != nil || complete && !unlisted {
 		return err
 	}
-	reader := segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes))
+	reader := segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes), nil)
 	defer reader.Close()
 	view := a.view(c)
 	for _, x := range extents {

@@ -24,7 +24,7 @@ type sealedLogs struct {
 // sealedLogs returns a reader of the adopted logs. The caller closes it.
 func (a *adoption) sealedLogs() *sealedLogs {
 	return &sealedLogs{
-		adoption: a, reader: segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes)),
+		adoption: a, reader: segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes), nil),
 		views: make(map[fragment.Epoch]segment.View),
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/fairqueue"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
@@ -185,8 +186,8 @@ func (w *world) append(id fragment.LogID, entries int) {
 		require.NoError(w.t, b.Add(nil, fmt.Appendf(nil, "%d/%d", id, lsn)))
 		batch := b.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: uint64(lsn), LowestSeq: uint64(lsn), Generation: l.Generation})
 		batch.Stamp(fragment.Stamp{Log: id, Attachment: x.Attachment, Epoch: x.Epoch, From: lsn, Time: now()})
-		require.NoError(w.t, writer.Reserve(w.t.Context(), batch.Len()))
-		_, err := writer.Append(id, batch, 0, unwatched{})
+		require.NoError(w.t, writer.Reserve(w.t.Context(), fairqueue.Flow{}, batch.Len()))
+		_, err := writer.Append(segment.Write{State: fragment.LogState{Log: id, Attachment: batch.Attachment()}, Batches: []fragment.Batch{batch}, Done: unwatched{}})
 		require.NoError(w.t, err)
 		require.NoError(w.t, writer.Flush(w.t.Context()))
 	}

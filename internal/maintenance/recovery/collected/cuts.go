@@ -125,7 +125,7 @@ func (x *examination) list(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(x.indexes, func(a, b plainIndex) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(b.to, a.to)) })
-	listed, err := segment.ListChain(ctx, x.Store, x.epoch)
+	listed, err := segment.ListChain(ctx, x.Store, x.epoch, 0)
 	x.fragments = listed.Runs
 	return err
 }

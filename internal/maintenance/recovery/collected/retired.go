@@ -21,7 +21,7 @@ func (r Request) retired(ctx context.Context, e fragment.Epoch) (*fsm.Chain, err
 			return nil, err
 		}
 	}
-	listed, err := segment.ListChain(ctx, r.Store, e)
+	listed, err := segment.ListChain(ctx, r.Store, e, 0)
 	if err != nil || len(listed.Runs) == 0 {
 		return nil, err
 	}

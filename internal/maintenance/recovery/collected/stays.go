@@ -146,7 +146,7 @@ func (x *examination) readDirectories(ctx context.Context, found *compactedChain
 
 // readLastBatches gives each new stay its generation and its key, which no index records.
 func (x *examination) readLastBatches(ctx context.Context, found *compactedChain) error {
-	reader := segment.NewReader(x.Store, segment.NewCache(0))
+	reader := segment.NewReader(x.Store, segment.NewCache(0), nil)
 	defer reader.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(slicesAtOnce)

@@ -190,7 +190,7 @@ func (b *Backup) newestBoot(ctx context.Context, node string) (checked.BootRecor
 
 // sealInBucket returns the position of a chain's seal if that is before end, and otherwise 0.
 func (b *Backup) sealInBucket(ctx context.Context, e fragment.Epoch, end uint64) (uint64, error) {
-	listed, err := segment.ListChain(ctx, b.bucket, e)
+	listed, err := segment.ListChain(ctx, b.bucket, e, 0)
 	if err != nil {
 		return 0, err
 	}

@@ -123,7 +123,7 @@ func (r *Reader) rebuild(ctx context.Context, e fragment.Epoch) (*rebuilt, error
 
 // asListed returns a store in which an open chain ends with the objects that it has now.
 func asListed(ctx context.Context, store segment.Store, e fragment.Epoch) (segment.Store, error) {
-	listed, err := segment.ListChain(ctx, store, e)
+	listed, err := segment.ListChain(ctx, store, e, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func (r *Reader) Batches(ctx context.Context, x Entries) iter.Seq2[Batch, error]
 }
 
 func (r *Reader) eachBatch(ctx context.Context, c *rebuilt, x Entries, visit func(Batch) bool) error {
-	indexes := segment.NewReader(c.store, r.cache())
+	indexes := segment.NewReader(c.store, r.cache(), nil)
 	defer indexes.Close()
 	k := segment.Stay{Log: x.Log, Attachment: x.Attachment}
 	for next := x.From; next < x.To; {
@@ -268,7 +268,7 @@ func (r *Reader) End(ctx context.Context, e fragment.Epoch, log fragment.LogID) 
 }
 
 func (r *Reader) end(ctx context.Context, c *rebuilt, log fragment.LogID) (End, bool, error) {
-	indexes := segment.NewReader(c.store, r.cache())
+	indexes := segment.NewReader(c.store, r.cache(), nil)
 	defer indexes.Close()
 	s, found, err := indexes.State(ctx, c.view, log)
 	if err != nil || !found {

@@ -141,7 +141,7 @@ func (c *copier) add(ctx context.Context, log fragment.LogID, b source) error {
 			return err
 		}
 	}
-	c.pack.AddBounded(log, b.Batch, b.bound)
+	c.pack.Add(log, b.Batch, b.bound)
 	return nil
 }
 

@@ -148,7 +148,7 @@ func (r *rebuild) replayPartly(ctx context.Context, d *draft) (err error) {
 	if len(d.later) == 0 {
 		v.Attached = r.attached
 	}
-	reader := segment.NewReader(r.store, segment.NewCache(0))
+	reader := segment.NewReader(r.store, segment.NewCache(0), nil)
 	defer reader.Close()
 	d.replayTried = true
 	d.partial, err = reader.Final(ctx, v)

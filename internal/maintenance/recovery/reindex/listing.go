@@ -20,7 +20,7 @@ type Listing struct {
 
 // ListFragments is ListObjects for a chain without packs. It saves their listing.
 func ListFragments(ctx context.Context, store segment.Store, e fragment.Epoch, end uint64) (Listing, error) {
-	listed, err := segment.ListChain(ctx, store, e)
+	listed, err := segment.ListChain(ctx, store, e, 0)
 	if err != nil {
 		return Listing{}, err
 	}

@@ -185,7 +185,7 @@ func (m *model) recover(store reindex.Store, q reindex.Request) (reindex.Result,
 }
 
 func (m *model) finalIndex(store segment.Store, v segment.View) *fragment.Index {
-	r := segment.NewReader(store, segment.NewCache(0))
+	r := segment.NewReader(store, segment.NewCache(0), nil)
 	defer r.Close()
 	x, err := r.Final(m.Context(), v)
 	require.NoError(m, err)
@@ -203,7 +203,7 @@ func holds(mem *blobtest.Mem, b fragment.Batch) bool {
 // requireEntries requires that readers get exactly the batches that intact has, and a loss for all others.
 func (m *model) requireEntries(store segment.Store, s *fsm.State, intact *blobtest.Mem) {
 	c, _ := s.Chain(epoch)
-	r := segment.NewReader(store, segment.NewCache(1<<20))
+	r := segment.NewReader(store, segment.NewCache(1<<20), nil)
 	defer r.Close()
 	for id, all := range m.batches {
 		k := segment.Stay{Log: id, Attachment: fragment.Attachment(id), First: 1}

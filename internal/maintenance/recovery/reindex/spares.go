@@ -203,7 +203,7 @@ func (r *rebuild) salvageAll(ctx context.Context, p *spares, ids []fragment.Obje
 
 // readRow returns the intact batches of a row.
 func readRow(ctx context.Context, store segment.Store, e fragment.Epoch, k stay, row fragment.Row) ([]fragment.Batch, error) {
-	r := segment.NewReader(store, segment.NewCache(0))
+	r := segment.NewReader(store, segment.NewCache(0), nil)
 	defer r.Close()
 	s, err := r.Slice(ctx, e, segment.Stay{Log: k.log, Attachment: k.attachment}, row)
 	return s.Batches, err
