@@ -82,11 +82,11 @@ func acceptLoss(ctx context.Context, cmd *cobra.Command, a *client.Admin, chain 
 		return err
 	}
 	loss, err := a.AcceptLoss(ctx, &adminv1.AcceptLossRequest{ChainEpoch: chain, DryRun: true})
-	switch olderNode := errors.Is(err, api.ErrInvalid); {
-	case olderNode, loss.GetWaitsForJournals():
-		return acceptJournalLoss(ctx, cmd, a, chain)
+	switch {
 	case err != nil:
 		return err
+	case loss.GetWaitsForJournals():
+		return acceptJournalLoss(ctx, cmd, a, chain)
 	case len(loss.GetDigest()) == 0:
 		nothing := fmt.Errorf("chain %d does not wait for journals, and has lost nothing that is still to be accepted", chain)
 		return exit.Advise(exit.WithCode(exit.Usage, nothing), "wpd verify says what is damaged, and names the next command")

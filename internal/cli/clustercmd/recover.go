@@ -317,7 +317,7 @@ func runAndStopNodes(ctx context.Context, r *node.Recovery, running []node.Runni
 }
 
 // stopSuperseded asks nodes for their health until they have stopped or ctx ends. A health check
-// makes a node look for a later incarnation, which releases up to feature level 5 do not do by themselves.
+// makes a node look for a later incarnation, sooner than it would by itself.
 func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
 	var asking sync.WaitGroup
 	for _, n := range nodes {

@@ -89,7 +89,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 	var unreadable error
 	for range backup.UploadAttempts {
 		snapshot.Reset()
-		// The snapshot itself names the incomplete logs, also if the server is too old to.
+		// The snapshot itself names the incomplete logs.
 		if err := a.SaveSnapshot(ctx, &snapshot); err != nil && !errs.Has[*backup.IncompleteError](err) {
 			return 0, nil, err
 		}

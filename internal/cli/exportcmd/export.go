@@ -221,7 +221,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	defer stop()
-	defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
+	defer notice.AnyOpenTransaction(ctx, cmd.ErrOrStderr(), log)
 	return c.export(ctx, cmd, cfg, say)
 }
 

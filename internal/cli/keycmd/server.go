@@ -67,11 +67,11 @@ func askAnyServer(cmd *cobra.Command, t connect.Target) (*adminv1.GetKeyStoreRes
 }
 
 // serverKeyStore checks that a server's cluster uses the store, or a copy of it: another cluster would call
-// all keys unused. The result is nil if the server is too old to describe its key store.
+// all keys unused. The result is nil if the server cannot describe its key store for now.
 func serverKeyStore(ctx context.Context, a *client.Admin, store *keystore.Store) (*adminv1.GetKeyStoreResponse, error) {
 	s, err := a.KeyStore(ctx)
 	switch {
-	case err != nil && !errors.Is(err, wpd.ErrInvalid) && !errors.Is(err, wpd.ErrUnavailable):
+	case err != nil && !errors.Is(err, wpd.ErrUnavailable):
 		return nil, err
 	case s.GetMissingClusterKey() != "":
 		return nil, exit.WithCode(exit.NotFound, errors.New("the server serves no encrypted log: "+s.GetLocked()))

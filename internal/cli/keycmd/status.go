@@ -84,7 +84,7 @@ type keysInUse struct {
 	remembersCopies bool // the cluster's feature level has fsm.KeyCopies
 
 	admin  *client.Admin
-	server *adminv1.GetKeyStoreResponse // nil from an older server
+	server *adminv1.GetKeyStoreResponse // may be nil: see serverKeyStore
 	logs   map[keys.ID][]string         // that need each key, by its current metadata; those in the trash come last
 	trash  map[keys.ID]int              // how many of them are items of the trash
 }

@@ -158,7 +158,7 @@ extent is a range of LSNs that one chain of objects holds.`,
 			return err
 		}
 		defer notice.TrashKeepsSpace(ctx, cmd.ErrOrStderr(), c, info)
-		defer notice.OpenTransactionAt(ctx, cmd.ErrOrStderr(), log, 0)
+		defer notice.AnyOpenTransaction(ctx, cmd.ErrOrStderr(), log)
 		j := jsonlines.LogOf(info)
 		source := stateOfSource(ctx, cmd, c, info)
 		j.Fork.SourceDeleted = source != sourceExists

@@ -18,14 +18,15 @@ func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
 	}
 }
 
-// OpenTransactionAt is OpenTransaction at a node, for a command that has got to the LSN next; 0: anywhere. The
-// command's work is done, so a node that does not answer is no error.
-func OpenTransactionAt(ctx context.Context, stderr io.Writer, log *wpd.Log, next wpd.LSN) {
+// AnyOpenTransaction is OpenTransaction at a node. The command's work is done, so a node that does not answer is no error.
+func AnyOpenTransaction(ctx context.Context, stderr io.Writer, log *wpd.Log) {
 	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
-	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {
-		if stable, err := log.Stable(ctx, wpd.AllowStale()); err == nil && (next == 0 || stable <= next) {
-			OpenTransaction(stderr, log.Name(), max(stable, next), tail)
-		}
+	tail, err := log.Tail(ctx, wpd.AllowStale())
+	if err != nil {
+		return
+	}
+	if stable, err := log.Stable(ctx, wpd.AllowStale()); err == nil {
+		OpenTransaction(stderr, log.Name(), stable, tail)
 	}
 }

@@ -76,7 +76,7 @@ func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (e
 	defer c.r.Close() //nolint:errcheck // it only frees
 	defer c.out.progress.Clear()
 	c.reader = c.r.Reader
-	c.begin(true)
+	c.start = c.reader.Position()
 	c.committed = c.start
 	if err := c.run(ctx); err != nil {
 		c.out.summarize()
@@ -109,7 +109,6 @@ func (c *cursorRead) run(ctx context.Context) error {
 	background.Wait()
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
 	defer stop()
-	defer c.out.checkDeletions(last, wpd.LSN(c.done.Load()))
 	failed := c.commit(last)
 	if failed != nil && ctx.Err() != nil { // without a code of its own, it would be reported as a mere interrupt
 		code, _ := exit.Classify(failed)

@@ -6,5 +6,5 @@
 // a bucket, where a log is a topic with one partition (bucket.go). A cursor adds a commit step to the first (cursor.go).
 //
 // A read also checks whether its result is complete: for an end in the cleaned part (bound.go), for
-// expired tombstones (deletions.go), and for open transactions (strict.go).
+// expired tombstones (strict.go, and deletions.go for a bucket), and for open transactions (strict.go).
 package readrun

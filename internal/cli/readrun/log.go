@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
@@ -39,7 +38,7 @@ func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Opti
 	}
 	defer l.reader.Close() //nolint:errcheck // nothing was written
 	defer out.progress.Clear()
-	l.begin(s.From.Kind == cmdline.PlaceLSN)
+	l.start = l.reader.Position()
 	err = out.run(ctx, l)
 	next = l.reader.Position()
 	return err
@@ -55,12 +54,6 @@ type nodeLog struct {
 	began time.Time // a later cleaning has overtaken the read
 
 	stopsAtLoss bool
-}
-
-// begin takes the start of the reader. resumes says that the user may have the entries before it.
-func (l *nodeLog) begin(resumes bool) {
-	l.start = l.reader.Position()
-	l.out.deletions = deletionCheck{info: l.log.Info, from: l.start, began: time.Now(), resumes: resumes}
 }
 
 // atTail reports whether the reader has returned all entries that it knows of.
@@ -92,9 +85,6 @@ func (l *nodeLog) readWith(ctx context.Context, fetch func(context.Context) ([]w
 		if err := take(p); err != nil {
 			return err
 		}
-		if ended || err == nil && p.caughtUp {
-			out.checkDeletions(ctx, p.next)
-		}
 		switch {
 		case err == nil:
 			out.away = false
@@ -123,7 +113,7 @@ func (l *nodeLog) checkEnd(ctx context.Context) error {
 
 // noteTransactionLast makes the read end with a note if an open transaction holds it back.
 func (l *nodeLog) noteTransactionLast(ctx context.Context) {
-	if l.out.options.IsDefaultLevel() { // it has waited for all but those that began after it
+	if !l.out.held || l.out.options.IsDefaultLevel() { // that level has waited for all but those that began after the read
 		return
 	}
 	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, l.reader.Position()) }

@@ -33,7 +33,6 @@ type readOutput struct {
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
-	deletions  deletionCheck
 	tracked    readopts.Deletions // by the reader
 	held       bool               // the reader has ended at an open transaction
 	incomplete error              // why a strict read fails at its end

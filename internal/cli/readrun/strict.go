@@ -71,12 +71,8 @@ func (o *readOutput) readerWarns(warning error) {
 	o.held = errs.Has[*wpd.OpenTransactionError](warning)
 }
 
-// noteTransaction is notice.OpenTransactionAt for a read. The transaction that has ended it may be over by now.
+// noteTransaction names the transaction that has ended a read. It may be over by now.
 func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
-	if !o.held { // a node of an earlier release does not tell the reader
-		notice.OpenTransactionAt(ctx, o.streams.Err, log, next)
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {

@@ -10,10 +10,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
@@ -23,7 +21,6 @@ func FromTopic(ctx context.Context, topic *topicio.Topic, q topicio.Query, s *Op
 	defer cancel(nil)
 	t := &nodeTopic{out: newTopicOutput(s), outage: notice.Outage{Streams: s.Streams}, topic: topic, began: time.Now()}
 	t.waitsForTransactions = q.Linearizable
-	t.resumes = s.From.Kind == cmdline.PlaceLSN || q.FromEach != nil
 	q.MissedDeletions = t.out.missedInPartition
 	s.catchUp(ctx, topic.Partitions...)
 	if t.reader, err = topicio.NewReader(ctx, topic, q, t); err != nil {
@@ -41,8 +38,7 @@ type nodeTopic struct {
 	reader *topicio.Reader
 	take   func(page) error // set by read
 
-	began   time.Time // a later cleaning has overtaken the read
-	resumes bool      // the user may have the records before the start
+	began time.Time // a later cleaning has overtaken the read
 
 	waitsForTransactions bool
 }
@@ -92,7 +88,6 @@ func (t *nodeTopic) merge(ctx context.Context) error {
 		t.noteTransactions()
 	}
 	t.warnOfUnconfirmedTails()
-	t.noteDeletions(ctx)
 	return nil
 }
 
@@ -117,28 +112,6 @@ func (t *nodeTopic) noteTransactions() {
 		}
 	}
 	t.out.noteHeld(held)
-}
-
-// noteDeletions is checkDeletions for all partitions.
-func (t *nodeTopic) noteDeletions(ctx context.Context) {
-	if info := t.topic.Info; !info.Config.Compaction.Enabled && info.Cleaning.Time.IsZero() {
-		return
-	}
-	all := t.reader.Progress()
-	err := topicio.Each(ctx, len(all), func(ctx context.Context, i int) error {
-		p := all[i]
-		if p.Next == p.Start || p.Deletions.Described {
-			return nil
-		}
-		info, err := logservice.KnownInfo(ctx, t.topic.Partitions[p.Partition])
-		if err == nil && (deletionCheck{from: p.Start, began: t.began, resumes: t.resumes}).missed(info) {
-			err = expiredInPartition(info.Cleaning.DroppedTombstone)
-		}
-		return topicio.InPartition(p.Partition, err)
-	})
-	if err != nil {
-		t.out.reportIncomplete(fmt.Errorf("%w: %v", errMissedDeletions, err))
-	}
 }
 
 func (t *nodeTopic) checkEnd(context.Context) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// gcStatusPatience bounds the wait for a node that is starting, or an older one that asks all others first.
+// gcStatusPatience bounds the wait for a node that is starting.
 const gcStatusPatience = 2 * time.Second
 
 // gcProblems is the part of wpd status about garbage collection and checkpoints.

@@ -36,7 +36,7 @@ const statusProblemsMax = 10
 
 func scrubOf(s *adminv1.Scrub, nowMicros int64) *scrubStatus {
 	if s == nil {
-		return nil // an older node's
+		return nil // the node is starting
 	}
 	x := &scrubStatus{
 		State: "waiting", Passes: s.GetPasses(), Began: timeOf(s.GetBeganMicros()), Ended: timeOf(s.GetEndedMicros()),

@@ -221,7 +221,7 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 			line("", "%s", ink.Red(why))
 		}
 	}
-	bucketFailure := s.CreateFailure // all that a node of an earlier version tells
+	var bucketFailure string
 	if s.Outage != nil {
 		line("", "%s", ink.Red(s.Outage.text()))
 		bucketFailure = s.Outage.Cause

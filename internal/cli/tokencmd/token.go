@@ -56,7 +56,7 @@ type tokenJSON struct {
 	Certificate       string         `json:"certificate,omitempty"`
 	User              string         `json:"user,omitempty"`
 	Claim             string         `json:"claim,omitempty"`
-	Version           uint64         `json:"version,omitempty"` // an older server has none
+	Version           uint64         `json:"version,omitempty"`
 }
 
 func makeTokenJSON(t wpd.Token, secret string) tokenJSON {

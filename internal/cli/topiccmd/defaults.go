@@ -2,7 +2,6 @@ package topiccmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -176,9 +175,6 @@ func (f *topicFlags) newPartitions(ctx context.Context, cmd *cobra.Command, a *c
 		return uint32(f.partitions), nil
 	}
 	all, err := a.TopicDefaults(ctx)
-	if errors.Is(err, wpd.ErrInvalid) { // an older node has no defaults
-		return 1, nil
-	}
 	return uint32(max(defaultsFrom(all).Partitions(), 1)), err
 }
 

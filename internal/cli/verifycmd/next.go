@@ -113,7 +113,7 @@ func objectURL(l offline.Location) string {
 
 // advice is the next step in one line, for the command's error.
 func advice(r *offline.Report) string {
-	if r.Next != nil && len(r.Next.EarlierVersions) > 0 {
+	if len(r.Next.EarlierVersions) > 0 {
 		return "first " + versions.Advice + "; if there are none: " + stepAdvice(r)
 	}
 	return stepAdvice(r)
@@ -121,8 +121,6 @@ func advice(r *offline.Report) string {
 
 func stepAdvice(r *offline.Report) string {
 	switch step := r.Next; {
-	case step == nil: // a server of an earlier release
-		return "wpd verify --bucket URL also names the next command"
 	case len(step.Before) > 0:
 		return "first save what a backup still has, as the report says: wpd " + output.ShellWords(step.Before[0]...) + "; only then " + command(step)
 	case step.Repair == offline.RepairCopy:

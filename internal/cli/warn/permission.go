@@ -2,11 +2,9 @@ package warn
 
 import (
 	"context"
-	"errors"
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -15,13 +13,10 @@ import (
 )
 
 // CheckPermission makes a dry run fail as the real one would without a permission, or at a read-only instance. on is
-// a log or a group, or empty for the cluster. A node of an earlier release cannot tell, and then the result is nil.
+// a log or a group, or empty for the cluster.
 func CheckPermission(ctx context.Context, a *client.Admin, need auth.Permission, on string) error {
 	needed := &logv1.NeededPermission{Permission: need.String(), On: on}
 	answer, err := a.PreviewChange(ctx, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_Permission{Permission: needed}})
-	if errors.Is(err, wpd.ErrInvalid) {
-		return nil
-	}
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func compactionCauses(t *logv1.Tightening) (causes []string) {
 // headline adds to what the change does that it is final, if that is known.
 func (p *Preview) headline(what string) string {
 	notKept := p.Examined() && !p.Undoable() && !p.answer.GetDiskFull()
-	final := p.erases() || p.olderNode() || notKept
+	final := p.erases() || notKept
 	if final && (p.releases() || p.deletes()) {
 		return what + ", for ever"
 	}
@@ -123,8 +123,6 @@ func (p *Preview) headline(what string) string {
 func (p *Preview) details() (lines []string) {
 	a := p.answer
 	switch {
-	case p.olderNode():
-		return []string{"the node runs an earlier release, so how much goes and who has not read it is unknown"}
 	case p.failure != nil:
 		unknown := fmt.Sprintf("how much goes, who has not read it, and whether it can be undone is unknown: %v", p.failure)
 		return append([]string{unknown}, p.Unerased().Lines()...)

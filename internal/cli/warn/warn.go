@@ -6,7 +6,6 @@ package warn
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -101,9 +100,6 @@ func (p *Preview) Err() error {
 
 func (p *Preview) refused() bool { return p.answer.GetRefusal() != nil }
 
-// olderNode reports whether the node is of a release without previews. Such a release has no trash either.
-func (p *Preview) olderNode() bool { return errors.Is(p.failure, wpd.ErrInvalid) }
-
 // releases reports whether entries go, or may go.
 func (p *Preview) releases() bool { return !p.counted() || p.answer.GetEntries() > 0 }
 
@@ -166,7 +162,7 @@ func (p *Preview) SayUndo() {
 func (p *Preview) Undoable() bool { return p.undoWindow() > 0 }
 
 // Final reports whether the trash is known not to keep the log or topic. After a failed preview, that is not known.
-func (p *Preview) Final() bool { return p.olderNode() || p.Examined() && !p.Undoable() }
+func (p *Preview) Final() bool { return p.Examined() && !p.Undoable() }
 
 // Examined reports whether the node has said what the change does.
 func (p *Preview) Examined() bool { return p.failure == nil && !p.refused() }

@@ -24,8 +24,6 @@ type Deletions struct {
 	NeededFrom fragment.LSN
 	// Missed is the highest LSN of a tombstone that the reader may have missed; 0: none.
 	Missed fragment.LSN
-	// Described says that a node has described a cleaned part. Those of earlier releases do not.
-	Described bool
 }
 
 // Start takes the kind of position at which the read starts.
@@ -59,7 +57,6 @@ func (d *Deletions) Observe(at fragment.LSN, part api.CleanedPart) bool {
 	if at <= 1 {
 		d.Start(api.FromEarliest)
 	}
-	d.Described = d.Described || part.To != 0
 	risen := part.DroppedTombstone >= max(at, d.NeededFrom, d.Missed+1)
 	if risen {
 		d.Missed = part.DroppedTombstone

@@ -22,7 +22,7 @@ type Source interface {
 	Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error]
 	// Cleaned says how far compaction by key has got.
 	Cleaned(ctx context.Context) (wpd.CleaningInfo, error)
-	// Incarnation returns the id of the cluster's incarnation. Older servers give 0.
+	// Incarnation returns the id of the cluster's incarnation.
 	Incarnation(ctx context.Context) (uint64, error)
 	// Skips reports whether a read may pass over the last LSNs of a range, which are markers or aborted entries.
 	Skips() bool

@@ -190,7 +190,7 @@ func (t *topic) describeCopy(ctx context.Context, a *attachment, known *logv1.To
 	return copied, err
 }
 
-// refusesState reports whether wpd would refuse a state again. A node of an earlier release answers with ErrInvalid.
+// refusesState reports whether wpd would refuse a state again.
 func refusesState(err error) bool {
 	return errs.Has[*api.LevelError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrNotAllowed)
 }

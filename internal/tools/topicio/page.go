@@ -47,6 +47,7 @@ type page struct {
 	recordBytes  int     // on average; 0: unknown
 
 	cleaning  wpd.CleaningInfo // see askCleaning
+	fetched   bool             // a stream has set deletions
 	deletions readopts.Deletions
 	counts    wpd.FilterCounts
 	warnings  []string
@@ -130,6 +131,7 @@ func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, pg 
 	} else {
 		entries, err = stream.NextBatch(ctx)
 	}
+	pg.fetched = true
 	pg.deletions = p.fetchedDeletions
 	for i := range entries {
 		if pg.size() > bytes && r.q.Where == "" {

@@ -386,7 +386,7 @@ func (r *Reader) write(p *partition, pg *page, n int) error {
 
 // checkDeletions reports the tombstones that have expired ahead of a page.
 func (r *Reader) checkDeletions(p *partition, pg *page) error {
-	if !pg.deletions.Described {
+	if !pg.fetched {
 		return nil
 	}
 	risen := pg.deletions.Missed > p.Deletions.Missed
