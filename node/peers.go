@@ -7,10 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -28,9 +26,6 @@ var (
 	_ cluster.Peers      = (*peers)(nil)
 	_ cluster.Introducer = (*peers)(nil)
 	_ wal.Peers          = (*peers)(nil)
-
-	_ feedslices.Subscriber = (*peers)(nil)
-	_ prefixread.Uploader   = (*peers)(nil)
 )
 
 // Introduce implements cluster.Introducer.
@@ -120,7 +115,7 @@ func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (
 	return f, nil
 }
 
-// Subscribe implements feedslices.Subscriber.
+// Subscribe implements wal.Peers.
 func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch, logs []uint64) error {
 	addr, err := p.find(node)
 	if err != nil {
@@ -129,7 +124,7 @@ func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch
 	return p.client.Subscribe(health.WithCallee(ctx, node), addr, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
 }
 
-// UploadChain implements prefixread.Uploader.
+// UploadChain implements wal.Peers.
 func (p *peers) UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error {
 	addr, err := p.find(node)
 	if err != nil {

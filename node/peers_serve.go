@@ -142,9 +142,9 @@ func (h *handlers) Follow(ctx context.Context, q *peerv1.FollowRequest, send fun
 		return err
 	}
 	epoch := fragment.Epoch(q.GetChainEpoch())
-	ctx, done := h.subscriptions.Open(ctx, peer.Sender(ctx), epoch)
+	subscription, done := h.subscriptions.Open(peer.Sender(ctx), epoch)
 	defer done()
-	return logs.Feed(ctx, epoch, send)
+	return logs.Feed(ctx, epoch, subscription, send)
 }
 
 // subscribe chooses the logs whose slices the caller's feed carries.

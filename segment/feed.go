@@ -40,15 +40,15 @@ type feed struct {
 // Feed streams this chain to a Follower, as frames for Follower.Take. It first sends the index of everything that is
 // not in a committed cut. Then it sends each new cut, and each fragment in order: once it and all earlier ones are
 // durable, and before it is acknowledged. An idle feed reports the durable position every 10 seconds. A frame has at
-// most FeedFrameMax bytes; it is shared and must not be changed. Between the nodes of a cluster, a fragment comes with
-// the small slices that the follower has subscribed to.
+// most FeedFrameMax bytes; it is shared and must not be changed. A fragment comes with the small slices that
+// subscription chooses, which may be nil.
 //
 // Errors: that of send or ctx; ErrSlow if send is too slow; ErrFeeds; that of Append once the chain has ended.
-func (w *Writer) Feed(ctx context.Context, send func(frame []byte) error) error {
+func (w *Writer) Feed(ctx context.Context, subscription *feedslices.Subscription, send func(frame []byte) error) error {
 	if err := w.Err(); err != nil {
 		return err
 	}
-	f, start, err := w.segment.watch(feedslices.From(ctx))
+	f, start, err := w.segment.watch(subscription)
 	if err != nil {
 		return err
 	}

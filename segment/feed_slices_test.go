@@ -33,10 +33,11 @@ func inSubscribed(t *testing.T, test func(x *subscribed)) {
 		defer x.writer.Close(context.Background())
 		x.appender = newAppender(t, x.writer)
 		var registry feedslices.Registry
-		ctx, done := registry.Open(t.Context(), "n2", testChain.Epoch)
+		ctx := t.Context()
+		subscription, done := registry.Open("n2", testChain.Epoch)
 		defer done()
 		require.NoError(t, registry.Set("n2", testChain.Epoch, []uint64{1}))
-		go x.writer.Feed(ctx, func(frame []byte) error { //nolint:errcheck // it ends with the test
+		go x.writer.Feed(ctx, subscription, func(frame []byte) error { //nolint:errcheck // it ends with the test
 			select {
 			case x.frames <- frame:
 				return nil

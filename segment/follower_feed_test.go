@@ -182,7 +182,7 @@ func TestAgeOfAFeed(t *testing.T) {
 		held := time.Duration(0)
 		frames := make(chan []byte, 100)
 		go func() {
-			ended <- w.Feed(ctx, func(frame []byte) error { frames <- frame; return nil })
+			ended <- w.Feed(ctx, nil, func(frame []byte) error { frames <- frame; return nil })
 		}()
 		took := func(frame []byte) {
 			time.Sleep(held)
@@ -217,7 +217,7 @@ func TestFeedEndsWithItsSend(t *testing.T) {
 	broken := errors.New("broken")
 	for i := range 3 {
 		n := 0
-		require.ErrorIs(t, w.Feed(t.Context(), func([]byte) error {
+		require.ErrorIs(t, w.Feed(t.Context(), nil, func([]byte) error {
 			if n++; n > i {
 				return broken
 			}
@@ -226,7 +226,7 @@ func TestFeedEndsWithItsSend(t *testing.T) {
 	}
 	require.Empty(t, w.segment.feeds)
 	require.NoError(t, w.Close(t.Context()))
-	require.ErrorIs(t, w.Feed(t.Context(), func([]byte) error { return nil }), ErrClosed)
+	require.ErrorIs(t, w.Feed(t.Context(), nil, func([]byte) error { return nil }), ErrClosed)
 }
 
 // FuzzTake: no bytes make a follower panic, hang, or go back.

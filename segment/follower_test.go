@@ -47,7 +47,7 @@ func newWatcher(c Chain, cuts []Cut) *watcher {
 // follow feeds a follower until ctx ends, or the feed does.
 func (f *watcher) follow(ctx context.Context, w *Writer) error {
 	f.Begin(time.Now())
-	return w.Feed(ctx, func(frame []byte) error {
+	return w.Feed(ctx, nil, func(frame []byte) error {
 		if len(frame) > FeedFrameMax {
 			return fmt.Errorf("a frame of %d bytes", len(frame))
 		}
@@ -212,7 +212,7 @@ func TestIdleFeed(t *testing.T) {
 		var kinds []byte
 		ended := make(chan error)
 		go func() {
-			ended <- w.Feed(t.Context(), func(frame []byte) error {
+			ended <- w.Feed(t.Context(), nil, func(frame []byte) error {
 				kinds = append(kinds, frame[0])
 				_, err := f.Take(frame, time.Now())
 				return err
@@ -247,7 +247,7 @@ func TestSlowFeed(t *testing.T) {
 		f := newWatcher(testChain, nil)
 		f.Begin(time.Now())
 		go func() {
-			ended <- w.Feed(t.Context(), func(frame []byte) error {
+			ended <- w.Feed(t.Context(), nil, func(frame []byte) error {
 				if frame[0] == feedFragment {
 					<-stuck
 				}
@@ -296,7 +296,7 @@ func TestFeedBounds(t *testing.T) {
 		_, _, err := w.segment.watch(nil)
 		require.NoError(t, err)
 	}
-	require.ErrorIs(t, w.Feed(t.Context(), nil), ErrFeeds)
+	require.ErrorIs(t, w.Feed(t.Context(), nil, nil), ErrFeeds)
 	require.NoError(t, w.Close(t.Context()))
 }
 
@@ -330,7 +330,7 @@ func TestLargeFeed(t *testing.T) {
 		ended := make(chan error)
 		frames := make(map[byte]int)
 		go func() {
-			ended <- w.Feed(ctx, func(frame []byte) error {
+			ended <- w.Feed(ctx, nil, func(frame []byte) error {
 				if len(frame) > FeedFrameMax {
 					t.Error("a frame is too large")
 				}

@@ -219,7 +219,7 @@ func TestWalkAndFeedAtOnce(t *testing.T) {
 				for ctx.Err() == nil {
 					f.Begin(time.Now())
 					n := 0
-					_ = w.Feed(ctx, func(frame []byte) error {
+					_ = w.Feed(ctx, nil, func(frame []byte) error {
 						if n++; n > 50 {
 							return errors.New("broken")
 						}

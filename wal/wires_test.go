@@ -118,6 +118,14 @@ func (e *end) Tail(ctx context.Context, node string, log fragment.LogID, known f
 	return tail, err
 }
 
+// Subscribe implements wal.Peers. These feeds carry no slices.
+func (e *end) Subscribe(context.Context, string, fragment.Epoch, []uint64) error { return nil }
+
+// UploadChain implements wal.Peers.
+func (e *end) UploadChain(context.Context, string, fragment.Epoch) error {
+	return errors.ErrUnsupported
+}
+
 // wire is one feed.
 type wire struct {
 	w        *wires
@@ -147,7 +155,7 @@ func (e *end) Follow(ctx context.Context, node string, epoch fragment.Epoch) (wa
 	e.w.mu.Unlock()
 	go func() {
 		defer close(x.messages)
-		x.err = m.Feed(x.ctx, epoch, func(b []byte) error {
+		x.err = m.Feed(x.ctx, epoch, nil, func(b []byte) error {
 			select {
 			case x.messages <- message{append([]byte(nil), b...), time.Now().Add(time.Millisecond)}:
 				return nil

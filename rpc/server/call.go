@@ -110,12 +110,18 @@ func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, erro
 			return ctx, c.finish(ctx, c.refused)
 		}
 	}
-	ctx, c.cancel = context.WithCancelCause(ctx)
+	ctx = c.attach(ctx)
 	c.ended = ctx.Done()
 	if c.counted {
 		c.unwatch = context.AfterFunc(ctx, c.abandon)
 	}
-	return context.WithValue(ctx, callKey{}, c), nil
+	return ctx, nil
+}
+
+// attach returns the context in which the handler finds the call, and which c.cancel ends.
+func (c *call) attach(ctx context.Context) context.Context {
+	ctx, c.cancel = context.WithCancelCause(ctx)
+	return context.WithValue(ctx, callKey{}, c)
 }
 
 // take counts the call against its quotas, or returns the reason to refuse it.

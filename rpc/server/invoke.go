@@ -27,9 +27,9 @@ func (s *Server) Invoke(ctx context.Context, x logcall.LocalRPC) *logv1.Error {
 		return rpc.ToError(fmt.Errorf("method %.200q: %w", x.Method, api.ErrNotFound))
 	}
 	c := &call{s: s, m: m, start: time.Now(), local: &x.Credentials}
-	ctx, c.cancel = context.WithCancelCause(ctx)
+	ctx = c.attach(ctx)
 	defer c.cancel(nil)
-	err := m.invoke(&localStream{ctx: context.WithValue(ctx, callKey{}, c), call: x})
+	err := m.invoke(&localStream{ctx: ctx, call: x})
 	if err == nil {
 		return nil
 	}

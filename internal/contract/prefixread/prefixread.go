@@ -41,12 +41,6 @@ type Reader interface {
 	ReadPrefix(ctx context.Context, r Request) (Stream, error)
 }
 
-// Uploader is an optional interface of a wal.Peers.
-type Uploader interface {
-	// UploadChain returns once the bucket has all that a chain had accepted at the call. node is its writer's identity.
-	UploadChain(ctx context.Context, node string, e fragment.Epoch) error
-}
-
 // Stream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
 // in a stream that began at a position. Not safe for concurrent use.
 type Stream interface {

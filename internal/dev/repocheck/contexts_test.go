@@ -17,7 +17,7 @@ var contextValues = map[string]struct {
 	// Who calls, and from where.
 	"internal/security/auth/call.go":            {1, "the caller's identity"},
 	"internal/telemetry/changelog/changelog.go": {1, "the caller's front end and address"},
-	"rpc/forwarded.go":                          {1, "the call comes from another node; rpc.WithForwarded is released"},
+	"rpc/forwarded.go":                          {1, "the call comes from another node"},
 
 	// Traces and deadlines.
 	"internal/telemetry/tracing/context.go":      {2, "the span and its provider"},
@@ -31,11 +31,9 @@ var contextValues = map[string]struct {
 	"internal/cli/connect/network.go":           {1, "a test's network in memory, through cobra to the commands"},
 	"internal/cli/exit/settings.go":             {1, "the sources of a command's settings, through cobra to the report of its error"},
 	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
-	"internal/tools/mirror/source/sasl.go":      {1, "package oauth2 takes its HTTP client this way"},
 	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
 	"node/tls.go":                               {1, "net/http hands over the connection this way"},
 	"rpc/server/call.go":                        {1, "through gRPC to the handlers"},
-	"rpc/server/invoke.go":                      {1, "the same, for a call within the process"},
 
 	// A released signature lies between the two ends.
 	"internal/storage/blobcore/storecall/arrival.go":  {2, "a read's progress, from behind blobstore.Raw"},
@@ -51,7 +49,6 @@ var contextValues = map[string]struct {
 	"internal/membership/health/callee.go":            {1, "the node that a call is meant for, through cluster.Peers and rpc/peer"},
 	"internal/contract/logservice/adapt_context.go":   {1, "requests that pass another program's api.Service"},
 	"internal/maintenance/gc/reserve/call.go":         {2, "a collector's claim on the reserve, through blobstore.Bucket"},
-	"internal/storage/feedslices/subscription.go":     {1, "a feed's subscription, through wal.Service.Feed and segment.Writer.Feed"},
 
 	// No option.
 	"segment/reader.go": {1, "marks the reads that a read makes, so that they do not count as callers"},

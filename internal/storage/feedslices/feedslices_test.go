@@ -19,12 +19,12 @@ import (
 
 func TestChoose(t *testing.T) {
 	var r Registry
-	ctx, done := r.Open(t.Context(), "n2", 7)
-	other, otherDone := r.Open(t.Context(), "n3", 7)
+	s, done := r.Open("n2", 7)
+	other, otherDone := r.Open("n3", 7)
 	defer otherDone()
 	all := []fragment.Slice{{Log: 1, Length: 15_000}, {Log: 2, Length: 100}, {Log: 3, Length: BytesMax + 1}, {Log: 4, Length: 6000}, {Log: 5, Length: BytesMax}}
-	require.Empty(t, From(t.Context()).Choose(all))
-	require.Empty(t, From(ctx).Choose(all))
+	require.Empty(t, (*Subscription)(nil).Choose(all))
+	require.Empty(t, s.Choose(all))
 	for _, c := range []struct {
 		logs []uint64
 		want []int
@@ -36,8 +36,8 @@ func TestChoose(t *testing.T) {
 		{nil, nil},
 	} {
 		require.NoError(t, r.Set("n2", 7, c.logs))
-		require.Equal(t, c.want, From(ctx).Choose(all), "logs %v", c.logs)
-		require.Empty(t, From(other).Choose(all))
+		require.Equal(t, c.want, s.Choose(all), "logs %v", c.logs)
+		require.Empty(t, other.Choose(all))
 	}
 	var limit *api.LimitError
 	require.ErrorAs(t, r.Set("n2", 7, make([]uint64, LogsMax+1)), &limit)

@@ -1,13 +1,12 @@
 // Package feedslices decides which slices a chain's feed carries, so that a reader at another node needs no GET for them.
 //
 // The following node keeps the logs that its readers wait for in an [Interest], and sends them to the writer. The
-// writer keeps them in the [Subscription] of that node's feed. A feed starts without one, so a node that never
-// subscribes never gets a message that it may not know. A slice that is not sent is read from the bucket.
+// writer keeps them in the [Subscription] of that node's feed. A feed starts without any log. A slice that is not
+// sent is read from the bucket.
 package feedslices
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -59,23 +58,14 @@ func (s *Subscription) Choose(all []fragment.Slice) []int {
 	return chosen
 }
 
-type subscriptionKey struct{}
-
-// From returns the Subscription of a context from [Registry.Open], or nil. It is not a parameter, because
-// it passes wal.Service.Feed and segment.Writer.Feed, whose signatures are released.
-func From(ctx context.Context) *Subscription {
-	s, _ := ctx.Value(subscriptionKey{}).(*Subscription)
-	return s
-}
-
 // Registry has the subscriptions of the feeds that a node sends. The zero value is empty. Safe for concurrent use.
 type Registry struct {
 	mu   sync.Mutex
 	open map[*Subscription]struct{}
 }
 
-// Open returns the context for a feed of a chain to a node. The caller must call done when the feed has ended.
-func (r *Registry) Open(ctx context.Context, node string, epoch fragment.Epoch) (_ context.Context, done func()) {
+// Open returns the subscription for a feed of a chain to a node. The caller must call done when the feed has ended.
+func (r *Registry) Open(node string, epoch fragment.Epoch) (_ *Subscription, done func()) {
 	s := &Subscription{node: node, epoch: epoch}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,7 +73,7 @@ func (r *Registry) Open(ctx context.Context, node string, epoch fragment.Epoch) 
 		r.open = make(map[*Subscription]struct{})
 	}
 	r.open[s] = struct{}{}
-	return context.WithValue(ctx, subscriptionKey{}, s), func() {
+	return s, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.open, s)

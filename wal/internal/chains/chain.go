@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -98,7 +99,7 @@ func (s *Set) Upload(ctx context.Context, epoch fragment.Epoch) error {
 }
 
 // Feed is wal.Service.Feed.
-func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, send func(message []byte) error) error {
+func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, subscription *feedslices.Subscription, send func(message []byte) error) error {
 	c := s.Get(epoch)
 	switch {
 	case s.tasks.Closed():
@@ -106,7 +107,7 @@ func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, send func(message 
 	case c == nil:
 		return fmt.Errorf("%w: this node does not write chain %d", api.ErrMoved, uint64(epoch))
 	}
-	err := c.Writer.Feed(ctx, send)
+	err := c.Writer.Feed(ctx, subscription, send)
 	switch {
 	case errors.Is(err, segment.ErrSealed), errors.Is(err, segment.ErrClosed):
 		return fmt.Errorf("%w: chain %d is over: %w", api.ErrMoved, uint64(epoch), err)

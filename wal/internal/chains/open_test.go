@@ -231,11 +231,11 @@ func TestFeedEndsWithItsChain(t *testing.T) {
 			return nil
 		}
 		time.AfterFunc(time.Second, func() { n.Retire(c) })
-		require.ErrorIs(t, n.Feed(t.Context(), c.Epoch, send), api.ErrMoved)
+		require.ErrorIs(t, n.Feed(t.Context(), c.Epoch, nil, send), api.ErrMoved)
 		require.Positive(t, frames)
-		require.ErrorIs(t, n.Feed(t.Context(), 99, send), api.ErrMoved)
+		require.ErrorIs(t, n.Feed(t.Context(), 99, nil, send), api.ErrMoved)
 		require.NoError(t, n.close())
-		require.ErrorIs(t, n.Feed(t.Context(), c.Epoch, send), api.ErrClosed)
+		require.ErrorIs(t, n.Feed(t.Context(), c.Epoch, nil, send), api.ErrClosed)
 	})
 }
 

@@ -76,15 +76,8 @@ func (f *follow) receiveFeed() (err error) {
 			caughtUp = true
 			f.setLive(true)
 			f.fill()
-			subscribing.Go(func() { f.subscribe(ctx) })
+			subscribing.Go(func() { f.interest.Send(ctx, f.s.cfg.Peers, f.node, f.epoch, f.s.meta.Logger) })
 		}
-	}
-}
-
-// subscribe has the open feed carry the small slices that readers wait for, until ctx ends.
-func (f *follow) subscribe(ctx context.Context) {
-	if f.s.subscriber != nil {
-		f.interest.Send(ctx, f.s.subscriber, f.node, f.epoch, f.s.meta.Logger)
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -187,11 +186,10 @@ func (s *Service) upload(ctx context.Context, c *fsm.Chain, log string) error {
 	if c.Node == s.meta.Self.Node {
 		return s.chains.Upload(ctx, c.Epoch)
 	}
-	uploader, canAsk := s.cfg.Peers.(prefixread.Uploader)
-	if !canAsk || c.State != fsm.ChainOpen {
+	if s.cfg.Peers == nil || c.State != fsm.ChainOpen {
 		return errNoWriter
 	}
-	if err := uploader.UploadChain(ctx, c.Node, c.Epoch); err != nil {
+	if err := s.cfg.Peers.UploadChain(ctx, c.Node, c.Epoch); err != nil {
 		return fmt.Errorf("ask node %s to upload them: %w", c.Node, err)
 	}
 	return nil

@@ -65,16 +65,13 @@ type Service struct {
 	settle         atomic.Pointer[txn.Settle] // nil until the node has started
 
 	summaries summaries
-
-	subscriber feedslices.Subscriber // Config.Peers, unless that is a user's own and cannot subscribe
 }
 
 // New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
 func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	reader := segment.NewReader(meta.Store, cfg.Cache, cfg.DiskCache)
-	subscriber, _ := cfg.Peers.(feedslices.Subscriber)
 	return &Service{
-		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader, subscriber: subscriber,
+		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader,
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
 			link:    link.Of(meta.Store).Down,
@@ -99,6 +96,9 @@ type Peers interface {
 	// caller has seen the log in the bucket up to known. The request is never forwarded: a node that does not
 	// write the log returns an *api.ElsewhereError or ErrMoved.
 	Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error)
+	// UploadChain returns once the bucket has all that a chain had accepted at the call. node is its writer's identity.
+	UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error
+	feedslices.Subscriber
 }
 
 // FeedStream gives the messages of a feed.

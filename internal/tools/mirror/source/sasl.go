@@ -122,7 +122,7 @@ func clientCredentials(p *properties, options jaasOptions) (sasl.Mechanism, erro
 		return nil, err
 	}
 	config := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: endpoint.String(), Scopes: strings.Fields(scope)}
-	tokens := config.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Timeout: 10 * time.Second}))
+	tokens := oauth2.ReuseTokenSource(nil, boundedSource{&config})
 	return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 		token, err := tokens.Token()
 		// A provider's answer can repeat the secret, and the URL can contain one.
@@ -232,4 +232,16 @@ func parseJAAS(config string) (jaasOptions, error) {
 		return nil, errors.New("it ends before its options; " + want)
 	}
 	return options, nil
+}
+
+// tokenTimeout bounds the wait for a token. All connections wait for the same request.
+const tokenTimeout = 10 * time.Second
+
+// boundedSource asks a provider for a new token, for up to tokenTimeout.
+type boundedSource struct{ config *clientcredentials.Config }
+
+func (s boundedSource) Token() (*oauth2.Token, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), tokenTimeout)
+	defer cancel()
+	return s.config.Token(ctx)
 }
