@@ -58,7 +58,7 @@ func TestReleasedClientOnCompactedLog(t *testing.T) {
 			out, err := cmd.Output()
 			require.Error(t, err, args)
 			require.NotContains(t, string(out), "new\n", args)
-			require.Regexp(t, "compacted by key.*upgrade", said.String(), args)
+			require.Regexp(t, "too old.*upgrade the client", said.String(), args)
 		}
 	})
 }
