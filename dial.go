@@ -67,9 +67,9 @@ func WithToken(secret string) Option { return func(o *dialOptions) { o.config.To
 func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.TokenFile = file } }
 
 // Dial connects to a log service. addrs lists its nodes as host:port, separated by commas; the
-// first that answers is used. ctx bounds only the dialling. Errors: ErrInvalid (an address or the
-// zone), ErrUnavailable (no node answers; it gives the reason for each address), ErrNotAllowed
-// (TLS fails, or the token is not accepted; it names the cause).
+// first that answers is used. ctx bounds only the dialling. Errors: ErrInvalid (an address, the
+// zone, or a node that is too old), ErrUnavailable (no node answers; it gives the reason for each address),
+// ErrNotAllowed (TLS fails, or the token is not accepted; it names the cause).
 //
 // The client reconnects after a broken connection or a restart of the service. A call that
 // certainly had no effect is retried for a while, and then fails with ErrUnavailable. A call that

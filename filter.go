@@ -34,9 +34,8 @@ type FilterCounts = api.FilterCounts
 // field or is not JSON does not match, and Reader.Counts counts it. Limit counts matches, and Last
 // counts all entries. The empty expression means no filter. docs/use/query.md has the details.
 //
-// Opening the reader fails with ErrInvalid if the expression is invalid, or the node is too old to
-// filter. Reading fails with ErrInvalid if the expression is too expensive to evaluate for the
-// entry at Reader.Position.
+// Opening the reader fails with ErrInvalid if the expression is invalid. Reading fails with ErrInvalid if the
+// expression is too expensive to evaluate for the entry at Reader.Position.
 func Where(expression string) ReadOption { return func(o *readopts.Options) { o.Where = expression } }
 
 // CountOnly returns no entries. When the reader has ended, Reader.Counts has the number of matches.

@@ -168,7 +168,7 @@ func (s *valueSpans) trimPoint(before LSN) LSN {
 // Trim is like Log.Trim, but for an exclusive writer: it trims only if the writer is not fenced. Once a
 // successor's Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It
 // needs feature level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
-// ErrInvalid (the writer is not exclusive, or the node runs an earlier release), ErrUnavailable, ErrUncertain,
+// ErrInvalid (the writer is not exclusive), ErrUnavailable, ErrUncertain,
 // and the error that has ended the writer.
 //
 // If the trim would cut through a large value, it ends before the first chunk of that value.

@@ -34,7 +34,7 @@ const ValueBytesMax int64 = largevalue.BytesMax
 // Errors: those of Append, with the same meaning, and those of r; *LimitError above ValueBytesMax, at
 // once if r is a file or has a Len method; *TrimmedError if the first chunk was trimmed during the call;
 // ErrInvalid if the headers have a key, or if a large value is for a compacted log, a partition of a
-// topic with several, a log with a ContentType, or a node of an earlier release. The chunks of a failed
+// topic with several, or a log with a ContentType. The chunks of a failed
 // call stay in the log until they are trimmed. Cancelling ctx does not interrupt a call of r.Read.
 func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
 	o := makeOptions(opts)
@@ -199,9 +199,6 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 	if limit := min(w.limits.EntryBytesMax, fragment.HeaderBytesMax); finalBytes > limit {
 		return LogInfo{}, &LimitError{What: "header bytes of a large value's final entry", Limit: uint64(limit), Value: uint64(finalBytes)}
 	}
-	if err := w.checkNodeKnowsValues(ctx); err != nil {
-		return LogInfo{}, err
-	}
 	if !async || w.named() { // the chunks of a named writer go through another producer
 		if err := w.awaitEarlier(ctx); err != nil {
 			return LogInfo{}, err
@@ -215,20 +212,6 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 		err = &TailError{Want: o.ifTail, Tail: info.Tail}
 	}
 	return info, err
-}
-
-// checkNodeKnowsValues refuses a node of an earlier release, whose filters and counts would take the chunks for
-// entries. The nodes that know large values are those that can check fences. The appends deal with any other failure.
-func (w *Writer) checkNodeKnowsValues(ctx context.Context) error {
-	if !w.client.dialled || w.nodeKnowsValues.Load() {
-		return nil
-	}
-	_, err := w.client.service.CheckFences(ctx, nil, false)
-	if errors.Is(err, ErrInvalid) {
-		return fmt.Errorf("the value is larger than an entry, and the node is too old for large values: %w", err)
-	}
-	w.nodeKnowsValues.Store(err == nil)
-	return nil
 }
 
 // checkChunks checks that a final entry would make the stored chunks a readable value.
@@ -354,7 +337,7 @@ type recordedSpan struct {
 	writer  *Writer
 	span    largevalue.Span
 	renewed time.Time // zero: it was never sent
-	refused bool      // the service records no spans
+	refused bool      // the cluster's feature level has no spans
 }
 
 // newRecordedSpan makes no call. first is the log's tail.
@@ -369,7 +352,7 @@ func (s *recordedSpan) keepOpen(ctx context.Context) error {
 	}
 	s.renewed = time.Now()
 	err := s.writer.whileUnavailable(ctx, func() error { return s.writer.client.service.SetValueSpan(ctx, s.span) })
-	if errs.Has[*LevelError](err) || errors.Is(err, ErrInvalid) { // the cluster or the node is too old for spans
+	if errs.Has[*LevelError](err) {
 		s.refused = true
 		return nil
 	}

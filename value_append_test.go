@@ -46,7 +46,7 @@ func TestOlderNodeGetsNoLargeValue(t *testing.T) {
 		writer := w.writer()
 		_, err := writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
 		require.ErrorIs(t, err, wpd.ErrInvalid)
-		require.ErrorContains(t, err, "too old for large values")
+		require.ErrorContains(t, err, "upgrade it")
 		_, err = writer.AppendValue(t.Context(), strings.NewReader("small"), nil)
 		require.NoError(t, err)
 		w.wantContents("small")

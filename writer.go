@@ -81,7 +81,6 @@ type Writer struct {
 	values   valueSpans
 	openedAt LSN // the log's tail when the writer was opened
 
-	nodeKnowsValues atomic.Bool // see checkNodeKnowsValues
 }
 
 func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
@@ -93,7 +92,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	}
 	service := l.client.service
 	reuse := o.name == ""
-	opened, err := openProducer(ctx, service, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Reuse: reuse, Generation: o.generation}, o.term)
+	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Term64: o.term, Reuse: reuse, Generation: o.generation})
 	if err != nil {
 		return nil, err
 	}

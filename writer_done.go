@@ -22,8 +22,7 @@ const confirmWait = 15 * time.Second
 //
 // From the first call on, the client asks the service about the writer five times a second. So an idle writer
 // learns that it was fenced, that its log or its named producer was deleted, that its token is no longer valid, or
-// that its embedded node has failed. A node of an earlier release cannot be asked: the client logs a warning, and
-// the writer learns these things only from its next append.
+// that its embedded node has failed.
 //
 // Done is a notice, not a lease. The channel is closed only after the next writer has started, and is not
 // closed while no node can be reached. Before a primary answers a read from its own state, it must call
@@ -46,8 +45,7 @@ func (w *Writer) Err() error {
 // answer from its own state. It costs about as much as a Linearizable tail, and stores nothing.
 //
 // If the writer has ended, or ends as a result of this call, Confirm returns Err. Other errors leave the
-// writer open: ErrUnavailable (no leader has confirmed it within 15 seconds, or before ctx ended), and
-// ErrInvalid (the node runs an earlier release).
+// writer open, such as ErrUnavailable (no leader has confirmed it within 15 seconds, or before ctx ended).
 func (w *Writer) Confirm(ctx context.Context) error {
 	if err := w.Err(); err != nil {
 		return err
@@ -157,12 +155,8 @@ func (w *Writer) endChecked(ctx context.Context, claim logservice.Claim, cause e
 	}
 }
 
-const (
-	// watchEvery is the pause between two checks of all watched writers.
-	watchEvery = 200 * time.Millisecond
-	// watchOldNodeEvery replaces it while the node runs an earlier release, until that is upgraded.
-	watchOldNodeEvery = 10 * time.Second
-)
+// watchEvery is the pause between two checks of all watched writers.
+const watchEvery = 200 * time.Millisecond
 
 // watchedWriters are a client's writers whose Done was called. One goroutine checks them all, with one
 // call at a time. Client.mu guards the set and running.
@@ -189,34 +183,25 @@ func (c *Client) watch(w *Writer) {
 
 // checkWatched returns when no watched writer is open.
 func (c *Client) checkWatched() {
-	warned := false
 	for writers := c.openWatched(); len(writers) > 0; writers = c.openWatched() {
-		pause := watchEvery
-		if err := c.checkRound(writers); errors.Is(err, ErrInvalid) {
-			if !warned && c.logger != nil {
-				c.logger.Warn("an idle writer will not learn that it was fenced", "err", err)
-			}
-			warned = true
-			pause = watchOldNodeEvery
-		}
-		if retry.Sleep(c.reads, pause) != nil {
+		c.checkRound(writers)
+		if retry.Sleep(c.reads, watchEvery) != nil {
 			return // the client is closed
 		}
 	}
 }
 
 // checkRound checks each writer once. It stops at a call that fails.
-func (c *Client) checkRound(all []*Writer) error {
+func (c *Client) checkRound(all []*Writer) {
 	for writers := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(writers))
 		for i, w := range writers {
 			claims[i], _ = w.claim() // without the producer, it still covers the log
 		}
 		if _, err := c.checkWriters(c.reads, writers, claims, false); err != nil {
-			return err
+			return // the next round asks again
 		}
 	}
-	return nil
 }
 
 // openWatched drops the writers that have ended, and returns the others. If there are none, the caller must return.

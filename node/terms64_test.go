@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"context"
 	"math"
 	"os"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // highTerm is not exact as a float, and its lower half is below the terms of 32 bits in these tests.
@@ -100,35 +98,4 @@ func TestTermOf64BitsNeedsLevel(t *testing.T) {
 	require.Equal(t, fsm.LevelTerms64, level.Need)
 	put(t, before, "still open")
 	require.NoError(t, before.Close())
-}
-
-// withoutTerm64 is a node of an earlier release.
-type withoutTerm64 struct{ api.Service }
-
-func (s withoutTerm64) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
-	r.Term64 = 0
-	opened, err := s.Service.OpenProducer(ctx, r)
-	opened.Term64 = 0
-	return opened, err
-}
-
-func TestTermOf64BitsAtAnOlderNode(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		older := wpd.NewClient(withoutTerm64{testcluster.New(t, 1).Node(0).Node().Logs()}, func() error { return nil })
-		defer func() { require.NoError(t, older.Close()) }()
-		log, err := older.Create(ctx, "log", wpd.LogConfig{})
-		require.NoError(t, err)
-		refused := func() {
-			t.Helper()
-			_, err := log.Writer(ctx, wpd.ExclusiveAt64(highTerm))
-			require.ErrorIs(t, err, wpd.ErrInvalid)
-			require.ErrorContains(t, err, "does not know terms above 32 bits")
-		}
-		refused()
-		primary := openWriter(t, log, wpd.ExclusiveAt64(math.MaxUint32))
-		refused()
-		put(t, primary, "still open")
-		require.NoError(t, primary.Close())
-	})
 }

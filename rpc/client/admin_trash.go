@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// TrashWindow returns how long the trash keeps an item. 0 means that it is off. An older node answers with api.ErrInvalid.
+// TrashWindow returns how long the trash keeps an item. 0 means that it is off.
 func (a *Admin) TrashWindow(ctx context.Context) (time.Duration, error) {
 	return newService(poolOf(a.pool)).TrashWindow(ctx)
 }

@@ -22,7 +22,7 @@ type Service struct {
 
 var _ api.Service = (*Service)(nil)
 
-// Dial connects to a cluster and learns its identity, as long as ctx allows. Errors: ErrInvalid (an address);
+// Dial connects to a cluster and learns its identity, as long as ctx allows. Errors: ErrInvalid (an address, or a node that is too old);
 // ErrUnavailable (no node answers; the text gives the reason for each address); *WrongClusterError.
 func Dial(ctx context.Context, c Config) (*Service, error) {
 	p, err := dial(ctx, c, !c.Forwarded)

@@ -94,7 +94,7 @@ func (a *Admin) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // SaveMoment is SaveSnapshot for node.Backup. It also returns where the chains ended at the moment of the
 // metadata, or why that is not known.
 func (a *Admin) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
-	moment := &adminv1.Moment{Failure: "the node runs an older version, which cannot pause its writes"}
+	var moment *adminv1.Moment
 	err := receiveFrom(ctx, poolOf(a.pool), &adminv1.SaveSnapshotRequest{Moment: true}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
 		func(m *adminv1.SaveSnapshotResponse) error {
 			if m.GetMoment() != nil {
@@ -105,6 +105,9 @@ func (a *Admin) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, e
 		})
 	if err != nil {
 		return nil, err
+	}
+	if moment == nil {
+		return nil, protocolErrorf("a snapshot without its moment")
 	}
 	return moment, nil
 }

@@ -42,6 +42,7 @@ type fake struct {
 	self     string   // where it says that it serves
 	others   []string // and where others do
 	sick     atomic.Bool
+	tooOld   bool // it is of a release before 0.5.0
 	onHello  func(context.Context) error
 	onAppend func(appendStream) error
 	onRead   func(*logv1.ReadRequest, readStream) error
@@ -125,7 +126,7 @@ func (f *fake) Hello(ctx context.Context, _ *logv1.HelloRequest) (*logv1.HelloRe
 			return nil, err
 		}
 	}
-	return &logv1.HelloResponse{ClusterId: f.cluster, NodeId: "n1", Version: "v", Addr: f.self, OtherAddrs: f.others, Sick: f.sick.Load()}, nil
+	return &logv1.HelloResponse{ClusterId: f.cluster, NodeId: "n1", Version: "v", Addr: f.self, OtherAddrs: f.others, Sick: f.sick.Load(), KnowsProducerExpiry: !f.tooOld}, nil
 }
 
 func (f *fake) Append(s appendStream) error { return f.onAppend(s) }

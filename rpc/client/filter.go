@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -95,11 +94,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 		err = ctx.Err()
 	}
 	n.noteOutcome(ctx, true, err)
-	if status.Code(err) == codes.Unimplemented {
-		err = fmt.Errorf("%w: the node at %s is too old to filter or count entries: upgrade it", api.ErrInvalid, n.addr)
-	} else {
-		err = p.foreign(n, p.callError(ctx, err, false))
-	}
+	err = p.foreign(n, p.callError(ctx, err, false))
 	call := &filterCall{used: used, cancel: cancel, back: n.awaitsReturn(), before: st.counts, warnings: st.warnings, responses: make(chan *logv1.FilterEntriesResponse, 1)}
 	if err == nil {
 		err = p.start(func() {

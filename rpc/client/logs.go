@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"time"
 
@@ -17,10 +18,8 @@ import (
 // Create implements api.Service.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.CreateLogRequest{Name: name, Config: rpc.ConfigTo(c)}
-	return s.withConfig(ctx, c, func() (*logv1.Log, error) {
-		a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.CreateLog)
-		return a.GetLog(), err
-	})
+	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.CreateLog)
+	return s.logOf(a.GetLog(), err)
 }
 
 // logOf converts and checks the log in a response.
@@ -119,10 +118,8 @@ func (s calls) DeleteLog(ctx context.Context, r logservice.Delete) error {
 // Configure implements api.Service.
 func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.ConfigureLogRequest{LogId: uint64(log), ConfigVersion: version, Config: rpc.ConfigTo(c)}
-	return s.withConfig(ctx, c, func() (*logv1.Log, error) {
-		a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.ConfigureLog)
-		return a.GetLog(), err
-	})
+	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.ConfigureLog)
+	return s.logOf(a.GetLog(), err)
 }
 
 // Trim implements api.Service. It is idempotent.
@@ -175,6 +172,9 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if r.Epoch != 0 {
 		tries = 1
 	}
+	if r.Term64 != 0 {
+		r.Exclusive = false // the term implies it. A node of 0.5.0 that ignores the term must fence no writer
+	}
 	a, n, err := askWriter(ctx, s, r.Log, tries, rpc.OpenTo(r), logv1.LogServiceClient.OpenProducer)
 	if err != nil {
 		return api.Opened{}, err
@@ -182,6 +182,9 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	o := rpc.OpenedFrom(a)
 	if o.ID == 0 || o.Epoch == 0 {
 		return api.Opened{}, protocolErrorf("it opens producer %d under epoch %d", o.ID, o.Epoch)
+	}
+	if o.Term64 < r.Term64 {
+		return api.Opened{}, fmt.Errorf("%w: the node at %s does not know terms above 32 bits: upgrade it", api.ErrInvalid, n.addr)
 	}
 	s.pool.routes.learn(n, r.Log, a.GetWriterAddr(), true)
 	return o, nil

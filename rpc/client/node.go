@@ -180,6 +180,9 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 	if err == nil && hello.GetClusterId() == "" {
 		err = protocolErrorf("it does not say what its cluster is")
 	}
+	if err == nil && !n.pool.cfg.Forwarded { // a node must reach the older members that its cluster waits for
+		err = checkRelease(n.addr, hello)
+	}
 	if err == nil {
 		err = n.pool.noteHello(n, hello)
 	}
@@ -187,6 +190,15 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 	n.refusal = err
 	n.pool.mu.Unlock()
 	return reached, n.pool.foreign(n, err)
+}
+
+// checkRelease refuses a node of a release before 0.5.0, which would ignore settings of a log such as encryption.
+// Hello does not tell later releases apart.
+func checkRelease(addr string, hello *logv1.HelloResponse) error {
+	if hello.GetKnowsProducerExpiry() {
+		return nil
+	}
+	return fmt.Errorf("%w: the node at %s runs version %s, which is too old for this client: upgrade it", api.ErrInvalid, addr, hello.GetVersion())
 }
 
 // greeted records that the node is reachable and belongs to the cluster.

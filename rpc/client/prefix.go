@@ -8,9 +8,7 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
@@ -20,16 +18,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// errNoPrefixReads marks the refusal of a node of an earlier release.
-var errNoPrefixReads = errors.New("too old to read a prefix: upgrade it")
-
 // prefixStream reads the logs under a prefix, from one call to the next. It implements prefixread.Stream.
 type prefixStream struct {
 	pool     *pool
 	r        prefixread.Request // From is a position once a node has answered, so a resumption never takes a new tail
 	call     *prefixCall        // nil: it has ended
 	outage   outage
-	started  bool // a node has answered
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
 }
@@ -59,43 +53,8 @@ func (s calls) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread
 	return st, nil
 }
 
-// open makes a call at a node or, if that one is too old, at another: a cluster has both kinds during an upgrade.
-func (st *prefixStream) open(ctx context.Context, first *node) error {
-	refusal := st.openAt(ctx, first)
-	if !errors.Is(refusal, errNoPrefixReads) {
-		return refusal
-	}
-	failure := refusal
-	for _, n := range st.pool.candidates() {
-		if n == first || n.foreign() {
-			continue
-		}
-		if err := n.greetQuickly(ctx); err != nil {
-			// The node that has served this stream may be restarting. A new stream knows of no such node.
-			if st.started {
-				failure = fmt.Errorf("%w: %v; %v", api.ErrUnavailable, refusal, err)
-			}
-			continue
-		}
-		switch err := st.openAt(ctx, n); {
-		case err == nil:
-			st.call.back = nil // home is too old, so a return to it would only lead here again
-			return nil
-		case errors.Is(err, errNoPrefixReads):
-		case errors.Is(err, api.ErrUnavailable):
-			failure = err
-		default:
-			return err
-		}
-	}
-	if ctx.Err() != nil {
-		return fmt.Errorf("%w: %v: %w", api.ErrUnavailable, failure, ctx.Err())
-	}
-	return failure
-}
-
-// openAt makes a call at a node, and waits for its first response as long as ctx allows.
-func (st *prefixStream) openAt(ctx context.Context, n *node) error {
+// open makes a call at a node, and waits for its first response as long as ctx allows.
+func (st *prefixStream) open(ctx context.Context, n *node) error {
 	conn, err := n.acquire()
 	if err != nil {
 		return err
@@ -117,11 +76,7 @@ func (st *prefixStream) openAt(ctx context.Context, n *node) error {
 		err = ctx.Err()
 	}
 	n.noteOutcome(ctx, true, err)
-	if status.Code(err) == codes.Unimplemented {
-		err = fmt.Errorf("%w: the node at %s is %w", api.ErrInvalid, n.addr, errNoPrefixReads)
-	} else {
-		err = p.foreign(n, p.callError(ctx, err, false))
-	}
+	err = p.foreign(n, p.callError(ctx, err, false))
 	call := &prefixCall{used: used, cancel: cancel, back: n.awaitsReturn(), responses: make(chan *logv1.ReadPrefixResponse, 1)}
 	if err == nil {
 		err = p.start(func() {
@@ -136,7 +91,6 @@ func (st *prefixStream) openAt(ctx context.Context, n *node) error {
 	}
 	st.call = call
 	st.r.From = start
-	st.started = true
 	return nil
 }
 

@@ -1,14 +1,8 @@
 package client_test
 
 import (
-	"context"
-	"errors"
 	"io"
-	"net"
-	"strconv"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
@@ -19,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // prefixScript answers each call with the responses that are listed for its position, and then with end.
@@ -90,55 +83,4 @@ func TestPrefixRefusesWhatWouldLoseItsPlace(t *testing.T) {
 			require.NotErrorIs(t, err, io.EOF)
 		})
 	}
-}
-
-// dialFakes dials the first of some nodes, which names the others. A node that is nil refuses connections.
-func dialFakes(t *testing.T, nodes []atomic.Pointer[fake]) *client.Service {
-	first := nodes[0].Load()
-	for i := 1; i < len(nodes); i++ {
-		first.others = append(first.others, "node:"+strconv.Itoa(i+1))
-	}
-	return dial(t, client.Config{Addrs: []string{"node:1"}, Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
-		f := nodes[addr[len(addr)-1]-'1'].Load()
-		if f == nil {
-			return nil, errors.New("refused")
-		}
-		return f.dial(ctx)
-	}})
-}
-
-func TestPrefixAtOlderNodes(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		nodes := make([]atomic.Pointer[fake], 3)
-		nodes[0].Store((&fake{}).serve(t))
-		nodes[1].Store((&fake{}).serve(t))
-		_, err := logservice.Of(dialFakes(t, nodes)).ReadPrefix(t.Context(), prefixread.Request{Prefix: "a/"})
-		require.ErrorIs(t, err, api.ErrInvalid)
-		require.NotErrorIs(t, err, api.ErrUnavailable, "one node is down, but nothing says that it is newer")
-		require.ErrorContains(t, err, "the node at node:1 is too old to read a prefix: upgrade it")
-	})
-}
-
-func TestPrefixDuringAnUpgrade(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		script := prefixScript{end: errBrokenCall, responses: map[string][]*logv1.ReadPrefixResponse{
-			"":   {{Position: "p1"}, {Position: "p2"}},
-			"p2": {{Position: "p2"}, {Position: "p3", CaughtUp: true}},
-		}}
-		nodes := make([]atomic.Pointer[fake], 3)
-		nodes[0].Store((&fake{}).serve(t))
-		nodes[1].Store((&fake{}).serve(t))
-		nodes[2].Store((&fake{prefixes: script}).serve(t))
-		stream := readPrefix(t, dialFakes(t, nodes), prefixread.Request{})
-		wantPage(t, stream, prefixread.Page{Position: "p2"})
-
-		nodes[2].Swap(nil).stop()
-		restarted := (&fake{prefixes: script}).serve(t)
-		stopped := time.Now()
-		time.AfterFunc(20*time.Second, func() { nodes[2].Store(restarted) })
-		wantPage(t, stream, prefixread.Page{Position: "p3", CaughtUp: true})
-		require.GreaterOrEqual(t, time.Since(stopped), 20*time.Second)
-		_, err := stream.Next(t.Context())
-		require.ErrorIs(t, err, io.EOF)
-	})
 }

@@ -32,7 +32,7 @@ func (s *Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fra
 	}
 	a, err := ask(ctx, s.pool, overwriting, q, snapshotsOf, logv1.SnapshotServiceClient.BeginSnapshot)
 	data := fragment.LogID(a.GetSnapshotId())
-	// A node that accepts metadata has checked the feature level, so no older node can get the commit.
+	// A node of 0.5.0 ignores metadata. A later one has checked the feature level, so no such node can get the commit.
 	if err == nil && r.Snapshot.Metadata != "" && !a.GetKnowsMetadata() {
 		_ = s.AbortSnapshot(ctx, r.Log, data)       // if this fails, the snapshot expires
 		return 0, &api.LevelError{Need: 7, Have: 6} // that node's release has no other level with snapshots

@@ -10,7 +10,7 @@ func topicDefaultsOf(c *conn) logv1.TopicDefaultsServiceClient {
 	return logv1.NewTopicDefaultsServiceClient(c)
 }
 
-// TopicDefaults returns the cluster's defaults for new topics, by name. An older node answers with ErrInvalid.
+// TopicDefaults returns the cluster's defaults for new topics, by name.
 func (a *Admin) TopicDefaults(ctx context.Context) ([]*logv1.TopicSetting, error) {
 	m, err := ask(ctx, poolOf(a.pool), idempotent, &logv1.GetTopicDefaultsRequest{}, topicDefaultsOf, logv1.TopicDefaultsServiceClient.GetTopicDefaults)
 	return m.GetDefaults(), err

@@ -10,10 +10,8 @@ func topicsOf(c *conn) logv1.TopicServiceClient { return logv1.NewTopicServiceCl
 
 // CreateTopic creates all partitions of a topic. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError.
 func (a *Admin) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequest) (*logv1.Topic, error) {
-	return withProducerExpiry(ctx, poolOf(a.pool), r.GetConfig(), func() (*logv1.Topic, error) {
-		m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
-		return m.GetTopic(), err
-	})
+	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
+	return m.GetTopic(), err
 }
 
 // Topic returns a topic, and its partitions by number. Errors: ErrNotFound, ErrInvalid.
@@ -61,10 +59,8 @@ func (a *Admin) listTopics(ctx context.Context, r *logv1.ListTopicsRequest) (all
 // ConfigureTopic changes all partitions of a topic. Errors: ErrNotFound, ErrInvalid, *StaleError,
 // *LimitError, *LevelError.
 func (a *Admin) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTopicRequest) (*logv1.Topic, error) {
-	return withProducerExpiry(ctx, poolOf(a.pool), r.GetConfig(), func() (*logv1.Topic, error) {
-		m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
-		return m.GetTopic(), err
-	})
+	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
+	return m.GetTopic(), err
 }
 
 // GrowTopic raises the number of a topic's partitions. Errors: ErrNotFound, ErrInvalid, *LimitError, *LevelError.

@@ -89,8 +89,5 @@ func (a *Admin) AbortTransaction(ctx context.Context, id string) error {
 // PauseCommits is the call of that name. It is for node.Backup.
 func (a *Admin) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
 	answer, err := ask(ctx, poolOf(a.pool), overwriting, &logv1.PauseCommitsRequest{Pause: id, Resume: resume}, transactionsOf, logv1.TransactionServiceClient.PauseCommits)
-	if errors.Is(err, api.ErrInvalid) { // the node does not know the call, so its cluster has no transactions
-		return nil, nil
-	}
 	return answer.GetProgress(), err
 }
