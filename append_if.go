@@ -82,10 +82,7 @@ func (c *Client) requireOrigin(r *logservice.Conditional, text string) error {
 	if text == "" {
 		return nil
 	}
-	cluster, err := c.service.ClusterID()
-	if err != nil {
-		return err
-	}
+	cluster := c.service.ClusterID()
 	o, err := parseOrigin(text)
 	switch {
 	case err != nil:

@@ -20,9 +20,6 @@ import (
 
 // Client is a client of a log service. It is safe for concurrent use.
 type Client struct {
-	handle
-	transfersHandle
-
 	service   logservice.Service
 	budget    *inflight.Budget // by all writers; its holders are logs
 	submitted atomic.Int64     // the bytes of budget whose batches were passed to the service at least once
@@ -48,12 +45,6 @@ type Client struct {
 	closeService func() error // runs once
 }
 
-// These give this module's commands and front ends the calls that are not for users.
-type (
-	handle          = logservice.Handle
-	transfersHandle = logservice.TransfersHandle
-)
-
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
 //
@@ -61,11 +52,6 @@ type (
 // If s embeds another service, an override changes only that method. For example, Writer.Trim and Log.TrimBefore
 // do not call Trim, and AppendIf and AppendAtomic do not call Append.
 func NewClient(s api.Service, closers ...func() error) *Client {
-	if dialled, _ := s.(*client.Service); dialled != nil && logservice.Of(dialled) != nil {
-		c := newClient(logservice.Of(dialled), closers)
-		c.dialled = true
-		return c
-	}
 	return newClient(logservice.Adapt(s), closers)
 }
 
@@ -74,14 +60,17 @@ func newClient(s logservice.Service, closers []func() error) *Client {
 		service: s, node: s.Embedded(), budget: inflight.NewBudget(clientBytes, clientBytes/inflight.ReserveShare), writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
-	c.handle = logservice.NewHandle(s)
-	c.transfersHandle = logservice.NewTransfersHandle(c.openTransfers)
+	_, c.dialled = s.(*client.Service)
 	c.reads, c.endReads = context.WithCancel(context.Background())
 	if c.node != nil {
 		c.logger = c.node.ClientLogger()
 	}
 	return c
 }
+
+// Service returns the service that the client calls. It is for wpd's own commands and front ends, and may change
+// with any release.
+func (c *Client) Service() logservice.Service { return c.service }
 
 // Create creates an empty log and returns its handle. Errors: ErrExists, ErrInvalid (name or
 // configuration), *LevelError (a retention limit), ErrClosed.
@@ -268,7 +257,7 @@ func (c *Client) openExisting(ctx context.Context, name string, config LogConfig
 		return nil, err
 	}
 	if config.Encrypt {
-		info, err := log.knownInfo(ctx)
+		info, err := log.KnownInfo(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@ package wpd
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -196,7 +197,7 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	if err := c.check(); err != nil {
 		return GCReport{}, err
 	}
-	return c.service.RunGC(ctx)
+	return c.service.RunGC(ctx, logservice.Cycle{})
 }
 
 // KeepTrash returns ctx. RunGC, StartGC and PlanGC always keep the trash items that have not expired.
@@ -208,7 +209,7 @@ func (c *Client) StartGC(ctx context.Context) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	return c.service.StartGC(ctx)
+	return c.service.StartGC(ctx, logservice.Cycle{})
 }
 
 // PlanGC is a dry run of RunGC: it calls each for every object that the cycle would delete, and
@@ -218,7 +219,7 @@ func (c *Client) PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, 
 	if err := c.check(); err != nil {
 		return GCPlan{}, err
 	}
-	return c.service.PlanGC(ctx, each)
+	return c.service.PlanGC(ctx, logservice.Cycle{}, each)
 }
 
 // Usage returns the bucket's stored bytes and request rates: in total, and for each log

@@ -20,7 +20,6 @@ import (
 // returns ErrDeleted, even if a new log has the name. A handle does not need to be closed. After
 // Client.Close, its calls return ErrClosed. It is safe for concurrent use.
 type Log struct {
-	handle
 	client *Client
 	name   string
 	id     LogID
@@ -45,8 +44,8 @@ func (l *Log) Info(ctx context.Context) (LogInfo, error) {
 	return logservice.Describe(ctx, l.client.service, l.id)
 }
 
-// knownInfo is Info for a caller that needs no current tail.
-func (l *Log) knownInfo(ctx context.Context) (LogInfo, error) {
+// KnownInfo is Info with the tail that the node knows, as AllowStale is for a read. The tail may lack new entries.
+func (l *Log) KnownInfo(ctx context.Context) (LogInfo, error) {
 	if err := l.client.check(); err != nil {
 		return LogInfo{}, err
 	}
@@ -58,7 +57,7 @@ func (l *Log) knownInfo(ctx context.Context) (LogInfo, error) {
 // it was opened with. Errors: ErrInvalid, *LevelError (a retention limit), ErrDeleted.
 func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 	for {
-		info, err := l.knownInfo(ctx)
+		info, err := l.KnownInfo(ctx)
 		if err != nil {
 			return err
 		}
@@ -241,7 +240,7 @@ type logReads struct {
 }
 
 func newLog(c *Client, name string, id LogID) *Log {
-	return &Log{handle: c.handle, client: c, name: name, id: id, reads: &logReads{}}
+	return &Log{client: c, name: name, id: id, reads: &logReads{}}
 }
 
 // noteReached tells the reader's Log that the program may have the entries before next.

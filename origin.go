@@ -57,11 +57,7 @@ func parseOrigin(text string) (o origin, _ error) {
 }
 
 func (l *Log) origin(ctx context.Context) (origin, error) {
-	cluster, err := l.client.service.ClusterID()
-	if err != nil {
-		return origin{}, err
-	}
-	o := origin{cluster: cluster, log: l.id}
+	o := origin{cluster: l.client.service.ClusterID(), log: l.id}
 	r, err := l.Reader(ctx, Tail, AllowStale(), AllowIncomplete(), readopts.WithIncarnation(&o.incarnation))
 	if err != nil {
 		return origin{}, err

@@ -268,7 +268,7 @@ func (s *Snapshot) damaged(loss *DataLossError) error {
 // remedy advises to delete the snapshot only if the state can certainly be built without it.
 func (s *Snapshot) remedy() string {
 	const replace = "copy its objects back from a backup (wpd verify finds them), or save a new snapshot from a program that has the state"
-	info, err := s.log.knownInfo(s.ctx)
+	info, err := s.log.KnownInfo(s.ctx)
 	if err != nil {
 		return replace
 	}

@@ -13,9 +13,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// openTransfers is for logservice.TransfersOf. The transfers get a client of their own, for its budget.
-func (c *Client) openTransfers(inFlightBytes int) logservice.Transfers {
-	client := newClient(c.service, nil)
+// NewTransfers is for a node's front ends, and may change with any release. All uploads together have at most
+// inFlightBytes without an acknowledgement. The transfers ignore Transfer.Incarnation and Transfer.Client.
+func NewTransfers(s logservice.Service, inFlightBytes int) logservice.Transfers {
+	client := NewClient(s)
 	client.budget = inflight.NewBudget(inFlightBytes, inFlightBytes/inflight.ReserveShare)
 	return transfers{client: client, inFlight: inFlightBytes / 2}
 }

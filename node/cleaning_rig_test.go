@@ -94,7 +94,7 @@ func (c *cleaning) recoverFrom(mem *blobtest.Mem) []cluster.LostRange {
 
 func (c *cleaning) gc() api.GCReport {
 	c.Helper()
-	r, err := c.node.Client().RunGC(logservice.WithCycle(c.Context(), logservice.EmptyingCycle))
+	r, err := c.node.Client().Service().RunGC(c.Context(), logservice.EmptyingCycle)
 	require.NoError(c, err)
 	return r
 }

@@ -39,7 +39,7 @@ func (s clientService) ClientLogger() *slog.Logger {
 }
 
 // ClusterID implements logservice.Service.
-func (s clientService) ClusterID() (string, error) { return s.n.member.ClusterID().String(), nil }
+func (s clientService) ClusterID() string { return s.n.member.ClusterID().String() }
 
 // CommitCursorFrom implements logservice.Cursors. The client ends with its node, and so knows only one incarnation.
 func (s clientService) CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, _ uint64) (api.Cursor, error) {

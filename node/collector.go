@@ -93,7 +93,7 @@ func (c *collector) do(ctx context.Context, f func(context.Context) error) error
 	return c.n.router.Explain(fmt.Errorf("%w: %v", api.ErrUnavailable, err))
 }
 
-// SetGCPaused implements api.Collector.
+// SetGCPaused implements logservice.Collector.
 func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
 	if err := c.n.writable(); err != nil {
 		return err
@@ -101,13 +101,8 @@ func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
 	return c.do(ctx, func(ctx context.Context) error { return c.n.gc.SetPaused(ctx, paused) })
 }
 
-// RunGC implements api.Collector.
-func (c *collector) RunGC(ctx context.Context) (api.GCReport, error) {
-	return c.RunCycle(ctx, logservice.CycleFrom(ctx))
-}
-
-// RunCycle implements logservice.Collector.
-func (c *collector) RunCycle(ctx context.Context, cycle logservice.Cycle) (report api.GCReport, err error) {
+// RunGC implements logservice.Collector.
+func (c *collector) RunGC(ctx context.Context, cycle logservice.Cycle) (report api.GCReport, err error) {
 	if err := c.n.writable(); err != nil {
 		return api.GCReport{}, err
 	}
@@ -127,13 +122,8 @@ func (c *collector) RunCycle(ctx context.Context, cycle logservice.Cycle) (repor
 	return report, err
 }
 
-// StartGC implements api.Collector.
-func (c *collector) StartGC(ctx context.Context) error {
-	return c.StartCycle(ctx, logservice.CycleFrom(ctx))
-}
-
-// StartCycle implements logservice.Collector.
-func (c *collector) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
+// StartGC implements logservice.Collector.
+func (c *collector) StartGC(ctx context.Context, cycle logservice.Cycle) error {
 	if err := c.n.writable(); err != nil {
 		return err
 	}
@@ -157,7 +147,7 @@ func (c *collector) StartCycle(ctx context.Context, cycle logservice.Cycle) erro
 	})
 }
 
-// GCStatus implements api.Collector. A forwarded call is another node's question about this one,
+// GCStatus implements logservice.Collector. A forwarded call is another node's question about this one,
 // and wpd status asks the same. The answer needs neither a leader nor the bucket.
 func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 	err = c.do(ctx, func(ctx context.Context) error {
@@ -270,13 +260,8 @@ func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(
 	})
 }
 
-// PlanGC implements api.Collector.
-func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
-	return c.PlanCycle(ctx, logservice.CycleFrom(ctx), each)
-}
-
-// PlanCycle implements logservice.Collector.
-func (c *collector) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
+// PlanGC implements logservice.Collector.
+func (c *collector) PlanGC(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
 	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.Source) (err error) {
 		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {
@@ -293,7 +278,7 @@ func (c *collector) PlanCycle(ctx context.Context, cycle logservice.Cycle, each 
 	return p, nil
 }
 
-// Usage implements api.Collector.
+// Usage implements logservice.Collector.
 func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
 	err = c.survey(ctx, nil, func(ctx context.Context, src survey.Source) (err error) {
 		var sum api.RequestRates

@@ -93,7 +93,7 @@ func (w *gcWorld) planAndRun(reasons map[string]bool) {
 	}
 	index, planned := applied(), make(map[string]uint64)
 	var sum uint64
-	plan, err := c.PlanGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle), func(o wpd.Garbage) error {
+	plan, err := c.Service().PlanGC(t.Context(), logservice.EmptyingCycle, func(o wpd.Garbage) error {
 		require.NotContains(t, planned, o.Key)
 		planned[o.Key], reasons[o.Reason], sum = o.Bytes, true, sum+o.Bytes
 		return nil
@@ -104,7 +104,7 @@ func (w *gcWorld) planAndRun(reasons map[string]bool) {
 	unchanged, _ := w.sizes()
 	require.Equal(t, before, unchanged, "the dry run changed the bucket")
 
-	_, err = c.RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+	_, err = c.Service().RunGC(t.Context(), logservice.EmptyingCycle)
 	require.NoError(t, err)
 	after, _ := w.sizes()
 	for key := range after {
@@ -214,7 +214,7 @@ func TestUsageBeforeAndAfterACycle(t *testing.T) {
 		require.InDelta(t, 10*60, lb.CreatesPerHour, 0.01)
 		require.GreaterOrEqual(t, before.Requests.Create, 60.0*60)
 
-		_, err := c.RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+		_, err := c.Service().RunGC(ctx, logservice.EmptyingCycle)
 		require.NoError(t, err)
 		after := usage("b")
 		require.Len(t, after.Logs, 1)

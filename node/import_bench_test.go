@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -73,7 +72,7 @@ func BenchmarkPromotion(b *testing.B) {
 
 // openImport creates an importing topic, and opens all its partitions.
 func openImport(tb testing.TB, c *wpd.Client, partitions int) (promote func() error, _ []*importing.Writer) {
-	service := logservice.Of(c).Imports()
+	service := c.Service().Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	tb.Cleanup(sender.Close)
 	first := make([]wpd.LSN, partitions)

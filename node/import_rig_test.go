@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // importSource makes up the batches of a source, and remembers their entries.
@@ -97,7 +96,7 @@ type importClient struct {
 }
 
 func importsOf(t *testing.T, c *wpd.Client) importClient {
-	service := logservice.Of(c).Imports()
+	service := c.Service().Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	t.Cleanup(sender.Close)
 	return importClient{service, t, sender}

@@ -144,7 +144,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		ErrRefused: cluster.ErrRefused,
 	})
 	// Transfers need only logs, and must exist before the listeners and the other parts do.
-	n.transfers = transfers.New(n.router, wpd.NewClient(clientService{Router: n.router, collector: &n.collector}), n.cfg.MemoryLimit)
+	n.transfers = transfers.New(n.router, clientService{Router: n.router, collector: &n.collector}, n.cfg.MemoryLimit)
 	defer func() {
 		if err == nil {
 			return

@@ -46,7 +46,7 @@ func putAll(t *testing.T, p *testcluster.Proc, log string, entries []string, o .
 
 func collectNow(t *testing.T, p *testcluster.Proc) {
 	t.Helper()
-	r, err := p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+	r, err := p.Client().Service().RunGC(t.Context(), logservice.EmptyingCycle)
 	require.NoError(t, err)
 	require.NotZero(t, r.DeletedObjects)
 }
@@ -117,7 +117,7 @@ func (c *collectedCluster) requireLogs(t *testing.T, w *testcluster.World) {
 		producer, err := create(t, p, "kept").Producer(t.Context(), "p")
 		require.NoError(t, err)
 		require.EqualValues(t, 40, producer.Last)
-		_, err = p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+		_, err = p.Client().Service().RunGC(t.Context(), logservice.EmptyingCycle)
 		require.NoError(t, err)
 	}
 	stop(t, p)

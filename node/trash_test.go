@@ -50,8 +50,10 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 		return func(l *keyedLog) error { return l.log().Configure(l.Context(), change) }
 	}
 	for reason, mistake := range map[api.TrashReason]func(*keyedLog) error{
-		api.TrashDeleted:    func(l *keyedLog) error { return l.node.Client().Delete(l.Context(), l.name) },
-		api.TrashTrimmed:    func(l *keyedLog) error { return logservice.TrimAndKeep(l.Context(), l.log(), 9) },
+		api.TrashDeleted: func(l *keyedLog) error { return l.node.Client().Delete(l.Context(), l.name) },
+		api.TrashTrimmed: func(l *keyedLog) error {
+			return l.node.Client().Service().TrimLog(l.Context(), logservice.Trim{Log: l.log().ID(), Before: 9, Keep: true})
+		},
 		api.TrashRetention:  configure(func(c *api.LogConfig) { c.RetentionAge = time.Second }),
 		api.TrashCompaction: configure(func(c *api.LogConfig) { c.Compaction = api.Compaction{Enabled: true, MaxLag: trashCycle} }),
 	} {
@@ -238,7 +240,7 @@ func TestErasureTakesTheTrashWithIt(t *testing.T) {
 		c.gc()
 		key := l.info().Keys[0]
 
-		require.NoError(t, logservice.TrimAndKeep(ctx, l.log(), 3))
+		require.NoError(t, l.node.Client().Service().TrimLog(ctx, logservice.Trim{Log: l.log().ID(), Before: 3, Keep: true}))
 		beside := l.undo("b", survivors(l.all))
 		beside.has(beside.all)
 		require.Equal(t, key, beside.info().Keys[1], "it shares the entries, and has a key of its own")

@@ -160,7 +160,7 @@ func TestListingMarksOnlyTheLogsOfASilentWriter(t *testing.T) {
 		require.NoError(x, err)
 		_, err = x.Node(leader).Node().MoveLog(x.soon(), "b", x.Node(leader).Name)
 		require.NoError(x, err)
-		written, err := logservice.Of(x.Dial("reader", silent)).ListWritten(x.soon(), logservice.Written{UpTo: "b"})
+		written, err := x.Dial("reader", silent).Service().ListWritten(x.soon(), logservice.Written{UpTo: "b"})
 		require.NoError(x, err)
 		require.Len(x, written, 1)
 

@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -212,7 +211,7 @@ func TestDeleteWhoseNodeFails(t *testing.T) {
 		time.Sleep(10 * time.Millisecond) // the writer has proposed the deletion, which the cut holds back
 		c.Pause(old)
 		c.Await("the takeover", func() bool {
-			info, err := logservice.KnownInfo(ctx, log)
+			info, err := log.KnownInfo(ctx)
 			return err == nil && info.Writer == ""
 		})
 		_, err = c.Node(leader).Node().MoveLog(ctx, "a", c.Node(next).Name) // the leader might choose the sender

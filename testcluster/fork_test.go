@@ -125,7 +125,7 @@ func (f *family) delete(name string) {
 // collect runs a whole cycle, and returns how many entries the bucket still has room for.
 func (f *family) collect() (entries int) {
 	f.Helper()
-	_, err := f.Client().RunGC(logservice.WithCycle(f.ctx(), logservice.EmptyingCycle))
+	_, err := f.Client().Service().RunGC(f.ctx(), logservice.EmptyingCycle)
 	require.NoError(f, err)
 	for _, key := range slices.Concat(f.mem.Keys("chains/"), f.mem.Keys("packs/")) {
 		body, _ := f.mem.Object(key)
@@ -387,7 +387,7 @@ func TestForkDuringCompaction(t *testing.T) {
 		held := f.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "packs/", Hang: true, Count: 1})
 		done := make(chan error)
 		go func() {
-			_, err := f.Client().RunGC(logservice.WithCycle(f.ctx(), logservice.EmptyingCycle))
+			_, err := f.Client().Service().RunGC(f.ctx(), logservice.EmptyingCycle)
 			done <- err
 		}()
 		require.NoError(f, held.Wait(f.ctx(), 1))

@@ -133,7 +133,7 @@ func (i importer) Create(ctx context.Context, spec importing.Spec) (importing.Cr
 	return i.s.topics.CreateImport(ctx, spec)
 }
 
-// SetMirrorState implements logservice.ImportStates.
+// SetMirrorState implements importing.Local.
 func (i importer) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	return i.s.topics.SetMirrorState(ctx, first, version, s)
 }

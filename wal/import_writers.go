@@ -20,7 +20,7 @@ import (
 // importedStreamBytesMax is just above what appends over HTTP can make of a stream's state.
 const importedStreamBytesMax = 1 << 20
 
-// ImportWriters implements logservice.ImportStates.
+// ImportWriters implements importing.Local.
 func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w importing.Writers) error {
 	s := i.s
 	l, err := s.logs.acquire(ctx, id)

@@ -43,7 +43,7 @@ func TestOfflineCommandsOnCollectedBucket(t *testing.T) {
 		require.Contains(t, stderr, "the bucket has no checkpoint")
 		require.Contains(t, stdout, "gone")
 
-		_, err := server.Node.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+		_, err := server.Node.Client().Service().RunGC(t.Context(), logservice.EmptyingCycle)
 		require.NoError(t, err)
 		manifests := keys("checkpoints/*")
 		newest := manifests[len(manifests)-1]

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
@@ -71,7 +70,7 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		copied := filepath.Join(t.TempDir(), "copy")
 		c := w.Client()
-		imports := logservice.Of(c).Imports()
+		imports := c.Service().Imports()
 		create := func(name string) importing.Created {
 			created, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: importing.MirrorSourcePrefix + "c", First: []wpd.LSN{1, 1}, Topic: true})
 			require.NoError(t, err)
@@ -97,7 +96,7 @@ func TestRestoreSaysWhatBecomesOfAMirrorsCopy(t *testing.T) {
 func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		c := w.Client()
-		imports := logservice.Of(c).Imports()
+		imports := c.Service().Imports()
 		for _, name := range []string{"t", "t2"} {
 			_, err := imports.Create(t.Context(), importing.Spec{Name: name, Source: "a backup", First: []wpd.LSN{1, 1}, Topic: true, Hold: wpd.RecoveryHold})
 			require.NoError(t, err)

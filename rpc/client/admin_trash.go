@@ -10,12 +10,13 @@ import (
 
 // TrashWindow returns how long the trash keeps an item. 0 means that it is off.
 func (a *Admin) TrashWindow(ctx context.Context) (time.Duration, error) {
-	return newService(poolOf(a.pool)).TrashWindow(ctx)
+	s := &Service{pool: poolOf(a.pool)}
+	return s.TrashWindow(ctx)
 }
 
 // Trash lists the items of the trash whose names start with prefix, the oldest first. It ends after an error.
 func (a *Admin) Trash(ctx context.Context, prefix string) iter.Seq2[api.TrashItem, error] {
-	s := newService(poolOf(a.pool))
+	s := &Service{pool: poolOf(a.pool)}
 	return func(yield func(api.TrashItem, error) bool) {
 		for after := uint64(0); ; {
 			page, err := s.ListTrash(ctx, prefix, after)

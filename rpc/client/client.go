@@ -13,14 +13,17 @@ import (
 // concurrent use. In addition to the errors listed there, every call may return ErrUnavailable if no node answers after
 // several attempts. A call that changes something may return ErrUncertain if the connection broke after it was sent.
 type Service struct {
-	handle
 	pool *pool
 
 	once sync.Once
 	err  error
 }
 
-var _ api.Service = (*Service)(nil)
+var (
+	_ logservice.Service = (*Service)(nil)
+	_ logservice.Remote  = (*stream)(nil)
+	_ logservice.Remote  = (*filterStream)(nil)
+)
 
 // Dial connects to a cluster and learns its identity, as long as ctx allows. Errors: ErrInvalid (an address, or a node that is too old);
 // ErrUnavailable (no node answers; the text gives the reason for each address); *WrongClusterError.
@@ -29,7 +32,7 @@ func Dial(ctx context.Context, c Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newService(p), nil
+	return &Service{pool: p}, nil
 }
 
 // dial makes a pool and finds its home node. With follows, the pool also uses nodes that are not in c. If no node
@@ -56,8 +59,14 @@ func dial(ctx context.Context, c Config, follows bool) (*pool, error) {
 	}
 }
 
-// Cluster returns the UUID of the cluster that answered Dial. Log ids mean something only within it.
-func (s *Service) Cluster() string {
+// Embedded implements logservice.Service.
+func (*Service) Embedded() logservice.Embedded { return nil }
+
+// Lacks implements logservice.Logs.
+func (*Service) Lacks() logservice.Lacking { return logservice.Lacking{} }
+
+// ClusterID implements logservice.Service. It returns the cluster that answered Dial.
+func (s *Service) ClusterID() string {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
 	return s.pool.cluster
@@ -69,3 +78,6 @@ func (s *Service) Close() error {
 	s.once.Do(func() { s.err = s.pool.close() })
 	return s.err
 }
+
+// Cluster is ClusterID.
+func (s *Service) Cluster() string { return s.ClusterID() }

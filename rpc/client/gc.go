@@ -13,11 +13,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Collector = (*Service)(nil)
+var _ logservice.Collector = (*Service)(nil)
 
 func gcOf(c *conn) adminv1.GCServiceClient { return adminv1.NewGCServiceClient(c) }
 
-// GCStatus implements api.Collector.
+// GCStatus implements logservice.Collector.
 func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 	m, err := ask(ctx, s.pool, idempotent, &adminv1.GetGCStatusRequest{}, gcOf, adminv1.GCServiceClient.GetGCStatus)
 	status := api.GCStatus{
@@ -36,20 +36,15 @@ func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 	return status, err
 }
 
-// SetGCPaused implements api.Collector.
+// SetGCPaused implements logservice.Collector.
 func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
 	_, err := ask(ctx, s.pool, overwriting, &adminv1.SetGCPausedRequest{Paused: paused}, gcOf, adminv1.GCServiceClient.SetGCPaused)
 	return err
 }
 
-// RunGC implements api.Collector. It is not repeated once it was sent: a cycle may take
+// RunGC implements logservice.Collector. It is not repeated once it was sent: a cycle may take
 // hours, and the caller would not learn what the first one did.
-func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
-	return calls{s}.RunCycle(ctx, logservice.CycleFrom(ctx))
-}
-
-// RunCycle implements logservice.Collector.
-func (s calls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.GCReport, error) {
+func (s *Service) RunGC(ctx context.Context, cycle logservice.Cycle) (api.GCReport, error) {
 	request := &adminv1.RunGCRequest{KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
 	m, err := ask(ctx, s.pool, nonIdempotent, request, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
@@ -62,25 +57,15 @@ func (s calls) RunCycle(ctx context.Context, cycle logservice.Cycle) (api.GCRepo
 	}, rpc.FromError(m.GetError())
 }
 
-// StartGC implements api.Collector.
-func (s *Service) StartGC(ctx context.Context) error {
-	return calls{s}.StartCycle(ctx, logservice.CycleFrom(ctx))
-}
-
-// StartCycle implements logservice.Collector.
-func (s calls) StartCycle(ctx context.Context, cycle logservice.Cycle) error {
+// StartGC implements logservice.Collector.
+func (s *Service) StartGC(ctx context.Context, cycle logservice.Cycle) error {
 	request := &adminv1.StartGCRequest{KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
 	_, err := ask(ctx, s.pool, idempotent, request, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
 }
 
-// PlanGC implements api.Collector.
-func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
-	return calls{s}.PlanCycle(ctx, logservice.CycleFrom(ctx), each)
-}
-
-// PlanCycle implements logservice.Collector.
-func (s calls) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
+// PlanGC implements logservice.Collector.
+func (s *Service) PlanGC(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
 	var p *adminv1.GCPlan
 	var stopped error
 	request := &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: cycle.KeepsTrash(), PurgeThrough: cycle.PurgeThrough}
@@ -106,7 +91,7 @@ func (s calls) PlanCycle(ctx context.Context, cycle logservice.Cycle, each func(
 	return api.GCPlan{Objects: p.GetObjects(), Bytes: p.GetBytes(), CopiedBytes: p.GetCopiedBytes(), Skipped: p.GetSkipped()}, nil
 }
 
-// Usage implements api.Collector.
+// Usage implements logservice.Collector.
 func (s *Service) Usage(ctx context.Context, prefix string) (api.Usage, error) {
 	if !utf8.ValidString(prefix) {
 		prefix = "\uFFFD" // protobuf cannot carry it, and no name starts with either

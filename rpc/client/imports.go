@@ -17,7 +17,7 @@ import (
 // imports implements importing.Service.
 type imports struct{ s *Service }
 
-// Imports returns the calls of an importer. They are for this module.
+// Imports implements logservice.Logs.
 func (s *Service) Imports() importing.Service { return imports{s} }
 
 func importsOf(c *conn) logv1.ImportServiceClient { return logv1.NewImportServiceClient(c.ClientConn) }
@@ -96,7 +96,7 @@ func (i imports) Append(ctx context.Context, r api.AppendRequest, done func(api.
 	return i.s.Append(ctx, r, done)
 }
 
-// ImportWriters implements logservice.ImportStates.
+// ImportWriters implements importing.Service.
 func (i imports) ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error {
 	q := &logv1.ImportWritersRequest{LogId: uint64(log), State: w.State, Term: w.Term, Exclusive: w.Exclusive}
 	_, err := ask(ctx, i.s.pool, idempotent, q, importsOf, logv1.ImportServiceClient.ImportWriters)
@@ -111,7 +111,7 @@ func (i imports) Promote(ctx context.Context, log fragment.LogID) error {
 
 func mirrorsOf(c *conn) logv1.MirrorServiceClient { return logv1.NewMirrorServiceClient(c.ClientConn) }
 
-// SetMirrorState implements logservice.ImportStates.
+// SetMirrorState implements importing.Service.
 func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	q := &logv1.SetMirrorStateRequest{
 		LogId: uint64(first), ConfigVersion: version,

@@ -75,12 +75,12 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 }
 
 // ListConfirmed implements logservice.Reads.
-func (s calls) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+func (s *Service) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
 	return s.list(ctx, &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit), MarkUnconfirmed: true})
 }
 
 // ListWritten implements logservice.Reads.
-func (s calls) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
+func (s *Service) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
 	return s.list(ctx, &logv1.ListLogsRequest{Prefix: r.Prefix, After: r.After, Limit: pageOf(r.Limit), WrittenUpTo: r.UpTo})
 }
 
@@ -106,11 +106,11 @@ func pageOf(limit int) uint32 { return uint32(min(max(limit, 0), math.MaxInt32))
 
 // Delete implements api.Service.
 func (s *Service) Delete(ctx context.Context, log fragment.LogID) error {
-	return calls{s}.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
+	return s.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
 }
 
 // DeleteLog implements logservice.Trash.
-func (s calls) DeleteLog(ctx context.Context, r logservice.Delete) error {
+func (s *Service) DeleteLog(ctx context.Context, r logservice.Delete) error {
 	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(r.Log), TrashOwner: r.Owner}, logv1.LogServiceClient.DeleteLog)
 	return err
 }
@@ -124,11 +124,11 @@ func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uin
 
 // Trim implements api.Service. It is idempotent.
 func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	return calls{s}.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
+	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
 }
 
 // TrimLog implements logservice.Trash.
-func (s calls) TrimLog(ctx context.Context, r logservice.Trim) error {
+func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) error {
 	q := &logv1.TrimLogRequest{LogId: uint64(r.Log), BeforeLsn: uint64(r.Before), KeepInTrash: r.Keep}
 	_, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.TrimLog)
 	return err

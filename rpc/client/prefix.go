@@ -38,7 +38,7 @@ type prefixCall struct {
 }
 
 // ReadPrefix implements prefixread.Reader.
-func (s calls) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
+func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
 	if err := prefixread.CheckPrefix(r.Prefix); err != nil {
 		return nil, err
 	}

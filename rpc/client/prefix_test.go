@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -35,7 +34,7 @@ var errBrokenCall = status.Error(codes.Unavailable, "broken")
 
 func readPrefix(t *testing.T, s *client.Service, r prefixread.Request) prefixread.Stream {
 	t.Helper()
-	stream, err := logservice.Of(s).ReadPrefix(t.Context(), r)
+	stream, err := s.ReadPrefix(t.Context(), r)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, stream.Close()) })
 	return stream
@@ -73,7 +72,7 @@ func TestPrefixRefusesWhatWouldLoseItsPlace(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			f := &fake{prefixes: prefixScript{responses: map[string][]*logv1.ReadPrefixResponse{"": responses}}}
-			stream, err := logservice.Of(f.serve(t).client(t)).ReadPrefix(t.Context(), prefixread.Request{})
+			stream, err := f.serve(t).client(t).ReadPrefix(t.Context(), prefixread.Request{})
 			if err == nil {
 				_, err = stream.Next(t.Context())
 				require.Equal(t, "p1", stream.Position())

@@ -31,11 +31,11 @@ func (s *Service) ReleaseHold(ctx context.Context, log fragment.LogID, name stri
 
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return calls{s}.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
+	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
 }
 
 // TrimLogByTime implements logservice.Trash.
-func (s calls) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
+func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
 	q := &logv1.TrimLogByTimeRequest{LogId: uint64(r.Log), BeforeMicros: int64(r.Before), KeepInTrash: r.Keep}
 	a, err := ask(ctx, s.pool, idempotent, q, retentionOf, logv1.RetentionServiceClient.TrimLogByTime)
 	return fragment.LSN(a.GetFirstLsn()), err

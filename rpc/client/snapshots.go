@@ -60,7 +60,7 @@ func (s *Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.
 }
 
 // KnownSnapshots implements logservice.Snapshots.
-func (s calls) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+func (s *Service) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
 	return s.listSnapshots(ctx, &logv1.ListSnapshotsRequest{LogId: uint64(log), AllowStale: true})
 }
 

@@ -36,7 +36,7 @@ func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) ([
 }
 
 // KnownTrash implements logservice.Trash.
-func (s calls) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
+func (s *Service) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
 	return s.listTrash(ctx, &logv1.ListTrashRequest{Prefix: prefix, After: after, AllowStale: true})
 }
 

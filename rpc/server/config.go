@@ -66,7 +66,7 @@ type Config struct {
 	Logs      Logs                     // required
 	Admin     Admin                    // nil: there is no AdminService
 	Cluster   Cluster                  // nil: there is no ClusterService; needs Admin
-	Collector api.Collector            // nil: there is no GCService; needs Admin
+	Collector logservice.Collector     // nil: there is no GCService; needs Admin
 	Tokens    api.Tokens               // nil: there is no TokenService
 	Cursors   api.Cursors              // nil: there is no CursorService
 	Groups    logv1.GroupServiceServer // nil: there is no GroupService

@@ -55,7 +55,7 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.gc.RunCycle(ctx, logservice.Cycle{PurgeThrough: q.GetPurgeThrough()})
+	r, err := g.gc.RunGC(ctx, logservice.Cycle{PurgeThrough: q.GetPurgeThrough()})
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv
 
 func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
 	cycle := logservice.Cycle{PurgeThrough: r.GetPurgeThrough()}
-	return &adminv1.StartGCResponse{}, g.gc.StartCycle(ctx, cycle)
+	return &adminv1.StartGCResponse{}, g.gc.StartGC(ctx, cycle)
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {
@@ -87,7 +87,7 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.gc.PlanCycle(ctx, logservice.Cycle{PurgeThrough: r.GetPurgeThrough()}, each)
+	p, err := g.gc.PlanGC(ctx, logservice.Cycle{PurgeThrough: r.GetPurgeThrough()}, each)
 	if err != nil {
 		return endOf(ctx, err)
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
@@ -19,7 +18,7 @@ import (
 type importService struct {
 	logv1.UnimplementedImportServiceServer
 	s       *Server
-	imports logservice.Imports
+	imports importing.Service
 }
 
 func (s *importService) CreateImport(ctx context.Context, r *logv1.CreateImportRequest) (*logv1.CreateImportResponse, error) {
@@ -87,7 +86,7 @@ func (s *importService) PromoteImport(ctx context.Context, r *logv1.PromoteImpor
 // mirrorService is wpd.log.v1.MirrorService. The rule of its call checks the permission create.
 type mirrorService struct {
 	logv1.UnimplementedMirrorServiceServer
-	imports logservice.Imports
+	imports importing.Service
 }
 
 func (s *mirrorService) SetMirrorState(ctx context.Context, r *logv1.SetMirrorStateRequest) (*logv1.SetMirrorStateResponse, error) {

@@ -109,6 +109,6 @@ func (s *Server) registerAdmin(r registrar) {
 		}
 	}
 	if c.Collector != nil {
-		adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: logservice.AdaptCollector(c.Collector)})
+		adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
 	}
 }

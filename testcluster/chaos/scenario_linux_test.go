@@ -228,7 +228,7 @@ func (sc *scenario) configure(log *wpd.Log, change func(*wpd.LogConfig)) {
 func (sc *scenario) runGC() {
 	sc.Helper()
 	sc.persist("start a collection", func() error {
-		_, err := sc.client.RunGC(logservice.WithCycle(sc.ctx, logservice.EmptyingCycle))
+		_, err := sc.client.Service().RunGC(sc.ctx, logservice.EmptyingCycle)
 		return err
 	})
 }

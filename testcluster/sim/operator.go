@@ -129,7 +129,7 @@ func (w *world) fragmentKeys(ctx context.Context) []string {
 }
 
 func wholeCycle(ctx context.Context, n *node.Node) error {
-	_, err := n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+	_, err := n.Client().Service().RunGC(ctx, logservice.EmptyingCycle)
 	return err
 }
 

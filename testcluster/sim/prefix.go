@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
@@ -186,7 +185,7 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	}
 	c.inBucket = c.audit.knownEnds(c.prefix, c.mayWrite)
 	c.previous = make(map[wpd.LogID]wpd.LSN)
-	stream, err := logservice.Of(c.client).ReadPrefix(ctx, prefixread.Request{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
+	stream, err := c.client.Service().ReadPrefix(ctx, prefixread.Request{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
 	if err != nil {
 		return err
 	}

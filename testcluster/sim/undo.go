@@ -86,7 +86,9 @@ func (u *undoer) create(ctx context.Context) error {
 
 // mistake returns a call that releases all entries of a log. Repeating it changes nothing.
 func (u *undoer) mistake(rnd *rand.Rand, x *fork) func(context.Context) error {
-	trim := func(ctx context.Context) error { return logservice.TrimAndKeep(ctx, x.log, x.tail) }
+	trim := func(ctx context.Context) error {
+		return u.client.Service().TrimLog(ctx, logservice.Trim{Log: x.log.ID(), Before: x.tail, Keep: true})
+	}
 	tighten := func(ctx context.Context) error {
 		return x.log.Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second })
 	}

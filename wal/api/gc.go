@@ -1,32 +1,10 @@
 package api
 
 import (
-	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// Collector is the optional part of a Service that frees space and accounts for it. Any node
-// serves it for the whole cluster. Below feature level 2, every method returns a *LevelError.
-type Collector interface {
-	// GCStatus returns the state of garbage collection. It asks every node.
-	GCStatus(ctx context.Context) (GCStatus, error)
-	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
-	SetGCPaused(ctx context.Context, paused bool) error
-	// RunGC does a whole cycle of retention, compaction and collection, and returns
-	// when the space is free. The cycle stops when ctx ends or the node closes. Completed work is not
-	// undone, and is in the report even if the cycle fails. Errors: ErrGCPaused.
-	RunGC(ctx context.Context) (GCReport, error)
-	// StartGC begins the same cycle, and does not wait for it. Errors: ErrGCPaused.
-	StartGC(ctx context.Context) error
-	// PlanGC calls each for every object that a whole cycle would delete now, and changes nothing. The
-	// function each may be nil. If it returns an error, PlanGC stops and returns that error.
-	PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error)
-	// Usage returns the space and the request rates of the bucket: in total, and for each log whose name starts with
-	// prefix.
-	Usage(ctx context.Context, prefix string) (Usage, error)
-}
 
 // GCStatus is the state of garbage collection in a cluster.
 type GCStatus struct {

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // Options says what to append, and how to report on it. Messages name the flags of wpd append.
@@ -54,7 +53,7 @@ func ToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() er
 // openWriter opens a writer, and finds out where to go on. It
 // returns how many bytes of the input fit into an entry.
 func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, err error) {
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -244,7 +243,7 @@ func (b *failoverBenchmark) arrange(ctx context.Context, c *devcluster.Cluster, 
 		if err != nil {
 			return 0, err
 		}
-		info, err := logservice.KnownInfo(ctx, log)
+		info, err := log.KnownInfo(ctx)
 		if err != nil {
 			return 0, err
 		}

@@ -201,7 +201,7 @@ func (r *metadataRun) compact(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	report, err := logservice.Of(c).RunCycle(ctx, logservice.Cycle{})
+	report, err := c.Service().RunGC(ctx, logservice.Cycle{})
 	if err == nil {
 		r.say("compacted and collected in %s: %d objects deleted", output.Duration(time.Since(began)), report.DeletedObjects)
 	}

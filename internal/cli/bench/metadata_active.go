@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 const (
@@ -149,7 +148,7 @@ func (r *metadataRun) busiestWriter(ctx context.Context) (int, error) {
 	logs := r.appends.logs
 	written := make([]int, r.nodes)
 	for _, k := range scattered(metadataAsked, len(logs), 3) {
-		info, err := logservice.KnownInfo(ctx, logs[k])
+		info, err := logs[k].KnownInfo(ctx)
 		if err != nil {
 			return 0, err
 		}

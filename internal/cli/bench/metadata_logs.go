@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -214,7 +213,7 @@ func listPage(ctx context.Context, c *wpd.Client, page int) (names []string, err
 		after = metadataTenant(firstTenantOf(page))
 	}
 	for len(names) < metadataPage {
-		logs, err := logservice.Of(c).List(ctx, "", after, metadataPage-len(names))
+		logs, err := c.Service().List(ctx, "", after, metadataPage-len(names))
 		if err != nil {
 			return nil, fmt.Errorf("list the logs after %q: %w", after, err)
 		}

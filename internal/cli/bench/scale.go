@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // scaleBenchmark appends to a cluster and to a single node in turns.
@@ -153,7 +152,7 @@ func (s *scaleSide) end(ctx context.Context) error {
 func writersOf(ctx context.Context, logs []*wpd.Log) (int, error) {
 	nodes := map[string]bool{}
 	for _, l := range logs {
-		info, err := logservice.KnownInfo(ctx, l)
+		info, err := l.KnownInfo(ctx)
 		if err != nil {
 			return 0, err
 		}

@@ -9,13 +9,12 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func TestLogPromote(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		c := w.Client()
-		imports := logservice.Of(c).Imports()
+		imports := c.Service().Imports()
 		_, err := imports.Create(t.Context(), importing.Spec{Name: "t", Source: "a backup", First: []wpd.LSN{7, 1}, Topic: true})
 		require.NoError(t, err)
 

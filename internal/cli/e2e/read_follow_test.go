@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 )
 
@@ -50,7 +49,7 @@ func TestFollowersFailWhenTheirTopicGrows(t *testing.T) {
 func TestFollowingExportKeepsAStreamAlive(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		c := w.Client()
-		imports := logservice.Of(c).Imports() // only they and HTTP give a log a time to live
+		imports := c.Service().Imports() // only they and HTTP give a log a time to live
 		for _, name := range []string{"unread", "log", "topic"} {
 			spec := importing.Spec{Name: name, Source: "a backup", First: []wpd.LSN{1}, Attributes: streams.Attributes{TTL: new(int64(2))}.String()}
 			_, err := imports.Create(t.Context(), spec)

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func TestLargeValues(t *testing.T) {
@@ -70,7 +69,7 @@ func TestLargeValues(t *testing.T) {
 		client := w.Client()
 		log, err := client.Log(t.Context(), "a")
 		require.NoError(t, err)
-		spans := logservice.Of(client)
+		spans := client.Service()
 		require.NoError(t, spans.SetValueSpan(t.Context(), largevalue.Span{Log: log.ID(), First: 3, Last: 7}))
 		w.OK("log", "trim", "a", "--before", "7", "--yes")
 		code, stdout, stderr = w.Run("read", "a")

@@ -20,7 +20,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -203,7 +202,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	if strings.HasSuffix(name, fsm.PartitionName("", 0)) { // the log may have the topic's plain name
-		info, err := logservice.KnownInfo(ctx, log)
+		info, err := log.KnownInfo(ctx)
 		if err != nil {
 			return err
 		}

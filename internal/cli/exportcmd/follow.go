@@ -6,7 +6,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/tools/export"
 )
 
@@ -31,7 +30,7 @@ func (c *exportCommand) keepAlive(ctx context.Context, log *wpd.Log) (stop func(
 	if !c.follow {
 		return func() {}, nil
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	if err != nil || info.TTL == 0 {
 		return func() {}, err
 	}

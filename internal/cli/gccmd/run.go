@@ -54,7 +54,7 @@ during a pause. It does not foresee what cleaning frees.`,
 				return err
 			}
 		}
-		collector := logservice.Of(c)
+		collector := c.Service()
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
 			err = planGC(ctx, cmd, collector, cycle, items)
@@ -107,7 +107,7 @@ type gcStarted struct {
 
 // startGC is given the number of items that the cycle removes from the trash.
 func startGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle, items uint64) error {
-	if err := c.StartCycle(ctx, cycle); err != nil {
+	if err := c.StartGC(ctx, cycle); err != nil {
 		return err
 	}
 	return output.Result(cmd, gcStarted{true, items}, func(w io.Writer, _ output.Ink) error {
@@ -139,7 +139,7 @@ type Report struct {
 func runGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle) error {
 	start, progress := time.Now(), output.NewProgress(cmd)
 	progress.Say("compacting and collecting")
-	r, err := c.RunCycle(ctx, cycle)
+	r, err := c.RunGC(ctx, cycle)
 	progress.Clear()
 	const again = "the cycle's progress is kept; run it again"
 	switch {
@@ -189,7 +189,7 @@ type Plan struct {
 
 // planGC prints each object as it comes, so that a list of any length takes no memory. For items, see startGC.
 func planGC(ctx context.Context, cmd *cobra.Command, c logservice.Collector, cycle logservice.Cycle, items uint64) error {
-	p, err := c.PlanCycle(ctx, cycle, func(o wpd.Garbage) error {
+	p, err := c.PlanGC(ctx, cycle, func(o wpd.Garbage) error {
 		return output.Result(cmd, garbageJSON(o), func(w io.Writer, ink output.Ink) error {
 			_, err := fmt.Fprintf(w, "%9s  %s  %s\n", output.Size(int64(o.Bytes)), o.Key, ink.Dim(o.Reason))
 			return err

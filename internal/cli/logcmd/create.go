@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -74,7 +73,7 @@ func tellExisting(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name s
 	if err != nil {
 		return err
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	if err != nil {
 		return err
 	}

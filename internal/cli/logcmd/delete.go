@@ -64,7 +64,7 @@ Otherwise the trim is permanent.`,
 				return err
 			}
 		}
-		return trimLog(ctx, cmd, a, log, lsn, strings.EqualFold(beforeTime, "latest"))
+		return trimLog(ctx, cmd, c, a, log, lsn, strings.EqualFold(beforeTime, "latest"))
 	})
 	cmd.Flags().Var(&before, "before", "the first LSN to keep")
 	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: "+cmdline.TimeForms)
@@ -74,7 +74,7 @@ Otherwise the trim is permanent.`,
 
 // trimLog drops the entries before lsn, after a confirmation. With all it drops every entry,
 // whatever this machine's clock says.
-func trimLog(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.Log, lsn wpd.LSN, all bool) error {
+func trimLog(ctx context.Context, cmd *cobra.Command, c *wpd.Client, a *client.Admin, log *wpd.Log, lsn wpd.LSN, all bool) error {
 	info, err := currentInfo(ctx, log)
 	if err != nil {
 		return err
@@ -108,11 +108,11 @@ func trimLog(ctx context.Context, cmd *cobra.Command, a *client.Admin, log *wpd.
 	if err := preview.Confirm(ctx, what, "yes"); err != nil {
 		return err
 	}
-	if err := logservice.TrimAndKeep(ctx, log, lsn); err != nil {
+	if err := c.Service().TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: lsn, Keep: true}); err != nil {
 		return err
 	}
 	defer preview.SayUndo()
-	after, err := logservice.KnownInfo(ctx, log)
+	after, err := log.KnownInfo(ctx)
 	if err != nil {
 		return fmt.Errorf("log %s is trimmed, but where it begins now is unknown: %w", info.Name, err)
 	}
@@ -149,7 +149,7 @@ func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
 	if err != nil {
 		return wpd.LogInfo{}, err
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	info.Tail = max(info.Tail, tail)
 	info.TailUnconfirmed = false
 	return info, err

@@ -19,7 +19,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func newLogForkCommand() *cobra.Command {
@@ -64,7 +63,7 @@ where flags say otherwise. -o json prints the new log.`,
 			if o.At, err = at.LSNIn(ctx, source); err != nil {
 				return err
 			}
-			info, infoErr := logservice.KnownInfo(ctx, source)
+			info, infoErr := source.KnownInfo(ctx)
 			if info.Importing && !importing.IsMirrored(info.ImportSource) { // nothing would mark the fork as incomplete
 				return lookup.UnfinishedRestore(args[0], "")
 			}
@@ -108,7 +107,7 @@ where flags say otherwise. -o json prints the new log.`,
 
 // noteMovedForkPoint says if a fork begins after the markers that its snapshot needs, and not where it was asked to.
 func noteMovedForkPoint(ctx context.Context, cmd *cobra.Command, fork *wpd.Log, asked wpd.LSN) {
-	switch info, err := logservice.KnownInfo(ctx, fork); {
+	switch info, err := fork.KnownInfo(ctx); {
 	case err != nil:
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot tell where the fork begins:", err)
 	case info.Fork.At != asked:
@@ -159,7 +158,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	case log.ID() == f.SourceID:
 		return sourceExists
 	}
-	successor, err := logservice.KnownInfo(ctx, log)
+	successor, err := log.KnownInfo(ctx)
 	if err == nil && successor.Fork.SourceID == f.SourceID {
 		return sourceRestored
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -75,7 +74,7 @@ func tellLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, said string)
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), said)
 		return err
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 func newLogPromoteCommand() *cobra.Command {
@@ -43,7 +42,7 @@ rest. This command does neither, so it asks. Without a terminal it then requires
 		if err := confirmMirrored(ctx, cmd, log, topic); err != nil {
 			return err
 		}
-		imports := logservice.Of(c).Imports()
+		imports := c.Service().Imports()
 		if err := imports.Promote(ctx, log.ID()); err != nil {
 			return err
 		}
@@ -53,7 +52,7 @@ rest. This command does neither, so it asks. Without a terminal it then requires
 
 // confirmMirrored asks before a mirror's copy is promoted without a look at its source.
 func confirmMirrored(ctx context.Context, cmd *cobra.Command, log *wpd.Log, topic string) error {
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	if err != nil || !info.Importing || !importing.IsMirrored(info.ImportSource) {
 		return err
 	}

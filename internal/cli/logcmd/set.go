@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -83,7 +82,7 @@ func previewSettings(ctx context.Context, cmd *cobra.Command, a *client.Admin, l
 	if !mayTighten && !warn.DryRun(cmd) {
 		return warn.Nothing(cmd, target), "", nil
 	}
-	info, err := logservice.KnownInfo(ctx, log) // Configure begins with the same call
+	info, err := log.KnownInfo(ctx) // Configure begins with the same call
 	if err != nil {
 		return nil, "", err
 	}

@@ -174,7 +174,7 @@ func infoToShow(ctx context.Context, log *wpd.Log, linearizable bool) (wpd.LogIn
 	if linearizable {
 		return log.Info(ctx)
 	}
-	return logservice.KnownInfo(ctx, log)
+	return log.KnownInfo(ctx)
 }
 
 func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo, source sourceState) error {

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
@@ -114,7 +113,7 @@ deleted snapshot.`,
   wpd log snapshot delete orders 17 --yes`,
 	}
 	snapshotCommand(cmd, 2, func(ctx context.Context, log *wpd.Log) error {
-		info, err := logservice.KnownInfo(ctx, log)
+		info, err := log.KnownInfo(ctx)
 		if err != nil {
 			return err
 		}

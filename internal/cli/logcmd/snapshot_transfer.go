@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -128,7 +127,7 @@ func (f *snapshotSaveFlags) save(ctx context.Context, cmd *cobra.Command, log *w
 	}
 	said := "saved " + snapshotText(log, x)
 	if f.options.Trim {
-		if info, err := logservice.KnownInfo(ctx, log); err == nil { // the snapshot is saved even if this fails
+		if info, err := log.KnownInfo(ctx); err == nil { // the snapshot is saved even if this fails
 			said += fmt.Sprintf("; the log now starts at LSN %d", info.First)
 		}
 	}

@@ -10,12 +10,11 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // isImporting reports whether an import is filling a log. If the node cannot tell, the command's own calls report why.
 func isImporting(ctx context.Context, c *wpd.Client, name string) bool {
-	imports := logservice.Of(c).Imports()
+	imports := c.Service().Imports()
 	is, err := imports.Importing(ctx, name)
 	return err == nil && is
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -81,7 +80,7 @@ func Partition(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 	}
 	var info wpd.LogInfo
 	if mustReadAll(cmd) { // only then does the source matter
-		if info, err = logservice.KnownInfo(ctx, log); err != nil || !info.Importing {
+		if info, err = log.KnownInfo(ctx); err != nil || !info.Importing {
 			return log, err
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 const (
@@ -75,7 +74,7 @@ func (t *clusterTest) writer(ctx context.Context, l *load) (i int, err error) {
 		if well, leads := devcluster.CountHealthy(nodes); !leads || well < clusterNodes {
 			return fmt.Errorf("%w: the cluster is not whole: %d of %d nodes", wpd.ErrUnavailable, well, clusterNodes)
 		}
-		info, err := logservice.KnownInfo(ctx, l.log)
+		info, err := l.log.KnownInfo(ctx)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 )
 
@@ -110,7 +109,7 @@ func (l *load) awaitJournals(ctx context.Context) error {
 		return nil
 	}
 	return persist(ctx, func() error {
-		info, err := logservice.KnownInfo(ctx, l.log)
+		info, err := l.log.KnownInfo(ctx)
 		if err == nil && info.Fallback {
 			err = fmt.Errorf("%w: the log is acknowledged from the bucket, because too few journal buckets work", wpd.ErrUnavailable)
 		}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // A read that --to or --until ends inside the cleaned part of a log lacks the keys that have a newer
@@ -38,7 +37,7 @@ func (l *nodeLog) checkBound(ctx context.Context) error {
 	if tail, _ := l.reader.Tail(); next == tail || !l.out.mayLackKeys(l.start, next) {
 		return nil
 	}
-	info, err := logservice.KnownInfo(ctx, l.log)
+	info, err := l.log.KnownInfo(ctx)
 	if err != nil || info.Cleaning.To <= next {
 		return causeIfDone(ctx, err)
 	}

@@ -83,7 +83,7 @@ func (d *database) info() wpd.LogInfo {
 
 // liveBytes returns what the bucket holds of the log and its snapshots, after a cycle of garbage collection.
 func (d *database) liveBytes() int {
-	_, err := d.client.RunGC(logservice.WithCycle(d.ctx, logservice.EmptyingCycle))
+	_, err := d.client.Service().RunGC(d.ctx, logservice.EmptyingCycle)
 	require.NoError(d.t, err)
 	usage, err := d.client.Usage(d.ctx, "")
 	require.NoError(d.t, err)
@@ -478,7 +478,7 @@ func TestSnapshotsInACluster(t *testing.T) {
 		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.ErrorContains(t, d.client.Erase(d.ctx, "db"), "a snapshot of its own")
 		require.NoError(t, d.client.Delete(d.ctx, "db"))
-		_, err = d.client.RunGC(logservice.WithCycle(d.ctx, logservice.EmptyingCycle))
+		_, err = d.client.Service().RunGC(d.ctx, logservice.EmptyingCycle)
 		require.NoError(t, err)
 		for _, i := range c.All() {
 			fork, err := c.Dial("replica", i).Log(d.ctx, "fork")

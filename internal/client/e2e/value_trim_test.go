@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -188,7 +187,7 @@ func TestSpanMustEndBeforeTheTail(t *testing.T) {
 		c := testcluster.New(t, 1)
 		l := newValueLog(t, c.Client(), "log", smallEntries)
 		l.append("a")
-		spans := logservice.Of(c.Client())
+		spans := c.Client().Service()
 		err := spans.SetValueSpan(t.Context(), largevalue.Span{Log: l.ID(), First: 1, Last: 2})
 		require.ErrorAs(t, err, new(*wpd.BeyondTailError))
 	})

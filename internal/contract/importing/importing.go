@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Service is the calls of an importer. They need feature level 6, and the permissions create and append on the name.
+// Service is the calls of an importer. They need the permissions create and append on the name.
 // Each is safe to repeat, also after api.ErrUncertain. Safe for concurrent use.
 type Service interface {
 	// Create makes a log, or all partitions of a topic, in one step. If the name belongs to an import from the same
@@ -42,14 +42,25 @@ type Service interface {
 	// import is complete. On return no importer's batch is taken any more, and the bucket has recorded the promotion.
 	// Holds stay. Errors: api.ErrInvalid (no import created the log), api.ErrDeleted.
 	Promote(ctx context.Context, log fragment.LogID) error
+	// SetMirrorState replaces the state of the copy whose partition 0 is first, and raises its config version by one.
+	// To remove an override, or to store one that differs from the topic's setting, it needs admin. Errors:
+	// *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid, api.ErrDeleted,
+	// *api.LevelError.
+	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s MirrorState) error
+	// ImportWriters adds to what an importing log remembers, once it has its entries. Named producers get new ids.
+	// Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError, *api.LevelError.
+	ImportWriters(ctx context.Context, log fragment.LogID, w Writers) error
 }
 
-// Local is the calls of Service as one node's engine serves them. Open and Promote need the log's writer, and otherwise
-// return an *api.ElsewhereError. Promote commits the promotion of a whole topic, but records it only for the given log.
+// Local is the calls of Service as one node's engine serves them. Open, Promote and ImportWriters need the log's writer,
+// and otherwise return an *api.ElsewhereError. Promote commits the promotion of a whole topic, but records it only for
+// the given log.
 type Local interface {
 	Create(ctx context.Context, s Spec) (Created, error)
 	Open(ctx context.Context, log fragment.LogID) (Opened, error)
 	Promote(ctx context.Context, log fragment.LogID) error
+	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s MirrorState) error
+	ImportWriters(ctx context.Context, log fragment.LogID, w Writers) error
 }
 
 // Spec describes the log or topic to create.

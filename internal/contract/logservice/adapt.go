@@ -29,7 +29,7 @@ func Adapt(s api.Service) Service {
 	return &adaptedService{
 		adaptedLogs:  adaptLogs(s),
 		cursorCalls:  optional[api.Cursors](s, lacks),
-		Collector:    AdaptCollector(optional[api.Collector](s, lacks)),
+		Collector:    optional[Collector](s, lacks),
 		Tokens:       AdaptTokens(optional[api.Tokens](s, lacks)),
 		Transactions: optional[api.Transactions](s, lacks),
 	}
@@ -52,11 +52,6 @@ func AdaptRouter(s LimitedService) Router {
 		incarnated:   optional[incarnated](s, missing{s}),
 		supersedable: optional[supersedable](s, missing{s}),
 	}
-}
-
-// AdaptCollector returns the Collector of an api.Collector.
-func AdaptCollector(c api.Collector) Collector {
-	return optional[Collector](c, adaptedCollector{c})
 }
 
 // AdaptTokens returns the Tokens of an api.Tokens.
@@ -95,7 +90,6 @@ type (
 		PinSnapshot(ctx context.Context, log, data fragment.LogID) error
 	}
 	importer     interface{ Imports() importing.Service }
-	clustered    interface{ Cluster() string }
 	incarnated   interface{ Incarnation() uint64 }
 	supersedable interface {
 		Refusal() error
@@ -159,10 +153,10 @@ func (a *adaptedLogs) Lacks() Lacking {
 	}
 }
 
-func (a *adaptedLogs) Imports() Imports {
+func (a *adaptedLogs) Imports() importing.Service {
 	lacks := missingImports{missing{a.Service}}
 	if s, ok := a.Service.(importer); ok {
-		return optional[Imports](s.Imports(), lacks)
+		return s.Imports()
 	}
 	return lacks
 }
@@ -231,12 +225,7 @@ func (a *adaptedService) CommitCursorFrom(ctx context.Context, log fragment.LogI
 	return a.CommitCursor(ctx, log, name, epoch, next)
 }
 
-func (a *adaptedService) ClusterID() (string, error) {
-	if s, ok := a.Service.(clustered); ok {
-		return s.Cluster(), nil
-	}
-	return "", missing{a.Service}.invalid("the method Cluster, which identifies its cluster")
-}
+func (a *adaptedService) ClusterID() string { return "" }
 
 func (a *adaptedService) Embedded() Embedded { return nil }
 
@@ -273,18 +262,3 @@ func (a *adaptedRouter) Lacks() Lacking {
 func (a *adaptedRouter) MayBeImporting(fragment.LogID) bool { return false }
 
 func (a *adaptedRouter) Withdrawal() *health.Withdrawal { return &a.withdrawal }
-
-// adaptedCollector implements Collector.
-type adaptedCollector struct{ api.Collector }
-
-func (c adaptedCollector) RunCycle(ctx context.Context, r Cycle) (api.GCReport, error) {
-	return c.RunGC(WithCycle(ctx, r))
-}
-
-func (c adaptedCollector) StartCycle(ctx context.Context, r Cycle) error {
-	return c.StartGC(WithCycle(ctx, r))
-}
-
-func (c adaptedCollector) PlanCycle(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error) {
-	return c.PlanGC(WithCycle(ctx, r), each)
-}

@@ -16,7 +16,6 @@ type (
 	options    struct {
 		keep  bool
 		owner string
-		cycle Cycle
 	}
 )
 
@@ -28,9 +27,6 @@ func optionsFrom(ctx context.Context) options {
 	o, _ := ctx.Value(optionsKey{}).(options)
 	return o
 }
-
-// WithCycle returns the context in which the methods of an api.Collector serve r.
-func WithCycle(ctx context.Context, r Cycle) context.Context { return options{cycle: r}.into(ctx) }
 
 // TrimFrom returns the request of a call of api.Service.Trim.
 func TrimFrom(ctx context.Context, log fragment.LogID, before fragment.LSN) Trim {
@@ -46,6 +42,3 @@ func TrimByTimeFrom(ctx context.Context, log fragment.LogID, before fragment.Mic
 func DeleteFrom(ctx context.Context, log fragment.LogID) Delete {
 	return Delete{Log: log, Owner: optionsFrom(ctx).owner}
 }
-
-// CycleFrom returns the request of a call of api.Collector.
-func CycleFrom(ctx context.Context) Cycle { return optionsFrom(ctx).cycle }

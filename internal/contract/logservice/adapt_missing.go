@@ -185,15 +185,15 @@ func (missing) SetGCPaused(context.Context, bool) error {
 	return errNoCollector
 }
 
-func (missing) RunGC(context.Context) (api.GCReport, error) {
+func (missing) RunGC(context.Context, Cycle) (api.GCReport, error) {
 	return api.GCReport{}, errNoCollector
 }
 
-func (missing) StartGC(context.Context) error {
+func (missing) StartGC(context.Context, Cycle) error {
 	return errNoCollector
 }
 
-func (missing) PlanGC(context.Context, func(api.Garbage) error) (api.GCPlan, error) {
+func (missing) PlanGC(context.Context, Cycle, func(api.Garbage) error) (api.GCPlan, error) {
 	return api.GCPlan{}, errNoCollector
 }
 

@@ -60,8 +60,3 @@ func CheckConfirmed(logs ...api.LogInfo) error {
 	return readopts.OfferStale(fmt.Errorf("%w: log %s may have acknowledged entries beyond the tail shown, because its writer node or the leader does not answer",
 		api.ErrUnavailable, logs[i].Name))
 }
-
-// KnownInfo describes a log for a caller that needs no current tail.
-func KnownInfo(ctx context.Context, log LogHolder) (api.LogInfo, error) {
-	return Of(log).Info(ctx, log.ID())
-}

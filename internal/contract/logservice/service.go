@@ -22,7 +22,7 @@ type Service interface {
 	api.Transactions
 
 	// ClusterID returns the cluster's UUID. Log ids mean something only within it.
-	ClusterID() (string, error)
+	ClusterID() string
 	// Embedded returns the node that serves the calls if it is in this process, and otherwise nil.
 	Embedded() Embedded
 }
@@ -75,7 +75,7 @@ type Logs interface {
 
 	// EraseLog is api.Eraser.Erase with a request.
 	EraseLog(ctx context.Context, r Delete) error
-	Imports() Imports
+	Imports() importing.Service
 	// Lacks is the zero value, except for an adapted service.
 	Lacks() Lacking
 }
@@ -142,24 +142,6 @@ type Trash interface {
 	DeleteLog(ctx context.Context, r Delete) error
 }
 
-// Imports is the calls of an importer.
-type Imports interface {
-	importing.Service
-	ImportStates
-}
-
-// ImportStates is the calls that store what an importing log has besides its entries. They need feature level 7.
-type ImportStates interface {
-	// SetMirrorState replaces the state of the copy whose partition 0 is first, and raises its config version by one.
-	// To remove an override, or to store one that differs from the topic's setting, it needs admin. Errors:
-	// *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid, api.ErrDeleted,
-	// *api.LevelError.
-	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error
-	// ImportWriters adds to what an importing log remembers, once it has its entries. Named producers get new ids.
-	// Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError, *api.LevelError.
-	ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error
-}
-
 // Cursors is the calls on cursors.
 type Cursors interface {
 	api.Cursors
@@ -169,13 +151,24 @@ type Cursors interface {
 	CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, incarnation uint64) (api.Cursor, error)
 }
 
-// Collector is the calls on garbage collection. The cycles are RunGC, StartGC and PlanGC with a request.
+// Collector frees space and accounts for it. Any node serves it for the whole cluster.
 type Collector interface {
-	api.Collector
-
-	RunCycle(ctx context.Context, r Cycle) (api.GCReport, error)
-	StartCycle(ctx context.Context, r Cycle) error
-	PlanCycle(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error)
+	// GCStatus returns the state of garbage collection. It asks every node.
+	GCStatus(ctx context.Context) (api.GCStatus, error)
+	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
+	SetGCPaused(ctx context.Context, paused bool) error
+	// RunGC does a whole cycle of retention, compaction and collection, and returns
+	// when the space is free. The cycle stops when ctx ends or the node closes. Completed work is not
+	// undone, and is in the report even if the cycle fails. Errors: api.ErrGCPaused.
+	RunGC(ctx context.Context, r Cycle) (api.GCReport, error)
+	// StartGC begins the same cycle, and does not wait for it. Errors: api.ErrGCPaused.
+	StartGC(ctx context.Context, r Cycle) error
+	// PlanGC calls each for every object that a whole cycle would delete now, and changes nothing. The
+	// function each may be nil. If it returns an error, PlanGC stops and returns that error.
+	PlanGC(ctx context.Context, r Cycle, each func(api.Garbage) error) (api.GCPlan, error)
+	// Usage returns the space and the request rates of the bucket: in total, and for each log whose name starts with
+	// prefix.
+	Usage(ctx context.Context, prefix string) (api.Usage, error)
 }
 
 // Tokens is the calls on tokens and logins.

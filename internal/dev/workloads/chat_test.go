@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router"
@@ -64,7 +64,9 @@ func (c *chat) streamsLeft() uint64 {
 // frontEnd returns the HTTP API of a node. A node's own listener needs a real socket, which would stop a bubble's clock.
 // So this one is put on the node's router, as the node does it, but checks no tokens.
 func (c *chat) frontEnd(ctx context.Context, i int) (*httpapi.Server, error) {
-	service := logservice.Of(c.cluster.Node(i).Node().Client())
+	// This also runs in the last release, which does not export the service.
+	field := reflect.ValueOf(c.cluster.Node(i).Node().Client()).Elem().FieldByName("service")
+	service := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface()
 	routed, ok := service.(interface{ Streams() *router.Streams })
 	if !ok {
 		return nil, fmt.Errorf("the service of a node's client is a %T, which has no streams", service)

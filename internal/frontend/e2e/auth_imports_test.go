@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -19,7 +18,7 @@ func TestImportCountsAgainstTheQuotaAndIsAudited(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		audit := filepath.Join(t.TempDir(), "audit")
 		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Auth.AuditLog = audit }))
-		imports := logservice.Of(w.client(0, w.token("restorer", wpd.TokenConfig{LogsMax: 2}, "create:orders", "append:orders"))).Imports()
+		imports := w.client(0, w.token("restorer", wpd.TokenConfig{LogsMax: 2}, "create:orders", "append:orders")).Service().Imports()
 		spec := importing.Spec{Name: "orders", Source: "a backup", First: []wpd.LSN{1, 1, 1}, Topic: true}
 		_, err := imports.Create(w.ctx, spec)
 		require.ErrorAs(t, err, new(*api.LimitError))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -19,11 +18,11 @@ func TestOverrideThatChangesATopicNeedsAdmin(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		audit := filepath.Join(t.TempDir(), "audit")
 		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Auth.AuditLog = audit }))
-		plain := logservice.Of(w.client(0, w.token("plain", wpd.TokenConfig{}, "create:orders", "append:orders"))).Imports()
-		owner := logservice.Of(w.client(0, w.token("owner", wpd.TokenConfig{}, "admin:orders"))).Imports()
+		plain := w.client(0, w.token("plain", wpd.TokenConfig{}, "create:orders", "append:orders")).Service().Imports()
+		owner := w.client(0, w.token("owner", wpd.TokenConfig{}, "admin:orders")).Service().Imports()
 		created, err := plain.Create(w.ctx, importing.Spec{Name: "orders", Source: importing.MirrorSourcePrefix + "c", First: []wpd.LSN{1}, Topic: true})
 		require.NoError(t, err)
-		set := func(s logservice.Imports, version uint64, overrides ...string) error {
+		set := func(s importing.Service, version uint64, overrides ...string) error {
 			return s.SetMirrorState(w.ctx, created.Logs[0], version, importing.MirrorState{Overrides: overrides})
 		}
 		require.ErrorIs(t, set(plain, 1, "retention=1"), api.ErrInvalid)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -144,7 +143,7 @@ func TestIdleFollowersOverHTTPFailWhenTheirTopicGrows(t *testing.T) {
 
 func TestNoClientTakesAnUnfinishedRestoreForTheWholeLog(t *testing.T) {
 	c, ctx := newEveryClient(t), t.Context()
-	imports := logservice.Of(c.Client()).Imports()
+	imports := c.Client().Service().Imports()
 	for name, source := range map[string]string{"restored": "a backup", "mirrored": importing.MirrorSourcePrefix + "a"} {
 		require.NoError(t, errOf(imports.Create(ctx, importing.Spec{Name: name, Source: source, First: []wpd.LSN{1}})))
 	}

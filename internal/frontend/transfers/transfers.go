@@ -45,15 +45,15 @@ type service struct {
 	buffers *listenerbudget.Pool
 }
 
-// New returns the transfers of a node with a memory limit; 0: it has none. They use the service of the client,
-// which must be that of logs, and need no closing.
-func New(logs logservice.Router, client *wpd.Client, memoryLimit int64) logservice.Transfers {
+// New returns the transfers of a node with a memory limit; 0: it has none. client is what the node's own
+// wpd.Client calls. The transfers need no closing.
+func New(logs logservice.Router, client logservice.Service, memoryLimit int64) logservice.Transfers {
 	memory := int64(memoryMax)
 	if memoryLimit > 0 {
 		memory = min(max(memoryLimit/16, memoryMin), memoryMax)
 	}
 	buffers := listenerbudget.NewPool(memory/2+extraBytes, listenerbudget.Exact).Reserving(bufferBytes)
-	return &service{logs: logs, library: logservice.TransfersOf(client, int(memory/2)), buffers: buffers}
+	return &service{logs: logs, library: wpd.NewTransfers(client, int(memory/2)), buffers: buffers}
 }
 
 func (s *service) SaveSnapshot(ctx context.Context, c logservice.Transfer, u logservice.SnapshotUpload) (api.SnapshotInfo, error) {

@@ -71,7 +71,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 			write(c, "busy", []byte("own"))
 		})
 		withNode(func(c *wpd.Client) {
-			_, err := c.RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+			_, err := c.Service().RunGC(ctx, logservice.EmptyingCycle)
 			require.NoError(t, err)
 			for _, name := range []string{"fork", "busy"} {
 				log, err := c.Log(ctx, name)

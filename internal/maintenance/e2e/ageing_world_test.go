@@ -150,7 +150,7 @@ func (w *ageingWorld) commit(group, topic string) {
 }
 
 func (w *ageingWorld) collect() {
-	_, err := w.client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
+	_, err := w.client().Service().RunGC(w.Context(), logservice.EmptyingCycle)
 	require.NoError(w, err)
 }
 

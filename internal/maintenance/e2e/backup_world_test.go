@@ -92,7 +92,7 @@ func (w *backupWorld) append(name string, n int) {
 }
 
 func (w *backupWorld) collect() wpd.GCReport {
-	r, err := w.proc.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
+	r, err := w.proc.Client().Service().RunGC(w.Context(), logservice.EmptyingCycle)
 	require.NoError(w, err)
 	return r
 }

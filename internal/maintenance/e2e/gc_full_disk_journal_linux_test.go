@@ -60,7 +60,7 @@ func TestDiskThatJournalsShareWithTheBucket(t *testing.T) {
 	for _, name := range names {
 		require.NoError(t, n.Client().Delete(ctx, name))
 	}
-	_, err = n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+	_, err = n.Client().Service().RunGC(ctx, logservice.EmptyingCycle)
 	require.NoError(t, err)
 	awaitFull(t, n, false)
 	lsn, err := kept.Append(ctx, []byte("second"))

@@ -139,7 +139,7 @@ func deleteAndCollect(t *testing.T, n *node.Node, freed uint64) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	require.NoError(t, n.Client().Delete(ctx, "big"))
-	r, err := n.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+	r, err := n.Client().Service().RunGC(ctx, logservice.EmptyingCycle)
 	require.NoError(t, err)
 	require.Greater(t, r.DeletedBytes, freed)
 	awaitFull(t, n, false)

@@ -118,7 +118,7 @@ func (w *lossWorld) endLoss(accept bool) {
 }
 
 func (w *lossWorld) gc() error {
-	_, err := w.node.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
+	_, err := w.node.Client().Service().RunGC(w.Context(), logservice.EmptyingCycle)
 	return err
 }
 

@@ -183,7 +183,7 @@ func (w *quotaWorld) status() wpd.GCStatus {
 func (w *quotaWorld) run() error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Minute)
 	defer cancel()
-	_, err := w.RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))
+	_, err := w.Service().RunGC(ctx, logservice.EmptyingCycle)
 	require.NoError(w.t, ctx.Err(), "the cycle ends")
 	return err
 }

@@ -56,7 +56,7 @@ func (w *retentionWorld) restart() {
 
 func (w *retentionWorld) cycle() {
 	w.t.Helper()
-	_, err := w.Client().RunGC(logservice.WithCycle(w.t.Context(), logservice.EmptyingCycle))
+	_, err := w.Client().Service().RunGC(w.t.Context(), logservice.EmptyingCycle)
 	require.NoError(w.t, err)
 }
 

@@ -125,7 +125,7 @@ func (r *rig) appendToAll(writers []*wpd.Writer, entries, size int) {
 
 func (r *rig) collect() time.Duration {
 	began := time.Now()
-	if _, err := r.node.Client().RunGC(logservice.WithCycle(r.b.Context(), logservice.EmptyingCycle)); err != nil {
+	if _, err := r.node.Client().Service().RunGC(r.b.Context(), logservice.EmptyingCycle); err != nil {
 		r.b.Error(err)
 	}
 	return time.Since(began)

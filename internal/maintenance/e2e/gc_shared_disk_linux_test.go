@@ -134,7 +134,7 @@ func TestReserveLeavesSpaceForTheDataDirectory(t *testing.T) {
 	require.Greater(t, free, uint64(sharedMinFree/8))
 
 	require.NoError(t, n.Client().Delete(t.Context(), "big"))
-	_, err = n.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+	_, err = n.Client().Service().RunGC(t.Context(), logservice.EmptyingCycle)
 	require.ErrorContains(t, err, "nearly full", "the other program still has too much")
 	after, err := localdisk.Free(dir)
 	require.NoError(t, err)

@@ -117,7 +117,7 @@ func (w *indexWorld) round(logs int) {
 
 func (w *indexWorld) gc() {
 	w.Helper()
-	_, err := w.client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
+	_, err := w.client().Service().RunGC(w.Context(), logservice.EmptyingCycle)
 	require.NoError(w, err)
 }
 

@@ -227,7 +227,7 @@ func (h *history) fork(source *modelLog) {
 
 // collect cleans the logs that are compacted by key, and compacts the chains.
 func (h *history) collect() {
-	value(h.Client().RunGC(logservice.WithCycle(h.Context(), logservice.EmptyingCycle)))
+	value(h.Client().Service().RunGC(h.Context(), logservice.EmptyingCycle))
 	if h.info("table").Cleaning.To > 0 {
 		h.occurred["cleaning"]++
 	}

@@ -73,7 +73,7 @@ func (w *world) append(log *wpd.Log) {
 }
 
 func (w *world) gc() {
-	_, err := w.Node(0).Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))
+	_, err := w.Node(0).Client().Service().RunGC(w.Context(), logservice.EmptyingCycle)
 	require.NoError(w, err)
 }
 

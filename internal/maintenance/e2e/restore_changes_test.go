@@ -71,7 +71,7 @@ func TestRestoreKeepsTheCleanedPart(t *testing.T) {
 		w.restore(restore.Config{Name: "restored", As: "twice"})
 		requireCleaned("twice")
 
-		value(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)))
+		value(w.Client().Service().RunGC(ctx, logservice.EmptyingCycle))
 		cleaning := w.info("restored").Cleaning
 		require.Equal(w, []wpd.LSN{15, 5}, []wpd.LSN{cleaning.To, cleaning.DroppedTombstone})
 		require.True(w, errs.Has[*wpd.MissedDeletionsError](w.readStrictly("restored", 5)), "its own cleaning forgets nothing")

@@ -51,7 +51,7 @@ func (w *restoreWorld) loseAndRecover() {
 // mirrorCopy creates a mirror's copy, and then gives it an override.
 func (w *restoreWorld) mirrorCopy(name string) {
 	ctx := w.Context()
-	imports := logservice.Of(w.Client()).Imports()
+	imports := w.Client().Service().Imports()
 	spec := importing.Spec{Name: name, Source: importing.MirrorSourcePrefix + "x", Topic: true, First: []fragment.LSN{5}}
 	id := value(imports.Create(ctx, spec)).Logs[0]
 	value(imports.Open(ctx, id))
@@ -191,7 +191,7 @@ func TestRestoreDoesNotLetADeposedPrimaryBack(t *testing.T) {
 			requireRaised(name)
 		}
 		require.NoError(w, w.Client().Delete(ctx, "db"))
-		value(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle))) // it empties the trash
+		value(w.Client().Service().RunGC(ctx, logservice.EmptyingCycle)) // it empties the trash
 		require.Regexp(w, "would have the backup's term 3", w.restore(restore.Config{Name: "db", DryRun: true}).Notes)
 		require.Regexp(w, "the backup's term 3, and the cluster knows no later one: .* open the log", w.restore(restore.Config{Name: "db"}).Notes)
 	})

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 )
@@ -79,7 +78,7 @@ func TestRestoreResumesFromItsOwnRun(t *testing.T) {
 		require.Equal(w, whole.Bytes/2, r.Bytes)
 		require.ErrorContains(w, w.refusal(restore.Config{Name: "log", As: "resumed"}), "a complete restore from the run of")
 
-		require.NoError(w, logservice.Of(w.Client()).Imports().Promote(w.Context(), w.log("promoted").ID()))
+		require.NoError(w, w.Client().Service().Imports().Promote(w.Context(), w.log("promoted").ID()))
 		require.ErrorContains(w, w.refusal(restore.Config{Name: "log", As: "promoted", At: r.Run.Time}), "promoted at LSN 7")
 
 		require.NoError(w, w.Client().Delete(w.Context(), "log"))

@@ -40,7 +40,7 @@ func afterEachRestore(t *testing.T, script func(w *restoreWorld, bringBack func(
 					} else {
 						require.NotContains(w, fmt.Sprint(w.restore(restore.Config{Name: name, As: as, Keys: w.keys()}).Notes), "not restored")
 					}
-					value(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle))) // nothing of the old log is needed for its state
+					value(w.Client().Service().RunGC(w.Context(), logservice.EmptyingCycle)) // nothing of the old log is needed for its state
 				})
 			}, testcluster.WithEncryption())
 		})
@@ -152,7 +152,7 @@ func TestStateBeforeATrimHasItsProducersUnderLoad(t *testing.T) {
 	inRestoreWorld(t, 3, func(w *restoreWorld) {
 		l := w.create("log", wpd.LogConfig{})
 		w.appendAs(l, "p", 3)
-		require.NoError(w, logservice.TrimAndKeep(w.Context(), l, 3))
+		require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: l.ID(), Before: 3, Keep: true}))
 		var stop atomic.Bool
 		ended := make(chan error)
 		writer := value(l.Writer(w.Context(), wpd.ProducerID("p")))
@@ -229,11 +229,11 @@ func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		l := w.create("ring", wpd.LogConfig{RetentionBytes: 1})
 		w.append("ring", 1)
-		require.NoError(w, logservice.TrimAndKeep(w.Context(), l, 2))
+		require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: l.ID(), Before: 2, Keep: true}))
 		w.append("ring", 5)
 		restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: "ring", As: "before"}))
 		require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention before")
-		value(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle)))
+		value(w.Client().Service().RunGC(w.Context(), logservice.EmptyingCycle))
 		entries := 0
 		for _, err := range w.log("before").Read(w.Context(), wpd.Earliest) {
 			require.NoError(w, err)
@@ -247,7 +247,7 @@ func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 	for name, remove := range map[string]func(w *restoreWorld) error{
 		"purge": func(w *restoreWorld) error { return errorOf(w.Client().PurgeTrash(w.Context(), "log", 0)) },
 		"cycle": func(w *restoreWorld) error {
-			return errorOf(w.Client().RunGC(logservice.WithCycle(w.Context(), logservice.EmptyingCycle)))
+			return errorOf(w.Client().Service().RunGC(w.Context(), logservice.EmptyingCycle))
 		},
 		"expiry": func(w *restoreWorld) error {
 			require.NoError(w, w.Client().SetTrashWindow(w.Context(), time.Second))
@@ -277,7 +277,7 @@ func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 
 func TestImportRefusesWritersThatDoNotFit(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
-		imports := logservice.Of(w.Client()).Imports()
+		imports := w.Client().Service().Imports()
 		id := value(imports.Create(w.Context(), importing.Spec{Name: "log", Source: "a backup", First: []wpd.LSN{5}})).Logs[0]
 		send := func(state []byte) error {
 			return imports.ImportWriters(w.Context(), id, importing.Writers{State: state})

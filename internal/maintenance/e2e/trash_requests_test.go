@@ -65,7 +65,7 @@ func (w *trashWorld) trashed(prefix string) []api.TrashItem {
 type wrapper struct {
 	api.Service
 	api.Retention
-	api.Collector
+	logservice.Collector
 }
 
 func (wrapper) Limits(fragment.LogID) (fragment.Limits, error) { return fragment.Limits{}, nil }
@@ -100,7 +100,7 @@ func TestRequestsReachTheTrash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w, ctx := newTrashWorld(t), t.Context()
-				logs := logservice.Of(wpd.NewClient(service(w)))
+				logs := wpd.NewClient(service(w)).Service()
 				for keep, items := range map[bool]int{false: 0, true: 1} {
 					log := w.newLog()
 					require.NoError(t, logs.TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: keep}))
@@ -137,18 +137,18 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				for range 3 {
 					log, err := c.Log(ctx, w.newLog().Name())
 					require.NoError(t, err)
-					require.NoError(t, logservice.TrimAndKeep(ctx, log, 2))
+					require.NoError(t, c.Service().TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: true}))
 				}
 				items := w.trashed("")
 				require.Len(t, items, 3)
-				collector := logservice.Of(c)
+				collector := c.Service()
 
-				purging, err := collector.PlanCycle(ctx, logservice.EmptyingCycle, nil)
+				purging, err := collector.PlanGC(ctx, logservice.EmptyingCycle, nil)
 				require.NoError(t, err)
 				keeping, err := c.PlanGC(ctx, nil)
 				require.NoError(t, err)
 				require.Less(t, keeping.Bytes-keeping.CopiedBytes, purging.Bytes-purging.CopiedBytes)
-				requested, err := collector.PlanCycle(ctx, logservice.Cycle{}, nil)
+				requested, err := collector.PlanGC(ctx, logservice.Cycle{}, nil)
 				require.NoError(t, err)
 				require.Equal(t, keeping, requested)
 
@@ -157,12 +157,12 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, w.trashed(""), 3)
 
-				require.NoError(t, collector.StartCycle(ctx, logservice.Cycle{PurgeThrough: items[0].ID}))
+				require.NoError(t, collector.StartGC(ctx, logservice.Cycle{PurgeThrough: items[0].ID}))
 				require.Len(t, w.trashed(""), 2)
-				_, err = collector.RunCycle(ctx, logservice.Cycle{PurgeThrough: items[1].ID})
+				_, err = collector.RunGC(ctx, logservice.Cycle{PurgeThrough: items[1].ID})
 				require.NoError(t, err)
 				require.Len(t, w.trashed(""), 1)
-				_, err = collector.RunCycle(ctx, logservice.EmptyingCycle)
+				_, err = collector.RunGC(ctx, logservice.EmptyingCycle)
 				require.NoError(t, err)
 				require.Empty(t, w.trashed(""))
 			})

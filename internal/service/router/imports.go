@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -21,11 +20,11 @@ import (
 // between nodes can carry, so that other forwarded calls pass.
 const promotionsAtOnce = rpc.StreamsMax * 3 / 4
 
-// imports implements logservice.Imports.
+// imports implements importing.Service.
 type imports struct{ router *Router }
 
 // Imports implements logservice.Logs.
-func (s *Router) Imports() logservice.Imports { return imports{s} }
+func (s *Router) Imports() importing.Service { return imports{s} }
 
 // MayBeImporting reports whether a log is importing, or is not known at this node yet.
 func (s *Router) MayBeImporting(log fragment.LogID) (may bool) {
@@ -41,7 +40,7 @@ func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Cre
 	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return engine.Of(l).Imports.Create(ctx, spec) })
 }
 
-// SetMirrorState implements logservice.ImportStates.
+// SetMirrorState implements importing.Service.
 func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	_, err := locally(ctx, i.router, func(l *wal.Service) (struct{}, error) {
 		return struct{}{}, engine.Of(l).Imports.SetMirrorState(ctx, first, version, s)
@@ -57,7 +56,7 @@ func (i imports) Importing(ctx context.Context, name string) (bool, error) {
 
 // Open implements importing.Service.
 func (i imports) Open(ctx context.Context, log fragment.LogID) (opened importing.Opened, err error) {
-	err = i.atWriter(ctx, log, func(ctx context.Context, writer engine.Imports) (err error) {
+	err = i.atWriter(ctx, log, func(ctx context.Context, writer importing.Local) (err error) {
 		opened, err = writer.Open(ctx, log)
 		return err
 	})
@@ -69,9 +68,9 @@ func (i imports) Append(ctx context.Context, r api.AppendRequest, done func(api.
 	return i.router.Append(ctx, r, done)
 }
 
-// ImportWriters implements logservice.ImportStates.
+// ImportWriters implements importing.Service.
 func (i imports) ImportWriters(ctx context.Context, log fragment.LogID, w importing.Writers) error {
-	return i.atWriter(ctx, log, func(ctx context.Context, writer engine.Imports) error {
+	return i.atWriter(ctx, log, func(ctx context.Context, writer importing.Local) error {
 		return writer.ImportWriters(ctx, log, w)
 	})
 }
@@ -94,7 +93,7 @@ func (i imports) Promote(ctx context.Context, log fragment.LogID) error {
 }
 
 func (i imports) promoteOne(ctx context.Context, log fragment.LogID) error {
-	return i.atWriter(ctx, log, func(ctx context.Context, writer engine.Imports) error { return writer.Promote(ctx, log) })
+	return i.atWriter(ctx, log, func(ctx context.Context, writer importing.Local) error { return writer.Promote(ctx, log) })
 }
 
 // otherPartitions leaves out those that were added after a promotion.
@@ -114,10 +113,10 @@ func (i imports) otherPartitions(log fragment.LogID) (others []fragment.LogID) {
 	return others
 }
 
-func (i imports) atWriter(ctx context.Context, log fragment.LogID, f func(context.Context, engine.Imports) error) error {
+func (i imports) atWriter(ctx context.Context, log fragment.LogID, f func(context.Context, importing.Local) error) error {
 	return i.router.atWriter(ctx, log, true, func(ctx context.Context, w writer) error {
 		if remote, ok := w.(*client.Service); ok {
-			return f(ctx, logservice.Of(remote).Imports())
+			return f(ctx, remote.Imports())
 		}
 		return f(ctx, engine.Of(i.router.logs).Imports)
 	})

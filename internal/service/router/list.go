@@ -81,7 +81,7 @@ func (s *Router) byWriter(page []api.LogInfo) (logsAt map[string][]*api.LogInfo,
 // left that node meanwhile.
 func (s *Router) confirmAtWriter(ctx context.Context, addr string, r logservice.Written, logs []*api.LogInfo) (moved []*api.LogInfo) {
 	rows, done, err := askWriterWithin(ctx, s, addr, listingWait, func(ctx context.Context, writer *client.Service) ([]api.LogInfo, error) {
-		return logservice.Of(writer).ListWritten(ctx, r)
+		return writer.ListWritten(ctx, r)
 	})
 	written := make(map[fragment.LogID]*api.LogInfo, len(rows))
 	for i := range rows {

@@ -118,7 +118,7 @@ func trashCallsOf(l writer) logservice.Trash {
 	if local, ok := l.(*wal.Service); ok {
 		return engine.Of(local).Trash
 	}
-	return logservice.Of(l.(*client.Service))
+	return l.(*client.Service)
 }
 
 // TrimLog implements logservice.Trash.

@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -47,7 +46,7 @@ type logSource struct {
 }
 
 func (s *logSource) Bounds(ctx context.Context) (Range, error) {
-	info, err := logservice.KnownInfo(ctx, s.log)
+	info, err := s.log.KnownInfo(ctx)
 	if err != nil {
 		return Range{}, err
 	}
@@ -62,7 +61,7 @@ func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, erro
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
-	info, err := logservice.KnownInfo(ctx, s.log)
+	info, err := s.log.KnownInfo(ctx)
 	return info.Cleaning, err
 }
 

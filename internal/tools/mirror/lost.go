@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
@@ -77,7 +76,7 @@ func (p *partition) describe(ctx context.Context) (info wpd.LogInfo, _ error) {
 	err := call(ctx, p.t.m.calls, func() error {
 		log, err := p.lookUp(ctx)
 		if err == nil {
-			info, err = logservice.KnownInfo(ctx, log)
+			info, err = log.KnownInfo(ctx)
 		}
 		return err
 	})

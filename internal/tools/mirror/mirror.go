@@ -26,7 +26,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
@@ -79,7 +78,7 @@ type Config struct {
 type Mirror struct {
 	cfg       Config
 	source    *kgo.Client
-	imports   logservice.Imports
+	imports   importing.Service
 	sender    *importing.Sender
 	fetcher   *fetch.Fetcher
 	converter *batches.Converter
@@ -101,7 +100,7 @@ type Mirror struct {
 func New(c Config) (*Mirror, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Interval = cmp.Or(c.Interval, IntervalDefault)
-	imports := logservice.Of(c.Client).Imports()
+	imports := c.Client.Service().Imports()
 	opts := []kgo.Opt{kgo.ClientID("wpd-mirror"), kgo.RequestTimeoutOverhead(30 * time.Second)}
 	opts = append(opts, WithValueParts(c.Source)...)
 	opts = append(opts, kgo.ConnIdleTimeout(fetch.ConnectionIdle), kgo.MaxDecompressBatchBytes(fragment.KafkaRawBytesMax))

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/wal/api"
@@ -116,7 +115,7 @@ func (p *partition) closeValueSpans(ctx context.Context) error {
 }
 
 func (p *partition) setValueSpan(ctx context.Context, x largevalue.Span) error {
-	logs := logservice.Of(p.t.m.cfg.Client)
+	logs := p.t.m.cfg.Client.Service()
 	err := call(ctx, p.t.m.calls, func() error { return logs.SetValueSpan(ctx, x) })
 	switch {
 	case errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid):

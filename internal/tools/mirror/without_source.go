@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -20,7 +19,7 @@ import (
 // PromoteWithoutSource makes the selected copies writable as they are, whichever source they have, and also if they
 // have stopped. Errors: wpd.ErrNotFound if a pattern selects no copy, *PartlyError.
 func PromoteWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admin, patterns source.Patterns) (Status, error) {
-	imports := logservice.Of(c).Imports()
+	imports := c.Service().Imports()
 	copies, err := selectCopies(ctx, admin, patterns)
 	if err != nil {
 		return Status{}, err
@@ -52,7 +51,7 @@ func PromoteWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 
 // PreviewWithoutSource is the dry run of PromoteWithoutSource. It leaves the topics Ready.
 func PreviewWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admin, patterns source.Patterns) (Status, error) {
-	imports := logservice.Of(c).Imports()
+	imports := c.Service().Imports()
 	copies, err := selectCopies(ctx, admin, patterns)
 	if err != nil {
 		return Status{}, err

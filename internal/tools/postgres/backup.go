@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 const (
@@ -303,7 +302,7 @@ func (c *catalog) storeBackup(ctx context.Context, s *server, log *wpd.Log, b *B
 	if err := w.Flush(ctx); err != nil {
 		return err
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	b.Stored = int64(info.Bytes)
 	return err
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // formatVersion is that of the logs of a database, as docs/internals/format.md describes them.
@@ -285,7 +284,7 @@ func encrypted(ctx context.Context, client *wpd.Client, name string) (bool, erro
 	if err != nil {
 		return false, err
 	}
-	info, err := logservice.KnownInfo(ctx, log)
+	info, err := log.KnownInfo(ctx)
 	return info.Config.Encrypt, err
 }
 

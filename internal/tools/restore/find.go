@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -79,7 +78,7 @@ func (r *restore) lookUp(ctx context.Context, topic string, partition int) (log 
 
 func infoOf(ctx context.Context, log *wpd.Log) (info wpd.LogInfo, _ error) {
 	err := retries.Import.Call(ctx, func() (err error) {
-		info, err = logservice.KnownInfo(ctx, log)
+		info, err = log.KnownInfo(ctx)
 		return err
 	})
 	return info, err

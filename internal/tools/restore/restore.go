@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
@@ -70,7 +69,7 @@ type Progress struct {
 // restore is one call of Run.
 type restore struct {
 	Config
-	imports logservice.Imports
+	imports importing.Service
 	origin  origin
 	run     *bucketread.Run
 	logs    []*bucketread.Log // in the backup, by partition
@@ -93,7 +92,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	imports := logservice.Of(c.Client).Imports()
+	imports := c.Client.Service().Imports()
 	r := &restore{Config: c, imports: imports}
 	if err := r.checkNames(); err != nil {
 		return nil, err

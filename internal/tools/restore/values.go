@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -30,7 +29,7 @@ func (r *restore) bringValueSpans(ctx context.Context) error {
 }
 
 func (r *restore) bringValueSpansOf(ctx context.Context, p int) error {
-	spans := logservice.Of(r.Client)
+	spans := r.Client.Service()
 	target := r.targets[p]
 	tail, err := target.Tail(ctx, wpd.Linearizable())
 	if err != nil {

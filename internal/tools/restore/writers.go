@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -107,7 +106,7 @@ func (r *restore) lacksWriters(ctx context.Context, p int) (bool, error) {
 		return false, nil
 	}
 	l := r.logs[p]
-	info, err := logservice.KnownInfo(ctx, r.targets[p])
+	info, err := r.targets[p].KnownInfo(ctx)
 	if err != nil {
 		return false, err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
 // A cleaning that overtakes a read removes values before the read's end, because newer ones lie after
@@ -22,7 +21,7 @@ func (r *Reader) askCleaning(ctx context.Context, p *partition, pg *page) {
 	if r.q.Until.IsZero() && pg.next == p.Start+wpd.LSN(p.fetched) {
 		return
 	}
-	info, err := Await(ctx, reopenPatience, r.out.Unavailable, func() (wpd.LogInfo, error) { return logservice.KnownInfo(ctx, p.log) })
+	info, err := Await(ctx, reopenPatience, r.out.Unavailable, func() (wpd.LogInfo, error) { return p.log.KnownInfo(ctx) })
 	pg.cleaning, pg.err = info.Cleaning, err
 }
 

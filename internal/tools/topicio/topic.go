@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 )
 
@@ -54,7 +53,7 @@ func openAsKnown(ctx context.Context, c *wpd.Client, name string) (*Topic, error
 
 // Refresh adds the partitions that the topic has gained. Errors: wpd.ErrDeleted.
 func (t *Topic) Refresh(ctx context.Context) error {
-	info, err := logservice.KnownInfo(ctx, t.Partitions[0])
+	info, err := t.Partitions[0].KnownInfo(ctx)
 	if err != nil {
 		return err
 	}
@@ -70,7 +69,7 @@ func (t *Topic) Refresh(ctx context.Context) error {
 	})
 	if err == nil {
 		// The names were those of this topic only if it still exists.
-		_, err = logservice.KnownInfo(ctx, t.Partitions[0])
+		_, err = t.Partitions[0].KnownInfo(ctx)
 	}
 	if err == nil {
 		t.Partitions = slices.Concat(t.Partitions, added)

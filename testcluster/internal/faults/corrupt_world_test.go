@@ -101,7 +101,7 @@ func (w world) collect(t *testing.T, dir string) world {
 	w = w.copied(t, dir)
 	p, err := w.life(1000).Start(t.Context())
 	require.NoError(t, err)
-	_, err = p.Client().RunGC(logservice.WithCycle(t.Context(), logservice.EmptyingCycle))
+	_, err = p.Client().Service().RunGC(t.Context(), logservice.EmptyingCycle)
 	require.NoError(t, err)
 	require.NoError(t, p.Stop())
 	w.collected = true

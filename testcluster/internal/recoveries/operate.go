@@ -43,7 +43,7 @@ func (r *Recovered) operate(ctx context.Context) error {
 		if _, err := r.Client().ResumeRetention(ctx); err != nil {
 			return err
 		}
-		if _, err := r.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)); err != nil {
+		if _, err := r.Client().Service().RunGC(ctx, logservice.EmptyingCycle); err != nil {
 			return fmt.Errorf("with retention resumed, collect garbage: %w", err)
 		}
 	}
@@ -94,7 +94,7 @@ func (r *Recovered) collectNoEntry(ctx context.Context) error {
 			kept[info.Name] = entries
 		}
 	}
-	if _, err := r.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)); err != nil {
+	if _, err := r.Client().Service().RunGC(ctx, logservice.EmptyingCycle); err != nil {
 		return fmt.Errorf("collect garbage: %w", err)
 	}
 	same := func(a, b wpd.Entry) bool { return a.LSN == b.LSN && bytes.Equal(a.Data, b.Data) }

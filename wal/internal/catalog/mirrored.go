@@ -66,7 +66,7 @@ func (c *Catalog) refuseTrashedPromotion(spec importing.Spec) (err error) {
 	return err
 }
 
-// SetMirrorState is that of logservice.ImportStates.
+// SetMirrorState is that of importing.Local.
 func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version uint64, state importing.MirrorState) error {
 	if err := c.Meta.Writable(); err != nil {
 		return err

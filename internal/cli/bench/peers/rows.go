@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -261,7 +260,7 @@ func failoverRow(ctx context.Context, t *trial) error {
 	if _, err := oneAtATime(w.append)(ctx, t.round); err != nil {
 		return err
 	}
-	info, err := logservice.KnownInfo(ctx, w.log)
+	info, err := w.log.KnownInfo(ctx)
 	if err != nil {
 		return err
 	}

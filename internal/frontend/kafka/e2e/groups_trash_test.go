@@ -150,7 +150,7 @@ func TestAnItemHasTheOffsetsOfItsTime(t *testing.T) {
 		require.NoError(w, err)
 		for _, offset := range []int64{2, 5} {
 			require.NoError(w, g.commit(offset))
-			require.NoError(w, logservice.TrimAndKeep(w.Context(), partition, wpd.LSN(offset+3)))
+			require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: partition.ID(), Before: wpd.LSN(offset + 3), Keep: true}))
 		}
 		late := w.member(inShardOf("g"))
 		require.NoError(w, errors.Join(g.commit(10), late.commit(9)))

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -81,7 +80,7 @@ func TestLogsBeyondTheSmallestNodesMemoryAreRefused(t *testing.T) {
 		refused(err)
 		_, err = first.Fork(ctx, "another", wpd.ForkOptions{})
 		refused(err)
-		_, err = logservice.Of(client).Imports().Create(ctx, importing.Spec{Name: "another", Source: "elsewhere", First: []fragment.LSN{1}})
+		_, err = client.Service().Imports().Create(ctx, importing.Spec{Name: "another", Source: "elsewhere", First: []fragment.LSN{1}})
 		refused(err)
 		require.Less(t, time.Since(began), time.Second, "nothing is tried again")
 

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
@@ -28,7 +27,7 @@ import (
 // lose gives a copy records that the source has not, as if that had gone back to a backup. Each word is KEY=VALUE, or
 // a KEY for its tombstone.
 func (w *mirrorWorld) lose(topic, words string) {
-	service := logservice.Of(w.to.Client()).Imports()
+	service := w.to.Client().Service().Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	defer sender.Close()
 	writer, err := sender.Open(w.Context(), w.to.log(topic, 0).ID())

@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
@@ -142,7 +141,7 @@ func TestMirrorAloneAddsPartitions(t *testing.T) {
 
 		copied, _, err := w.to.admin.Topic(w.Context(), "t")
 		require.NoError(w, err)
-		service := logservice.Of(w.to.Client()).Imports()
+		service := w.to.Client().Service().Imports()
 		_, err = service.Create(w.Context(), importing.Spec{Name: "t", Source: copied.GetImportSource(), Topic: true, First: []wpd.LSN{1, 1}})
 		require.NoError(w, err)
 		w.awaitSlowly("the stop", func() bool { return f.topic("t").State == mirror.Stopped })

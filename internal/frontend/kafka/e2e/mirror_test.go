@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
@@ -134,7 +133,7 @@ func TestMirrorFollows(t *testing.T) {
 
 // extend gives a copy a record that the source has not, and a gap. So it looks like the copy of a source before a truncation.
 func (w *mirrorWorld) extend(topic, value string, gap fragment.LSN) {
-	service := logservice.Of(w.to.Client()).Imports()
+	service := w.to.Client().Service().Imports()
 	sender := importing.NewSender(service, importing.BytesDefault)
 	defer sender.Close()
 	writer, err := sender.Open(w.Context(), w.to.log(topic, 0).ID())

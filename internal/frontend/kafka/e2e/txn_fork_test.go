@@ -248,7 +248,7 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		must(a.GrowTopic(ctx, "f", 4))
 		must(w.forkTopic("f", "second", nil))
 		w.ok(a.DeleteTopic(ctx, "t", 0), a.DeleteTopic(ctx, "f", 0))
-		must(w.Client().RunGC(logservice.WithCycle(ctx, logservice.EmptyingCycle)))
+		must(w.Client().Service().RunGC(ctx, logservice.EmptyingCycle))
 		w.kill(0)
 		w.holds("second", "a own", "c", "", "")
 

@@ -20,7 +20,7 @@ import (
 
 // Calls is one node's logs, by subject.
 type Calls struct {
-	Imports   Imports
+	Imports   importing.Local
 	Snapshots logservice.Snapshots
 	Streams   Streams
 	Topics    topics.Extended
@@ -42,12 +42,6 @@ type Calls struct {
 	CachedSlice func(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch
 	// WatchGrowth returns a new agenda.Grown, for one caller.
 	WatchGrowth func() func() (logs []fragment.LogID, complete bool)
-}
-
-// Imports is the calls of an importer.
-type Imports interface {
-	importing.Local
-	logservice.ImportStates
 }
 
 // Streams is the calls of the HTTP API and of conditional appends.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
@@ -224,7 +223,7 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 	if log != s.name {
 		s.warn("Kafka clients keep this name, but wpd's grants and other clients call it %s", log)
 	}
-	imports := logservice.Of(r.Client).Imports()
+	imports := r.Client.Service().Imports()
 	// wpd checks the permissions and its version first, and then refuses an import without partitions.
 	_, err = imports.Create(ctx, importing.Spec{Name: log, Topic: true})
 	_, tooOld := errors.AsType[*wpd.LevelError](err)
