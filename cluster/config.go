@@ -100,6 +100,10 @@ type Config struct {
 	// make them reachable for other nodes, because the member may have to lead before Open
 	// returns. It is not called without Listen, and may be nil.
 	Serve func(*Member)
+	// Waiting is called with the reason while Open waits for members of an older version, and then with "". May be nil.
+	Waiting func(reason string)
+	// Migrated is told what Open has done to raise the feature level. May be nil.
+	Migrated func(summary string)
 	// Info is what this node registers in the metadata: GRPC, HTTP, Zone and Version. The
 	// member fills in the other fields.
 	Info fsm.Node
@@ -220,6 +224,12 @@ func (c Config) validate() (Config, error) {
 	}
 	if c.Write == nil {
 		c.Write = func(write func() error) error { return write() }
+	}
+	if c.Waiting == nil {
+		c.Waiting = func(string) {}
+	}
+	if c.Migrated == nil {
+		c.Migrated = func(string) {}
 	}
 	if c.proposable == nil {
 		c.proposable = (*fsm.State).Proposable

@@ -19,6 +19,7 @@
 //     leader to join. Propose InitCluster and RegisterBoot.
 //  6. Check the bucket for a later incarnation, and for a chain above the highest
 //     epoch granted.
+//  7. Raise a feature level below fsm.LevelServed, once every member knows that level.
 //
 // Open refuses, each with its own error: a data directory that is in use, newer,
 // not wpd's, or from another cluster than the bucket; a second cluster in one

@@ -109,8 +109,8 @@ func (m *Member) admitJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 func (g *raftBackend) tooOldToJoin(r JoinRequest) bool {
 	member := slices.ContainsFunc(g.servers(), func(s raft.Server) bool { return string(s.ID) == r.Identity })
 	var level uint64
-	g.machine.view(func(s *fsm.State) { level = s.Cluster().Feature })
-	if member || r.FeatureLevelMax == 0 || r.FeatureLevelMax >= level {
+	g.machine.view(func(s *fsm.State) { level = max(s.Cluster().Feature, fsm.LevelServed) })
+	if member || r.FeatureLevelMax >= level {
 		return false
 	}
 	g.logger.Warn("refused a node whose version does not know the cluster's feature level: upgrade it", "identity", r.Identity, "feature_level", level)

@@ -62,6 +62,11 @@ func Open(ctx context.Context, c Config) (_ *Member, err error) {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	m.registered.Store(true)
+	if !c.ReadOnly {
+		if err := m.migrate(ctx); err != nil {
+			return nil, err
+		}
+	}
 	m.openSpace()
 	m.logger.Info("cluster member is ready", "identity", m.me.Identity, "boot", m.boot.Number, "cluster", m.me.Cluster)
 	return m, nil

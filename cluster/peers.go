@@ -119,7 +119,7 @@ type JoinRequest struct {
 	Raft     string // address that it advertises for raft
 	Boot     uint64
 	Nonce    fragment.Nonce
-	// FeatureLevelMax is the highest feature level that it knows; 0: the leader does not check.
+	// FeatureLevelMax is the highest feature level that it knows.
 	FeatureLevelMax uint64
 }
 

@@ -19,14 +19,9 @@ import (
 // verdict may only speed up a takeover, and safety must not depend on it: the seal protects
 // entries, and reads ask the leader.
 
-const (
-	// verdictLevel is the first feature level whose nodes do not treat a held lease as proof
-	// that their reads are current. No lease ends early while the cluster has an older node.
-	verdictLevel = 4
-	// probeTries is how many probes one hint may cause. One is not enough, because a dying
-	// process closes its connections and its listeners in any order.
-	probeTries = 5
-)
+// probeTries is how many probes one hint may cause. One is not enough, because a dying
+// process closes its connections and its listeners in any order.
+const probeTries = 5
 
 var probePause = retry.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond}
 
@@ -86,7 +81,7 @@ func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[strin
 // replaceWriter ends the lease of a crashed boot. This member leads.
 func (p *prober) replaceWriter(ctx context.Context, n *fsm.Node) (done bool) {
 	m, t := p.m, p.m.leaseTable
-	if !m.group.roster.allKnow(verdictLevel) {
+	if !m.group.roster.noneBehind() {
 		return true
 	}
 	term, err := m.leadingTerm(ctx)

@@ -358,7 +358,7 @@ func TestServeJoinRefused(t *testing.T) {
 		w := newTown(t)
 		nodes := w.form(3)
 		leader := w.leader(nodes...)
-		good := JoinRequest{Identity: "n9-0123456789abcdef", Name: "n9", Raft: "10.0.0.9:7071", Boot: 1, Nonce: fragment.Nonce{1}}
+		good := JoinRequest{Identity: "n9-0123456789abcdef", Name: "n9", Raft: "10.0.0.9:7071", Boot: 1, Nonce: fragment.Nonce{1}, FeatureLevelMax: fsm.FeatureLevel}
 		for _, change := range []func(*JoinRequest){
 			func(r *JoinRequest) { r.Identity = "a/b" },
 			func(r *JoinRequest) { r.Name = "n8" },

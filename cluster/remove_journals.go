@@ -26,6 +26,9 @@ func (m *Member) sealJournaled(ctx context.Context, identity string) error {
 			}
 		}
 	})
+	if !m.migrated() {
+		return m.checkSealableWithout(identity, chains)
+	}
 	for _, c := range chains {
 		if c.State != fsm.ChainOpen {
 			continue
@@ -43,6 +46,27 @@ func (m *Member) sealJournaled(ctx context.Context, identity string) error {
 		}
 	}
 	return nil
+}
+
+// checkSealableWithout replaces the seals while the cluster waits for its migration, because this version
+// seals nothing until then. It refuses a removal that would leave a chain without a majority of its journals.
+func (m *Member) checkSealableWithout(identity string, chains []*fsm.Chain) (err error) {
+	m.View(func(s *fsm.State) {
+		for _, c := range chains {
+			left := 0
+			for _, keeper := range c.Journals {
+				if n, ok := s.Node(keeper); ok && !n.Removed && keeper != identity {
+					left++
+				}
+			}
+			if left <= len(c.Journals)/2 {
+				err = &MemberError{Identity: identity, Reason: fmt.Sprintf("keeps a journal without which chain %d cannot be sealed: "+
+					"restart it with this version, or use wpd cluster recover if its disk is lost", uint64(c.Epoch))}
+				return
+			}
+		}
+	})
+	return err
 }
 
 func (m *Member) awaitSealed(ctx context.Context, e fragment.Epoch) (sealed bool) {

@@ -107,7 +107,7 @@ func (r *renewer) renew(ctx context.Context) {
 	m := r.m
 	ctx, cancel := context.WithTimeout(ctx, m.config.TTL)
 	defer cancel()
-	if !r.registered() {
+	if !r.registered() || !m.migrated() {
 		return
 	}
 	number, sent := m.leaseHolder.send()

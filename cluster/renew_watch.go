@@ -75,10 +75,10 @@ func (w *renewalWatch) majority(holds func(identity string) bool) bool {
 
 // overdue reports whether this member leads, and has lacked a majority's renewals for at least d.
 // A renewal is due a third of a lease after the last one. A node has a whole lease for its first
-// renewal in a term, because it may be starting.
+// renewal in a term, because it may be starting. Members that wait for the migration send none.
 func (w *renewalWatch) overdue(d time.Duration) bool {
 	t, term := w.m.leaseTable, w.m.group.raft.CurrentTerm()
-	return w.m.leads() && !w.majority(func(identity string) bool {
+	return w.m.leads() && w.m.migrated() && !w.majority(func(identity string) bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		due := t.since + t.ttl

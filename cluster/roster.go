@@ -29,10 +29,11 @@ func (r *roster) all() map[string]*fsm.Node {
 	return nil
 }
 
-// allKnow reports whether every node knows a feature level.
-func (r *roster) allKnow(level uint64) bool {
+// noneBehind reports whether every node knows fsm.LevelServed. Older nodes lack the probes, and
+// may take a held lease as proof that their reads are current, so no lease may end early beside them.
+func (r *roster) noneBehind() bool {
 	for _, n := range r.all() {
-		if !n.Removed && n.Feature < level {
+		if !n.Removed && n.Feature < fsm.LevelServed {
 			return false
 		}
 	}

@@ -34,8 +34,6 @@ func (c *Config) validateStateless() error {
 		return &fsm.InvalidError{Field: "config: dir", Reason: "is set, but a stateless or read-only member has no data directory"}
 	case c.networked():
 		return &fsm.InvalidError{Field: "config: listen", Reason: "is set, but a stateless or read-only member is not one of several"}
-	case c.FoundingLevel != 0 && c.FoundingLevel < metalog.Level:
-		return &fsm.LevelError{Need: metalog.Level, Have: c.FoundingLevel}
 	}
 	c.FreeSpace = nil
 	return nil

@@ -11,9 +11,6 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
-// sickLevel is the first feature level whose nodes answer the probes for silence and health.
-const sickLevel = 7
-
 // Verdicts returns the sick nodes by identity, as of the last answer to this member's renewals.
 // A leader that has closed its connections because of a stall hears no answer, and so counts itself.
 // It is for package node.
@@ -84,7 +81,7 @@ func InjectVerdict(ctx context.Context, m *Member, identity string, cause health
 
 // givesVerdicts reports whether early verdicts are on.
 func (p *prober) givesVerdicts() bool {
-	return !p.m.config.NoEarlyVerdicts && p.m.group.roster.allKnow(sickLevel)
+	return !p.m.config.NoEarlyVerdicts && p.m.group.roster.noneBehind()
 }
 
 // inheritedVerdicts returns what this member last heard from a leader, unless that is so long ago

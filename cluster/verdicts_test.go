@@ -204,34 +204,26 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 }
 
 func TestEarlyVerdictsAreOff(t *testing.T) {
-	for name, off := range map[string]func(*probedTown){
-		"setting": nil,
-		"older node": func(w *probedTown) {
-			old := fsm.Node{Identity: "old", Name: "old", Boot: 1, Nonce: fragment.Nonce{1}, Feature: sickLevel - 1}
-			_, err := w.all[0].m().Propose(w.t.Context(), fsm.NewRegisterBoot(old))
-			require.NoError(w.t, err)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				w := newProbedTown(t, 4, func(c *Config) {
-					c.NoEarlyVerdicts = off == nil
-					c.FoundingLevel = sickLevel - 1
-				})
-				if off != nil {
-					off(w)
-				}
-				lead, slow, silent := w.all[0], w.all[1], w.all[3]
-				w.sensors[slow].set(health.Delays{Bucket: time.Minute})
-				silent.isolate(true)
-				took := w.within(2*TTLDefault, func() bool { return w.sealing(silent, lead) })
-				require.Greater(t, took, TTLDefault*4/5)
-				time.Sleep(10 * time.Second)
-				require.False(t, w.sealing(slow, lead))
-				require.Zero(t, w.sensors[slow].requests())
-				require.Empty(t, Verdicts(lead.m()))
-			})
-		})
+	bubble.Test(t, func(t *testing.T) {
+		w := newProbedTown(t, 4, func(c *Config) { c.NoEarlyVerdicts = true })
+		lead, slow, silent := w.all[0], w.all[1], w.all[3]
+		w.sensors[slow].set(health.Delays{Bucket: time.Minute})
+		silent.isolate(true)
+		took := w.within(2*TTLDefault, func() bool { return w.sealing(silent, lead) })
+		require.Greater(t, took, TTLDefault*4/5)
+		time.Sleep(10 * time.Second)
+		require.False(t, w.sealing(slow, lead))
+		require.Zero(t, w.sensors[slow].requests())
+		require.Empty(t, Verdicts(lead.m()))
+	})
+}
+
+func TestNoEarlyVerdictsBesideAnOldMember(t *testing.T) {
+	m := newMember(Config{TTL: TTLDefault, Renew: time.Second, Logger: discard()})
+	for knows, want := range map[uint64]bool{fsm.LevelServed - 1: false, fsm.LevelServed: true} {
+		other := fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: knows}
+		m.group.roster.refresh(stateAtLevel(t, 1, fragment.ClusterID{1}, fsm.NewRegisterBoot(other)))
+		require.Equal(t, want, (&prober{m: m}).givesVerdicts())
 	}
 }
 

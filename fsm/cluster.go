@@ -40,8 +40,12 @@ func (s *State) setFeature(c *fsmpb.SetFeature) (Result, error) {
 	case c.GetLevel() < have:
 		return Result{}, &RangeError{What: "feature level", Of: "the cluster", Value: c.GetLevel(), From: have, To: FeatureLevel + 1}
 	}
-	if behind := s.behind(c.GetLevel()); len(behind) > 0 {
-		return Result{}, &FeatureError{Level: c.GetLevel(), Nodes: behind}
+	if behind := NodesBehind(s, c.GetLevel()); len(behind) > 0 {
+		refusal := &FeatureError{Level: c.GetLevel()}
+		for _, n := range behind {
+			refusal.Nodes = append(refusal.Nodes, n.Identity)
+		}
+		return Result{}, refusal
 	}
 	s.cluster.Feature = c.GetLevel()
 	if have < LevelCursorPermission && c.GetLevel() >= LevelCursorPermission {
@@ -50,14 +54,14 @@ func (s *State) setFeature(c *fsmpb.SetFeature) (Result, error) {
 	return Result{}, nil
 }
 
-// behind lists the nodes that don't know a feature level.
-func (s *State) behind(level uint64) (identities []string) {
+// NodesBehind returns the members that do not know a feature level.
+func NodesBehind(s *State, level uint64) (behind []*Node) {
 	for n := range s.Nodes() {
 		if !n.Removed && n.Feature < level {
-			identities = append(identities, n.Identity)
+			behind = append(behind, n)
 		}
 	}
-	return identities
+	return behind
 }
 
 func (s *State) nextIncarnation(c *fsmpb.NextIncarnation) (Result, error) {

@@ -11,6 +11,10 @@ import (
 // FeatureLevel is the highest feature level that this code knows.
 const FeatureLevel uint64 = 9
 
+// LevelServed is the lowest feature level at which a node serves. It raises a lower one when it starts.
+// The state machine still knows all levels, because a Raft log replays under the level at which it was written.
+const LevelServed uint64 = 8
+
 // LevelCollection is the feature level of retention, holds, compaction, checkpoints and
 // garbage collection.
 const LevelCollection uint64 = 2
@@ -180,6 +184,9 @@ func (s *State) Require(level uint64) error {
 // Proposable says whether the cluster's feature level allows a command. Errors:
 // *LevelError.
 func (s *State) Proposable(c *fsmpb.Command) error {
+	if c.GetSetTrashWindow() != nil && len(NodesBehind(s, LevelServed)) == 0 {
+		return nil // the migration sets it before the level
+	}
 	need := uint64(1)
 	anyPart(c.ProtoReflect(), func(m protoreflect.Message) bool {
 		m.Range(func(fd protoreflect.FieldDescriptor, _ protoreflect.Value) bool {

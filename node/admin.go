@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -57,7 +56,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	}
 	n.member.View(func(m *fsm.State) { s.Logs = uint64(m.UserLogCount()) })
 	if logs := n.router.Local(); logs == nil {
-		s.Refusal = router.Starting
+		s.Refusal = n.router.Starting()
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
 		s.Journals = n.journals.status(logs, &n.requests)

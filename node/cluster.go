@@ -27,6 +27,8 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 		member.Addr = dialable(at)
 	}
 	member.FoundingLevel = x.FoundingLevel
+	member.Waiting = n.router.SetWaiting
+	member.Migrated = c.Migrated
 	member.PackExtents = true
 	n.kind.prepareMember(&member)
 	if x.on() {

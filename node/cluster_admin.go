@@ -329,16 +329,17 @@ func (n *Node) UpgradeCluster(ctx context.Context) (from, level uint64, err erro
 	if err := n.writable(); err != nil {
 		return 0, 0, err
 	}
+	if _, err := n.router.AwaitLocal(ctx); err != nil { // the migration comes first
+		return 0, 0, err
+	}
 	if err := n.member.Confirm(ctx); err != nil {
 		return 0, 0, notNow("find out what all nodes know", err)
 	}
 	var older []string
 	n.member.View(func(s *fsm.State) {
 		from, level = s.Cluster().Feature, featureMax(s)
-		for x := range s.Nodes() {
-			if !x.Removed && x.Feature < fsm.FeatureLevel {
-				older = append(older, x.Name)
-			}
+		for _, x := range fsm.NodesBehind(s, fsm.FeatureLevel) {
+			older = append(older, x.Name)
 		}
 	})
 	if level <= from && len(older) > 0 {

@@ -178,6 +178,9 @@ type Config struct {
 	// Level is the level of Logger, so that it can be changed while the node runs. If it is nil, the
 	// level cannot be changed.
 	Level *slog.LevelVar
+	// Migrated is called if Open raises the feature level of an earlier release's data, with a sentence
+	// that says what it has done. Logger gets the same. May be nil.
+	Migrated func(summary string)
 
 	Logger *slog.Logger // nil: silent, except that the warnings of Client's readers go to slog.Default
 	// Registerer gets the metrics. If it is nil, a node with HTTPListen creates its own registry,

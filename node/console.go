@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/internal/service/cursors"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -44,7 +43,7 @@ func (c consoleNode) Ready(ctx context.Context) error {
 	case <-c.n.served:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
+		return fmt.Errorf("%w: %s", api.ErrUnavailable, c.n.router.Starting())
 	}
 }
 

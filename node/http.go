@@ -18,7 +18,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -94,7 +93,7 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("POST /debug/pprof/symbol", profiles.Symbols) // from go tool pprof
 	mux.HandleFunc("GET /debug/pprof/trace", profiles.Trace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		name := router.Starting
+		name := n.router.Starting()
 		if n.router.Local() != nil {
 			name = "wpd node " + n.member.Name()
 		}

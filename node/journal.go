@@ -17,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -114,7 +113,7 @@ func (j *localJournals) await(ctx context.Context) (journal.Member, error) {
 	case <-j.opened:
 		return j.store, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, router.Starting, ctx.Err())
+		return nil, fmt.Errorf("%w: the node's journals are not open yet: %w", api.ErrUnavailable, ctx.Err())
 	}
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -103,13 +102,10 @@ func joinTo(r cluster.JoinRequest) *peerv1.JoinRequest {
 	return &peerv1.JoinRequest{Identity: r.Identity, Name: r.Name, RaftAddr: r.Raft, Boot: r.Boot, Nonce: r.Nonce[:], FeatureLevelMax: r.FeatureLevelMax}
 }
 
-// unsentLevelMax is the highest feature level of the releases whose join requests have none.
-const unsentLevelMax = 5
-
 // joinFrom refuses what is no nonce.
 func joinFrom(q *peerv1.JoinRequest) (cluster.JoinRequest, error) {
 	r := cluster.JoinRequest{Identity: q.GetIdentity(), Name: q.GetName(), Raft: q.GetRaftAddr(), Boot: q.GetBoot()}
-	r.FeatureLevelMax = cmp.Or(q.GetFeatureLevelMax(), unsentLevelMax)
+	r.FeatureLevelMax = q.GetFeatureLevelMax()
 	if n := len(q.GetNonce()); n != len(r.Nonce) {
 		return r, &cluster.RefusedError{Reason: fmt.Sprintf("a nonce of %d bytes, want %d", n, len(r.Nonce))}
 	}

@@ -66,9 +66,6 @@ func TestPeerMessages(t *testing.T) {
 	got, err := joinFrom(joinTo(join))
 	require.NoError(t, err)
 	require.Equal(t, join, got)
-	released, err := joinFrom(&peerv1.JoinRequest{Nonce: join.Nonce[:]})
-	require.NoError(t, err)
-	require.EqualValues(t, 5, released.FeatureLevelMax)
 	for _, nonce := range [][]byte{nil, make([]byte, 15), make([]byte, 17)} {
 		_, err := joinFrom(&peerv1.JoinRequest{Nonce: nonce})
 		require.ErrorIs(t, err, cluster.ErrRefused)

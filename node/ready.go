@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -31,7 +30,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 	logs := n.router.Local()
 	if logs == nil {
-		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
+		return fmt.Errorf("%w: %s", api.ErrUnavailable, n.router.Starting())
 	}
 	return n.kind.ready(ctx, logs)
 }

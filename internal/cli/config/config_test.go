@@ -178,7 +178,7 @@ func TestConfigErrors(t *testing.T) {
 func TestEveryFieldHasASetting(t *testing.T) {
 	others := map[string]bool{ // not settings, but what a process gives a node
 		"node.Store": true, "node.Listener": true, "node.Log": true, "node.Limits": true, "node.GC": true, "node.Cluster": true, "node.TLS": true, "node.Auth": true, "node.HTTPAPI": true, "node.Reflection": true, "node.Version": true, "node.Commit": true,
-		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.JournalWrite": true, "node.CacheIO": true, "node.Wall": true,
+		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Migrated": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.JournalWrite": true, "node.CacheIO": true, "node.Wall": true,
 		"node.JournalStores": true, "node.Jobs": true, "wal.Jobs": true,
 		"node.Encryption": true, "wal.Keys": true, "wal.ReadOnly": true, "wal.Stateless": true, "wal.EncryptByDefault": true, "encryption.Store": true, "encryption.MasterKey": true, "node.GoCloudBucket": true, "node.Kafka": true, "kafka.Listener": true, "node.TracerProvider": true,
 		"cluster.Network": true, "cluster.Heartbeat": true, "cluster.FoundingLevel": true, "wal.Store": true, "wal.ScrubStore": true, "wal.Meta": true, "wal.Peers": true, "wal.Identity": true, "wal.Logger": true, "wal.Admit": true, "wal.Budget": true, "wal.SpareBytes": true, "wal.OnJournalBuffer": true, "wal.DiskCache": true, "wal.Journals": true, "wal.Registerer": true,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -71,6 +72,7 @@ type Target struct {
 	requireExisting bool                  // that node founds no deployment
 	settings        node.Config           // its other settings, from the environment
 	timeout         time.Duration
+	stderr          io.Writer
 
 	credentials Credentials
 	token       string
@@ -81,7 +83,7 @@ type Target struct {
 func TargetOf(cmd *cobra.Command) (Target, error) {
 	f := cmd.Flags()
 	addrs, _ := f.GetStringSlice("addr")
-	t := Target{}
+	t := Target{stderr: cmd.ErrOrStderr()}
 	t.timeout, _ = f.GetDuration("timeout")
 	t.Bucket, _ = f.GetString("bucket")
 	t.dataDir, _ = f.GetString("data-dir")
@@ -227,6 +229,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
 	cfg.RequireExisting = t.requireExisting
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
+	cfg.Migrated = func(summary string) { fmt.Fprintln(t.stderr, "warning: "+summary) }
 	memory.PrepareWithin(&cfg.Log, cfg.MemoryLimit)
 	n, err := node.Open(ctx, cfg)
 	if errors.Is(err, node.ErrNoDeployment) {

@@ -145,7 +145,7 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 	if logs := s.Local(); logs != nil {
 		return logs.Limits(log)
 	}
-	return fragment.Limits{}, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
+	return fragment.Limits{}, fmt.Errorf("%w: %s", api.ErrUnavailable, s.Starting())
 }
 
 // Erase implements api.Eraser.

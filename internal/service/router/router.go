@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -26,9 +27,6 @@ import (
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
-
-// Starting is why a node can do nothing before Start.
-const Starting = "the node is starting"
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
@@ -63,6 +61,8 @@ type Router struct {
 	peers   *peer.Client // nil on a single node, where every call goes straight to logs
 	logs    *wal.Service
 	started chan struct{} // closed once logs and history are set
+
+	waiting atomic.Pointer[string] // see SetWaiting
 
 	serving context.Context // ends with Refuse, whose error is its cause
 	refuse  context.CancelCauseFunc
@@ -163,6 +163,23 @@ func (s *Router) Local() *wal.Service {
 	}
 }
 
+// SetWaiting says why Start may be far off, so that calls fail with that reason instead of waiting. "" ends that.
+func (s *Router) SetWaiting(reason string) {
+	if reason == "" {
+		s.waiting.Store(nil)
+		return
+	}
+	s.waiting.Store(&reason)
+}
+
+// Starting says why the node can do nothing before Start.
+func (s *Router) Starting() string {
+	if reason := s.waiting.Load(); reason != nil {
+		return *reason
+	}
+	return "the node is starting"
+}
+
 // AwaitLocal is Local, but waits for Start.
 func (s *Router) AwaitLocal(ctx context.Context) (*wal.Service, error) {
 	if s.serving.Err() != nil {
@@ -171,13 +188,16 @@ func (s *Router) AwaitLocal(ctx context.Context) (*wal.Service, error) {
 	if logs := s.Local(); logs != nil {
 		return logs, nil
 	}
+	if reason := s.waiting.Load(); reason != nil {
+		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, *reason)
+	}
 	select {
 	case <-s.started:
 		return s.logs, nil
 	case <-s.cfg.Draining.Done():
 		return nil, api.ErrClosed
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, Starting, ctx.Err())
+		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, s.Starting(), ctx.Err())
 	}
 }
 

@@ -78,7 +78,7 @@ func (t *Topics) start(open func()) {
 func (t *Topics) local() (topics.Local, error) {
 	logs := t.router.Local()
 	if logs == nil {
-		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
+		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, t.router.Starting())
 	}
 	if !t.atLevel.Load() {
 		if err := engine.Of(logs).Topics.CheckLevel(); err != nil {
