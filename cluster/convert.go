@@ -227,9 +227,6 @@ func (r *Recovery) checkNothingNewer(f Found) error {
 const namesShown = 10
 
 func (r *Recovery) checkFitsStateless(ctx context.Context) error {
-	if have := r.base.State.Cluster().Feature; have < metalog.Level {
-		return &fsm.LevelError{Need: metalog.Level, Have: have}
-	}
 	if has, err := r.hasJournalBuckets(ctx); has || err != nil {
 		return err
 	}

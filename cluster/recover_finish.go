@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 type (
@@ -94,10 +93,7 @@ type (
 	//		RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	//		// TrashItems counts the items of the trash. Its window begins anew for them.
 	//		TrashItems int `json:"trash_items,omitempty"`
-	//		// TrashTurnedOff says that no metadata were left, and that the bucket shows no feature level with a trash.
-	//		// So the trash is empty and off, also if the cluster had it on.
-	//		TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
-	//		// TrashWindowReset says that no metadata were left to tell the window of the trash. So the trash is
+	//		// TrashWindowReset says that no metadata tell the window of the trash. So the trash is
 	//		// empty and has the default window, also if the cluster had it off.
 	//		TrashWindowReset bool `json:"trash_window_reset,omitempty"`
 	//		// ChainsReindexed are the chains that get new indexes, in place of lost or incomplete ones.
@@ -220,8 +216,8 @@ func (r *Recovery) Preview(ctx context.Context, f Found) (*RecoveryReport, error
 	return report, err
 }
 
-// Finish adds f to the metadata and writes the result to the data directory. From feature
-// level 2 on, it also writes a checkpoint, which is all that a stateless node needs. The caller must have looked for f, and sealed its
+// Finish adds f to the metadata and writes the result to the data directory. It also writes a
+// checkpoint, which is all that a stateless node needs. The caller must have looked for f, and sealed its
 // chains, after Begin.
 func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error) {
 	if goal := r.goal(f); goal != r.target {
@@ -237,10 +233,8 @@ func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error)
 		}
 		return report, nil
 	}
-	if state.Require(fsm.LevelCollection) == nil {
-		if _, err := checkpoint.Write(ctx, r.config.Bucket, state); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
+	if _, err := checkpoint.Write(ctx, r.config.Bucket, state); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if err := raftstore.Guard(func() error { return r.write(state) }); err != nil {
 		return nil, fmt.Errorf("recover: write to data directory %s: %w", r.config.Dir, err)
@@ -253,10 +247,6 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 	if err != nil {
 		return nil, nil, err
 	}
-	level := r.base.Level
-	if r.config.Stateless {
-		level = max(level, metalog.Level)
-	}
 	journalBuckets, err := r.hasJournalBuckets(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -265,7 +255,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 		Damage: r.base.Damage, Unproven: r.base.Unproven, Complete: r.config.Convert, Stateless: r.config.Stateless,
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f, JournalBuckets: journalBuckets,
 		Base: r.base.State, BaseName: r.base.Name, BaseReason: r.base.Why, Fresh: r.Fresh(),
-		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,
+		Local: r.local, RaftIndex: r.index, PauseRetention: r.config.PauseRetention,
 		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Keys: r.config.Keys, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
 	})

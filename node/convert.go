@@ -51,7 +51,7 @@ type ConvertConfig struct {
 // report's Lost lists entries that the bucket lacked before the conversion.
 //
 // Errors: ErrAlreadyConverted; *AliveError; *cluster.ConversionError; *JournalLossError;
-// *fsm.LevelError; ErrBackupCopy; those of [OpenRecovery].
+// ErrBackupCopy; those of [OpenRecovery].
 func Convert(ctx context.Context, c ConvertConfig) (_ *cluster.RecoveryReport, err error) {
 	if c.DataDir == "" {
 		return nil, fmt.Errorf("%w: a conversion needs a data directory", api.ErrInvalid)

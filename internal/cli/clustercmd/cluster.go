@@ -9,12 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
-	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -150,8 +148,7 @@ during a rolling restart. This cannot be undone: older versions refuse to start
 afterwards.
 
 Topics that got cleanup.policy=compact below level 5 go on keeping every record. The
-command lists them, each with the command that turns cleaning on. The trash of an upgraded
-cluster is off until wpd trash window turns it on.`,
+command lists them, each with the command that turns cleaning on.`,
 		Example: `  wpd cluster upgrade
   wpd cluster upgrade --bucket file:///srv/wpd/bucket --data-dir /srv/wpd/node`,
 		Args: cobra.NoArgs,
@@ -178,20 +175,13 @@ cluster is off until wpd trash window turns it on.`,
 			From      uint64   `json:"from"`
 			Level     uint64   `json:"feature_level"`
 			Uncleaned []string `json:"uncleaned_topics,omitempty"`
-			TrashOff  bool     `json:"trash_off,omitempty"`
 		}{From: from, Level: level}
-		if level >= fsm.LevelCleaning {
-			if result.Uncleaned, err = logconfig.UncleanedTopics(ctx, a); err != nil {
-				return exit.Advise(fmt.Errorf("the feature level is %d, but the compacted topics that are not cleaned could not be listed: %w", level, err), "run it again")
-			}
+		if result.Uncleaned, err = logconfig.UncleanedTopics(ctx, a); err != nil {
+			return exit.Advise(fmt.Errorf("the feature level is %d, but the compacted topics that are not cleaned could not be listed: %w", level, err), "run it again")
 		}
 		var advice strings.Builder
 		for _, name := range result.Uncleaned {
 			fmt.Fprintf(&advice, "\ntopic %s has cleanup.policy=compact, and still keeps older values; to turn cleaning on: %s", name, logconfig.StartCleaningCommand(name))
-		}
-		result.TrashOff = from < fsm.LevelTrash && level >= fsm.LevelTrash
-		if result.TrashOff {
-			advice.WriteString("\nthe trash " + notice.TrashText(0))
 		}
 		if from == level {
 			return tellResult(cmd, result, "nothing to do: all nodes know feature level %d, and it is in use%s", level, &advice)

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
@@ -151,8 +150,6 @@ func convertAdvice(err error) error {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "start the node, so that it uploads its journals, and stop it cleanly")
 	case errs.Has[*cluster.NameError](err):
 		return exit.Advise(err, "to rename the node, convert it with --to stateless, and then into an empty directory with the new --node-id")
-	case errs.Has[*fsm.LevelError](err):
-		return exit.Advise(err, "start the node, and run wpd cluster upgrade")
 	case errs.Has[*cluster.BaseError](err):
 		return exit.WithCode(exit.DataLoss, err)
 	}

@@ -134,7 +134,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
 	printExpired(w, ink, r)
-	printTrashOff(w, ink, r)
+	printTrashWindow(w, r)
 	printImporting(w, ink, r)
 	if r.TokensSuspended > 0 {
 		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
@@ -327,12 +327,9 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 }
 
-func printTrashOff(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printTrashWindow(w io.Writer, r *cluster.RecoveryReport) {
 	if r.TrashWindowReset {
 		fmt.Fprintln(w, "the trash is empty and has the default window, because no metadata tell another: wpd trash window changes it")
-	}
-	if r.TrashTurnedOff {
-		fmt.Fprintf(w, "%sthe bucket shows no feature level that has one, so deletions are final until you run wpd cluster upgrade, then wpd trash window 24h\n", ink.Red("the trash is off: "))
 	}
 }
 

@@ -60,11 +60,11 @@ func TestRunAdvice(t *testing.T) {
 func TestReportNamesWhatIsGivenUp(t *testing.T) {
 	var out strings.Builder
 	require.NoError(t, printRecovery(&out, output.Ink{}, &cluster.RecoveryReport{
-		Base: "none", FeatureLevel: 2, TrashTurnedOff: true, ClusterObjectLost: true,
+		Base: "none", FeatureLevel: 8, TrashWindowReset: true, ClusterObjectLost: true,
 		JournalsMissing: []string{"chain 4 has 0 intact journals"}, ChainsReindexed: []uint64{3}, StatesLost: []string{"orders"},
 	}, node.RecoverConfig{}))
 	for _, want := range []string{
-		"wpd cluster upgrade raises it again", "the trash is off: .* wpd cluster upgrade, then wpd trash window 24h", "cluster.json is lost",
+		"wpd cluster upgrade raises it again", "the trash is empty and has the default window", "cluster.json is lost",
 		"too few journals: chain 4", "lost indexes: .* chain 3", "state lost: log orders",
 	} {
 		require.Regexp(t, want, out.String())

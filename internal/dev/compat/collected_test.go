@@ -25,7 +25,7 @@ func collectedData(t *testing.T) compat.Data {
 	defer func() { require.NoError(t, n.Close()) }()
 	from, level, err := n.UpgradeCluster(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []uint64{1, fsm.FeatureLevel}, []uint64{from, level})
+	require.Equal(t, []uint64{fsm.LevelServed, fsm.FeatureLevel}, []uint64{from, level})
 	report, err := n.Client().RunGC(t.Context())
 	require.NoError(t, err)
 	require.NotZero(t, report.DeletedObjects)

@@ -98,7 +98,7 @@ func continueLevel7(t *testing.T, s server, data compat.Data) {
 	requireStop(t, s)
 }
 
-// upgrade raises the feature level, which must still be the release's.
+// upgrade raises the feature level, which must still be the release's, or the one that a start migrates to.
 func upgrade(t *testing.T, s server, data compat.Data) {
 	t.Helper()
 	var result struct {
@@ -106,7 +106,7 @@ func upgrade(t *testing.T, s server, data compat.Data) {
 		Level uint64 `json:"feature_level"`
 	}
 	require.NoError(t, json.Unmarshal([]byte(s.wpd(t, "cluster", "upgrade", "-o", "json")), &result))
-	require.Equal(t, data.Level, result.From)
+	require.Equal(t, max(data.Level, fsm.LevelServed), result.From)
 	require.Equal(t, fsm.FeatureLevel, result.Level)
 }
 

@@ -107,12 +107,10 @@ func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 		require.NoError(t, err, want.Name)
 		got.Producers[producer.Name] = producer.Last
 	}
-	if want.Cursors != nil { // below feature level 3 the call is refused
-		for cursor, err := range log.Cursors(t.Context()) {
-			require.NoError(t, err, want.Name)
-			cursor.Lag = 0
-			got.Cursors = append(got.Cursors, cursor)
-		}
+	for cursor, err := range log.Cursors(t.Context()) {
+		require.NoError(t, err, want.Name)
+		cursor.Lag = 0
+		got.Cursors = append(got.Cursors, cursor)
 	}
 	require.Empty(t, cmp.Diff(want, got, cmp.Comparer(bytes.Equal)), want.Name)
 

@@ -37,32 +37,62 @@ func serve(t *testing.T, data compat.Data, flags ...string) server {
 func serveAt(t *testing.T, host string, data compat.Data, flags ...string) server {
 	t.Helper()
 	anyPort := host + ":0"
-	flags = slices.Concat(serveArgs(anyPort, data), []string{"--kafka-listen", anyPort}, flags)
-	// Groups must not expire, however old the data is and however slow the machine.
-	flags = append(flags, "--kafka-group-retention", century.String(), "--kafka-group-session-timeout=30m")
+	flags = append(writerArgs(anyPort, data), flags...)
 	if data.Stateless {
 		return startSingle(t, current(t), true, append(flags, "--stateless"))
 	}
 	if len(data.Peers) == 0 {
 		return startSingle(t, current(t), false, append(flags, "--data-dir", data.DataDir, "--journal-copies=1"))
 	}
+	return startMembers(t, anyPort, dataDirs(data), flags)()
+}
 
+// writerArgs returns the arguments of a node that writes.
+func writerArgs(anyPort string, data compat.Data) []string {
+	// Groups must not expire, however old the data is and however slow the machine.
+	return append(serveArgs(anyPort, data), "--kafka-listen", anyPort, "--kafka-group-retention", century.String(), "--kafka-group-session-timeout=30m")
+}
+
+// freeAddress returns an address that nothing listens on.
+func freeAddress(t *testing.T, anyPort string) string {
+	t.Helper()
 	l, err := net.Listen("tcp", anyPort)
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
-	join, gossip := l.Addr().String(), l.Addr().String()
+	return l.Addr().String()
+}
+
+// startMembers starts the nodes of a cluster, of which the first also gets firstFlags. The result waits until all are ready.
+func startMembers(t *testing.T, anyPort string, dirs, flags []string, firstFlags ...string) (await func() server) {
+	t.Helper()
+	join := freeAddress(t, anyPort)
+	gossip := join
 	var readies []<-chan server
 	var stops []func()
-	for i, dir := range dataDirs(data) {
+	for i, dir := range dirs {
 		ready, stop := startNode(t, current(t), true, slices.Concat(flags, []string{"--data-dir", dir, fmt.Sprintf("--node-id=n%d", i+1), fmt.Sprintf("--zone=%c", 'a'+i),
-			"--raft-listen", anyPort, "--gossip-listen", gossip, "--join", join, "--moves-per-second=0", "--lease-ttl=10s"}))
+			"--raft-listen", anyPort, "--gossip-listen", gossip, "--join", join, "--moves-per-second=0", "--lease-ttl=10s"}, firstFlags))
 		readies, stops, gossip = append(readies, ready), append(stops, stop), anyPort
+		firstFlags = nil
 	}
-	var s server
-	for _, ready := range slices.Backward(readies) {
-		s = <-ready
-		require.NotEmpty(t, s.grpc, "wpd serve ended before it was ready")
+	return func() server { return awaitMembers(t, readies, stops) }
+}
+
+func awaitMembers(t *testing.T, readies []<-chan server, stops []func()) server {
+	t.Helper()
+	// A node may wait for another that has ended, so no order of waiting would do.
+	all := make([]server, len(readies))
+	heard := make(chan int, len(readies))
+	for i, ready := range readies {
+		go func() {
+			all[i] = <-ready
+			heard <- i
+		}()
 	}
+	for range readies {
+		require.NotEmpty(t, all[<-heard].grpc, "wpd serve ended before it was ready")
+	}
+	s := all[0]
 	s.stop = func() {
 		var all sync.WaitGroup
 		for _, stop := range stops {

@@ -40,9 +40,10 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 		return lines
 	}) {
 		name, keys, _ := strings.Cut(line, ": ")
-		fewest := strings.Fields(keys)
+		want := slices.DeleteFunc(strings.Fields(keys), func(key string) bool { return slices.Contains(neverTrue, key) })
+		fewest := want
 		for _, have := range structs {
-			missing := slices.DeleteFunc(strings.Fields(keys), func(key string) bool { return slices.Contains(have, key) })
+			missing := slices.DeleteFunc(slices.Clone(want), func(key string) bool { return slices.Contains(have, key) })
 			if len(missing) < len(fewest) {
 				fewest = missing
 			}
@@ -52,6 +53,9 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 		}
 	}
 }
+
+// neverTrue are released keys that appeared only if they were true, which they cannot be at the levels that nodes serve.
+var neverTrue = []string{"trash_off", "trash_turned_off"}
 
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{

@@ -84,17 +84,21 @@ func TestReleasedInstanceAfterAnUpgrade(t *testing.T) {
 	eachStatelessData(t, func(t *testing.T, r compat.Release, data compat.Data) {
 		s := serve(t, data)
 		useData(t, s, data)
-		s.stop()
 		args := append(serveArgs("127.0.0.1:0", data), "--stateless")
-		released := startSingle(t, r.Binary(t), true, args)
-		requireLogs(t, released.dial(t), data.Logs)
-		released.stop()
-		if data.Level == fsm.FeatureLevel { // there is no higher level yet
-			return
+		level := fsm.LevelServed
+		if data.Level >= fsm.LevelServed {
+			s.stop()
+			released := startSingle(t, r.Binary(t), true, args)
+			requireLogs(t, released.dial(t), data.Logs)
+			released.stop()
+			if data.Level == fsm.FeatureLevel { // there is no higher level yet
+				return
+			}
+			s = serve(t, data)
+			upgrade(t, s, data)
+			level = fsm.FeatureLevel
 		}
 
-		s = serve(t, data)
-		upgrade(t, s, data)
 		cmd := command(r.Binary(t), nil, args...)
 		stdin, err := cmd.StdinPipe()
 		require.NoError(t, err)
@@ -104,7 +108,7 @@ func TestReleasedInstanceAfterAnUpgrade(t *testing.T) {
 		defer limit.Stop()
 		said, err := cmd.CombinedOutput()
 		require.Error(t, err, "%s", said)
-		require.Regexp(t, fmt.Sprintf(`(version|level) %d\b`, fsm.FeatureLevel), string(said))
+		require.Regexp(t, fmt.Sprintf(`(version|level) %d\b`, level), string(said))
 		useData(t, s, data) // the refused start has not taken the bucket
 	})
 }

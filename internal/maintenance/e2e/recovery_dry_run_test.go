@@ -79,7 +79,6 @@ func TestRecoveryWithoutMetadataKeepsTheLevelAndTheTrash(t *testing.T) {
 		require.Equal(w, "none", report.Base)
 		require.Equal(w, fsm.FeatureLevel, report.FeatureLevel)
 		require.True(w, report.TrashWindowReset)
-		require.False(w, report.TrashTurnedOff)
 		window, err := w.Node(0).Client().TrashWindow(w.Context())
 		require.NoError(w, err)
 		require.Equal(w, trash.DefaultWindow, window)

@@ -84,8 +84,6 @@ type Input struct {
 	Local *fsm.State
 	// RaftIndex is the data directory's last Raft index. Commands are applied above it.
 	RaftIndex uint64
-	// Level is the feature level that the bucket's checkpoints prove.
-	Level uint64
 
 	// Incarnation is the one to begin, and Node is its only member.
 	Incarnation uint64
@@ -157,6 +155,7 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 	if a.in.Complete {
 		return append(sealChains,
 			a.resumeTokens,
+			a.defaultTrashWindow,
 			a.fitJournals,
 			a.checkState,
 			reading(a.findLosses),
@@ -262,7 +261,7 @@ func (a *adoption) addCuts() error {
 }
 
 // beginIncarnation starts the new incarnation, with the new node as its only member. It also raises the
-// feature level to what the bucket proves.
+// feature level.
 func (a *adoption) beginIncarnation() error {
 	me := a.in.Node.Identity
 	epoch, log, attachment := a.highestKnown()
@@ -279,7 +278,7 @@ func (a *adoption) beginIncarnation() error {
 		return fmt.Errorf("register node %s: %w", me, err)
 	}
 	a.report.Incarnation = a.state.Cluster().Incarnation
-	return a.raiseLevel(a.provenLevel())
+	return a.raiseLevel()
 }
 
 // highestKnown returns the highest numbers that any metadata or the bucket show to be assigned.
@@ -305,7 +304,7 @@ func (a *adoption) highestKnown() (epoch fragment.Epoch, log fragment.LogID, att
 // deleted, and the collector would delete its entries. With outdated metadata, so may a lost range look trimmed.
 func (a *adoption) pauseCollection() error {
 	atRisk := len(a.report.Conflicts) > 0 || a.outdated()
-	if !atRisk || a.state.Require(fsm.LevelCollection) != nil {
+	if !atRisk {
 		return nil
 	}
 	return a.apply(fsm.NewPauseCollection(true))

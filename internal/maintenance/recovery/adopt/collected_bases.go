@@ -41,11 +41,8 @@ func (a *adoption) findBases(ctx context.Context, logs *sealedLogs, all []*remai
 			found = append(found, &b.Base)
 		}
 	}
-	if len(found) == 0 {
-		return nil, nil
-	}
 	slices.SortFunc(found, func(x, y *fragment.Base) int { return cmp.Compare(x.Log, y.Log) })
-	return found, a.raiseLevel(fsm.LevelCleaning)
+	return found, nil
 }
 
 // serveLeftBases serves the bases that an earlier recovery could not read, and has left as logs of blocks.

@@ -9,13 +9,10 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 )
 
-// completeFork adds the shared extents that a log's attach record leaves out. Such a record proves its feature level.
-func (a *adoption) completeFork(f *foundLog) error {
+// completeFork adds the shared extents that a log's attach record leaves out.
+func (a *adoption) completeFork(f *foundLog) {
 	if !visibility.LacksExtents(f.Fork, f.First) {
-		return nil
-	}
-	if err := a.raiseLevel(fsm.LevelLongForks); err != nil {
-		return err
+		return
 	}
 	if a.predecessors == nil {
 		a.predecessors = a.findPredecessors()
@@ -24,7 +21,6 @@ func (a *adoption) completeFork(f *foundLog) error {
 	if f.Fork, whole = a.predecessors.Complete(f.Fork, f.First); !whole {
 		a.report.conflict("log %s (%d) is a fork, and its oldest entries are lost with the log that stored them", f.Name, f.ID)
 	}
-	return nil
 }
 
 // findPredecessors looks at the base, which is older than any fork that is adopted, and so has trimmed nothing that one shares.

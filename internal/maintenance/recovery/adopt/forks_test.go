@@ -93,7 +93,7 @@ func TestUnknownExtentsOfAForkAreLost(t *testing.T) {
 	}
 	s := newState(t, fsm.FeatureLevel)
 	a := &adoption{state: s, in: Input{Base: s}, report: new(Report)}
-	require.NoError(t, a.completeFork(&f))
+	a.completeFork(&f)
 	require.Equal(t, fragment.SharedExtent{Log: 1, Attachment: 10, First: 1, End: 11}, f.Fork.Shared[0])
 	require.Len(t, a.report.Conflicts, 1)
 }

@@ -17,9 +17,6 @@ type Gaps struct {
 
 // acceptJournalGaps records the loss that the operator has accepted for this recovery, so that nothing waits for it.
 func (a *adoption) acceptJournalGaps() error {
-	if a.state.Require(fsm.LevelAcceptedLoss) != nil {
-		return nil
-	}
 	for _, e := range slices.Sorted(maps.Keys(a.in.Found.JournalGaps)) {
 		gaps := a.in.Found.JournalGaps[e]
 		for _, c := range fsm.NewAcceptLosses(e, gaps.Objects, gaps.Entries) {

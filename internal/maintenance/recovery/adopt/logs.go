@@ -275,9 +275,7 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 	}
 	f.Created = a.opened[stays[0].Epoch]
 	f.Generation = fencedGeneration(f.Generation)
-	if err := a.completeFork(&f); err != nil {
-		return err
-	}
+	a.completeFork(&f)
 	f.Fork = a.reachableFork(f)
 	f.Extents = keptExtents(extentsOf(stays, fsm.Extent{}), f.OwnFirst())
 	if err := a.apply(fsm.NewAdoptLog(f.Log)); err != nil {

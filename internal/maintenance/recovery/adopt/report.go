@@ -62,10 +62,7 @@ type Report struct {
 	RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	// TrashItems counts the items of the trash. Its window begins anew for them.
 	TrashItems int `json:"trash_items,omitempty"`
-	// TrashTurnedOff says that no metadata were left, and that the bucket shows no feature level with a trash.
-	// So the trash is empty and off, also if the cluster had it on.
-	TrashTurnedOff bool `json:"trash_turned_off,omitempty"`
-	// TrashWindowReset says that no metadata were left to tell the window of the trash. So the trash is
+	// TrashWindowReset says that no metadata tell the window of the trash. So the trash is
 	// empty and has the default window, also if the cluster had it off.
 	TrashWindowReset bool `json:"trash_window_reset,omitempty"`
 	// ChainsReindexed are the chains that get new indexes, in place of lost or incomplete ones.

@@ -49,10 +49,6 @@ func losesEntries(c fsm.LogConfig) bool {
 }
 
 func (a *adoption) holdAll(logs []*fsm.Log) error {
-	// Without a checkpoint the level may be too low. That a log can expire proves this one.
-	if err := a.raiseLevel(fsm.LevelCollection); err != nil {
-		return err
-	}
 	for _, l := range logs {
 		err := a.apply(fsm.NewSetHold(l.ID, api.RecoveryHold, 0))
 		if errs.Has[*fsm.InvalidError](err) { // it has the most holds that a log may have

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // outgrowTheBase saves the metadata. Then one log grows, one moves to a new node's chain, and one is created there.
@@ -99,7 +98,7 @@ func TestRebuildsLogsFromTheBucketAlone(t *testing.T) {
 		require.Equal(t, []string{"1/3", "1/4"}, r.entries["a"])
 		require.Equal(t, config, r.log("a").Config)
 		require.Zero(t, r.RaftIndex)
-		require.True(t, r.TrashTurnedOff)
+		require.True(t, r.TrashWindowReset)
 		require.Empty(t, r.Conflicts)
 	})
 }
@@ -146,37 +145,17 @@ func TestRefusesWhatItCannotAdopt(t *testing.T) {
 	}
 }
 
-func TestRaisesTheFeatureLevelToWhatTheBucketNeeds(t *testing.T) {
-	named := func(name string) func(*Input, *offline.FoundChain) {
-		return func(_ *Input, c *offline.FoundChain) { c.Stays[0].Attached.Name = name }
-	}
-	for name, c := range map[string]struct {
-		change func(*Input, *offline.FoundChain)
-		level  uint64
-	}{
-		"a plain log":   {named("a"), 1},
-		"cursors":       {named(fsm.InternalPrefix + "cursors/0"), fsm.LevelCursors},
-		"groups":        {named(fsm.GroupLogsPrefix + "0"), fsm.LevelGroups},
-		"transactions":  {named(fsm.TransactionLogsPrefix + "0"), fsm.LevelTransactions},
-		"checkpoints":   {func(in *Input, _ *offline.FoundChain) { in.Level = fsm.LevelCollection }, fsm.LevelCollection},
-		"a journal":     {func(_ *Input, c *offline.FoundChain) { c.Opening.Type = fragment.OpeningJournal }, fsm.LevelJournal},
-		"stream floors": {func(_ *Input, c *offline.FoundChain) { c.StreamFloors = true }, streams.LevelManyProducers},
-		"topics":        {func(_ *Input, c *offline.FoundChain) { c.Kafka = true }, fsm.LevelTopics},
-		"record times":  {func(_ *Input, c *offline.FoundChain) { c.RecordTimes = true }, fsm.LevelKafkaBatches},
-		"Kafka batches": {func(_ *Input, c *offline.FoundChain) { c.Stays[0].KafkaBatches = true }, fsm.LevelKafkaBatches},
-		"encryption":    {func(_ *Input, c *offline.FoundChain) { c.Stays[0].Key = fragment.KeyID{1} }, fsm.LevelEncryption},
-		"key versions":  {func(_ *Input, c *offline.FoundChain) { c.Stays[0].KeyVersions = true }, fsm.LevelKeyOwner},
-		"terms":         {func(_ *Input, c *offline.FoundChain) { c.Stays[0].Generation = fsm.NextGeneration(0, 1) }, fsm.LevelTerms},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				w.logOn(w.openChain("n1"), "a", 1)
-				in := w.input()
-				c.change(&in, in.Found.Chains[0])
-				r := w.run(in)
-				require.Equal(t, c.level, r.FeatureLevel)
-				require.Empty(t, r.Conflicts)
-			})
+func TestEndsAtALevelThatNodesServe(t *testing.T) {
+	for recorded, want := range map[uint64]uint64{0: fsm.LevelServed, 7: fsm.LevelServed, fsm.FeatureLevel: fsm.FeatureLevel} {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.logOn(w.openChain("n1"), "a", 1)
+			in := w.input()
+			require.Less(t, in.Base.Cluster().Feature, fsm.LevelTrash)
+			in.Found.Chains[0].Level = recorded
+			r := w.run(in)
+			require.Equal(t, want, r.FeatureLevel)
+			require.NotZero(t, r.state.TrashWindow())
+			require.Empty(t, r.Conflicts)
 		})
 	}
 }

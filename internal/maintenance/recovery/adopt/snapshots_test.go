@@ -63,7 +63,7 @@ func TestTrimIsUndoneWithItsSnapshot(t *testing.T) {
 				require.Equal(t, saved == "all", len(r.Dropped) == 0, "the report names the snapshots that are undone")
 				level := fsm.FeatureLevel // of the saved metadata
 				if saved == "nothing" {
-					level = fsm.LevelSnapshots
+					level = fsm.LevelServed
 				}
 				require.Equal(t, level, r.FeatureLevel)
 			})

@@ -23,14 +23,10 @@ func (a *adoption) restartTrashWindow() error {
 	return nil
 }
 
-// defaultTrashWindow gives a cluster without metadata the window of a new one. If the operator had turned
-// the trash off, that only delays deletions.
+// defaultTrashWindow gives a cluster the window of a new one, if it has no metadata or they are older than the trash.
+// If the operator had turned the trash off, that only delays deletions.
 func (a *adoption) defaultTrashWindow() error {
-	if !a.in.Fresh {
-		return nil
-	}
-	if a.state.Cluster().Feature < fsm.LevelTrash {
-		a.report.TrashTurnedOff = true
+	if !a.in.Fresh && a.in.Base.Cluster().Feature >= fsm.LevelTrash {
 		return nil
 	}
 	if err := a.apply(fsm.NewSetTrashWindow(fragment.Micros(trash.DefaultWindow.Microseconds()))); err != nil {

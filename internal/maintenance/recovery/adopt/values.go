@@ -13,9 +13,6 @@ import (
 // markUnknownValues gives the span of fsm.UnknownValues to the logs that may have lost the spans of large values. Only
 // the entries tell of those. A node reads them later, so that the recovery takes no longer and needs no keys.
 func (a *adoption) markUnknownValues(ctx context.Context) error {
-	if a.state.Require(fsm.LevelValueSpans) != nil {
-		return nil
-	}
 	saved := a.savedLogs()
 	defer saved.close()
 	for _, l := range slices.Collect(a.state.Logs("")) {

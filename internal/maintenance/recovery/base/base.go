@@ -55,7 +55,6 @@ type Base struct {
 
 	State     *fsm.State
 	Name, Why string // where State comes from, and why it was chosen
-	Level     uint64 // the feature level that the bucket proves
 	// Unproven says that garbage was collected, and that no checkpoint shows the base to be at least as new as the
 	// collection point. It may then lead to deleted objects: see package collected.
 	Unproven bool
@@ -99,10 +98,6 @@ func (b *Base) chooseState(ctx context.Context) error {
 	var listed []checkpoint.ID
 	g, reading := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		b.Level, err = checkpoint.Level(reading, bucket)
-		return err
-	})
-	g.Go(func() (err error) {
 		if newest, damage, err = checkpoint.Newest(reading, bucket); errs.Damaged(err) {
 			damage, err = err, nil
 		}
@@ -127,7 +122,7 @@ func (b *Base) chooseState(ctx context.Context) error {
 		b.State, b.Name = b.Local, Directory
 	default:
 		b.State, b.Name = fsm.New(), None
-		if res, err := b.State.Apply(1, fsm.NewInitCluster(b.Cluster, 1)); err != nil || res.Err != nil {
+		if res, err := b.State.Apply(1, fsm.NewInitCluster(b.Cluster, fsm.LevelServed)); err != nil || res.Err != nil {
 			return errors.Join(err, res.Err)
 		}
 	}
@@ -152,7 +147,6 @@ func (b *Base) chooseState(ctx context.Context) error {
 	}
 	b.Unproven = false
 	if collected {
-		b.Level = max(b.Level, fsm.LevelCollection)
 		if err := b.reachPoint(ctx, listed); err != nil {
 			return err
 		}

@@ -1,0 +1,186 @@
+package compat_test
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/node"
+)
+
+// crashImages copies a release's data at each step of a start, as a kill would leave it, until the migration has ended.
+type crashImages struct {
+	t    *testing.T
+	data compat.Data
+
+	mu       sync.Mutex
+	migrated bool
+	images   []compat.Data
+}
+
+// step runs a write, and copies the data after it.
+func (c *crashImages) step(write func() error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := write()
+	if !c.migrated {
+		c.images = append(c.images, c.copyData())
+	}
+	return err
+}
+
+func (c *crashImages) copyData() (image compat.Data) {
+	b, err := json.Marshal(c.data)
+	assert.NoError(c.t, err)
+	from, to := filepath.Dir(strings.TrimPrefix(c.data.Bucket, "file://")), c.t.TempDir()
+	assert.NoError(c.t, os.CopyFS(to, os.DirFS(from)))
+	assert.NoError(c.t, json.Unmarshal([]byte(strings.ReplaceAll(string(b), from, to)), &image))
+	return image
+}
+
+// steppedStore makes each change of a bucket a step.
+type steppedStore struct {
+	blobstore.Raw
+	images *crashImages
+}
+
+func (s steppedStore) Create(ctx context.Context, key string, parts [][]byte) error {
+	return s.images.step(func() error { return s.Raw.Create(ctx, key, parts) })
+}
+
+func (s steppedStore) Delete(ctx context.Context, key string) error {
+	return s.images.step(func() error { return s.Raw.Delete(ctx, key) })
+}
+
+func nodeConfig(data compat.Data) node.Config {
+	c := node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Stateless: data.Stateless, MinFree: -1, GC: node.GCConfig{Interval: -1}}
+	c.Encryption = node.EncryptionConfig{KeyStore: data.KeyStore, MasterKeyFile: data.MasterKey}
+	return c
+}
+
+// imagesOfMigration starts a node on data, and returns what a kill after each of its writes would have left.
+func imagesOfMigration(t *testing.T, data compat.Data) []compat.Data {
+	t.Helper()
+	bucket, err := blobstore.Open(t.Context(), data.Bucket, blobstore.Options{})
+	require.NoError(t, err)
+	defer bucket.Close()
+	images := &crashImages{t: t, data: data}
+	c := nodeConfig(data)
+	c.Store = blobstore.New(steppedStore{bucket.Raw(), images}, blobstore.Options{})
+	defer c.Store.Close()
+	c.Write = images.step
+	c.Migrated = func(string) {
+		images.mu.Lock()
+		defer images.mu.Unlock()
+		images.migrated = true
+	}
+	n, err := node.Open(t.Context(), c)
+	require.NoError(t, err)
+	require.NoError(t, n.Close())
+	require.True(t, images.migrated)
+	return images.images
+}
+
+func newestCheckpoint(t *testing.T, url string) *fsm.State {
+	t.Helper()
+	bucket, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	require.NoError(t, err)
+	defer bucket.Close()
+	state, damage, err := checkpoint.Newest(t.Context(), bucket)
+	require.NoError(t, err)
+	require.NoError(t, damage)
+	require.NotNil(t, state)
+	return state
+}
+
+func TestMigrationIsKilledAtEveryStep(t *testing.T) {
+	t.Parallel()
+	for name, data := range map[string]compat.Data{"level 1": compat.ReleasedData(t), "stateless at level 6": compat.Releases()[4].StatelessData(t)} {
+		t.Run(name, func(t *testing.T) {
+			var unfinished, finished int
+			for _, image := range imagesOfMigration(t, data) {
+				c := nodeConfig(image)
+				migrates := false
+				c.Migrated = func(string) { migrates = true }
+				n, err := node.Open(t.Context(), c)
+				require.NoError(t, err)
+				for i := range image.Logs {
+					log, err := n.Client().Log(t.Context(), image.Logs[i].Name)
+					require.NoError(t, err)
+					requireLog(t, log, &image.Logs[i])
+				}
+				require.NoError(t, n.Close())
+
+				state := newestCheckpoint(t, image.Bucket)
+				require.Equal(t, fsm.LevelServed, state.Cluster().Feature)
+				require.NotZero(t, state.TrashWindow())
+				if migrates {
+					unfinished++
+				} else {
+					finished++
+				}
+			}
+			require.Greater(t, unfinished, 0, "some kills come before the end")
+			require.Greater(t, finished, 0, "and the last one comes after it")
+		})
+	}
+}
+
+func TestCommandSaysThatItHasMigrated(t *testing.T) {
+	t.Parallel()
+	data := compat.ReleasedData(t)
+	list := func() string {
+		said, err := command(current(t), nil, "log", "list", "--bucket", data.Bucket, "--data-dir", data.DataDir).CombinedOutput()
+		require.NoError(t, err, "%s", said)
+		return string(said)
+	}
+	require.Regexp(t, "raised the feature level from 1 to 8.*turned the trash on", list())
+	require.NotContains(t, list(), "feature level")
+}
+
+// The third node of 0.2.0 never comes back. Entries that only the journals hold must survive its removal.
+func TestClusterWaitsForAnOldMemberUntilItIsRemoved(t *testing.T) {
+	t.Parallel()
+	const anyPort = "127.0.0.1:0"
+	data := compat.Releases()[1].Data(t)
+	first := server{grpc: freeAddress(t, anyPort), http: freeAddress(t, anyPort)}
+	await := startMembers(t, anyPort, dataDirs(data)[:2], writerArgs(anyPort, data), "--listen", first.grpc, "--http-listen", first.http)
+
+	const reason = "waits for the members that run an older version: n3."
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		answer, err := http.Get("http://" + first.http + "/readyz")
+		require.NoError(t, err)
+		defer answer.Body.Close()
+		body, err := io.ReadAll(answer.Body)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode)
+		require.Contains(t, string(body), reason)
+	}, 2*time.Minute, 20*time.Millisecond)
+	for _, args := range [][]string{{"log", "create", "new"}, {"cluster", "upgrade"}} {
+		said, err := command(current(t), []string{"WPD_ADDR=" + first.grpc}, slices.Concat(args, []string{"--timeout=2s"})...).CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(said), reason, args)
+	}
+
+	first.wpd(t, "cluster", "remove", "n3", "--yes")
+	s := await()
+	require.True(t, slices.ContainsFunc(data.Logs, func(l compat.Log) bool { return l.Config.Durability == wpd.DurabilityJournal }))
+	useData(t, s, data)
+	upgrade(t, s, data)
+}
