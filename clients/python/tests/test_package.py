@@ -1,3 +1,5 @@
+import ast
+import graphlib
 import inspect
 import os
 import pathlib
@@ -14,7 +16,27 @@ import wpd
 from wpd._encoding import BATCH_BYTES_MAX, encode_batch, encode_entries, messages
 
 
+def imported_files(file):
+    """Yields the library's files that a file imports, also inside functions or only for the type checker."""
+    for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
+        if isinstance(node, ast.Import):
+            modules = [SOURCE.joinpath(*alias.name.split(".")) for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            top = file.parents[node.level - 1] if node.level else SOURCE
+            origin = top.joinpath(*(node.module or "").split("."))
+            modules = [origin / alias.name if (origin / f"{alias.name}.py").exists() else origin for alias in node.names]
+        else:
+            continue
+        for module in modules:
+            yield module / "__init__.py" if module.is_dir() else module.with_suffix(".py")
+
+
 class PackageTest(unittest.TestCase):
+    def test_imports_have_no_cycle(self):
+        imports = {file: set(imported_files(file)) for file in SOURCE.rglob("*.py")}
+        self.assertIn(SOURCE / "wpd" / "_client.py", imports[SOURCE / "wpd" / "_blocking.py"])
+        graphlib.TopologicalSorter(imports).prepare()  # it raises CycleError, which names the files
+
     def test_both_forms_have_the_same_calls(self):
         def parameters(member):
             return [(p.name, p.kind, p.default) for p in inspect.signature(member).parameters.values()] if callable(member) else None

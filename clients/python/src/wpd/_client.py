@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from . import _atomic
 from . import _checks as check
@@ -20,17 +20,20 @@ from ._runtime import Asyncio, Opening, Resumable, Runtime, is_interrupt
 from ._values import TLS, AppendResult, LogInfo, NewEntry, Position, log_info
 from ._writer import Writer
 
-if TYPE_CHECKING:
-    from . import _blocking
-
 TIMEOUT = 60.0
+
+
+class BlockingLog(Protocol):
+    """A wpd.Log, which wraps a log of the asyncio form."""
+
+    _core: Log
 
 
 @dataclass(frozen=True)
 class AtomicPart:
     """The entries of an atomic append for one log. With expected_tail, the first of them must get that LSN."""
 
-    log: "Log | _blocking.Log"
+    log: Log | BlockingLog
     entries: Iterable[bytes | NewEntry]
     expected_tail: int | Position | None = None
 

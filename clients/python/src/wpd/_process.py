@@ -10,18 +10,30 @@ import sys
 import threading
 import time
 import weakref
-from typing import TYPE_CHECKING, TextIO
+from typing import Any, Protocol, TextIO
 
 from ._errors import RefusedError, refusal
 
-if TYPE_CHECKING:
-    from ._runtime import Connection
-    from ._session import Session
+
+class Session(Protocol):
+    """What the end of the process, or a fork, needs of a writer's session."""
+
+    def drain(self, start: float, /) -> None: ...
+    def report_unconfirmed(self) -> None: ...
+    def disown(self, error: RefusedError, /) -> None: ...
+
+
+class Connection(Protocol):
+    """A connection with its open calls, which a fork must not free."""
+
+    streams: weakref.WeakSet[Any]
+    short_calls: weakref.WeakSet[Any]
+
 
 forked = False  # this process is a fork of one that had connected, so it must not touch gRPC
-sessions: set["Session"] = set()  # of the writers that are not closed
+sessions: set[Session] = set()  # of the writers that are not closed
 unconfirmed = False  # a writer has reported entries that may not be stored
-connections: weakref.WeakSet["Connection"] = weakref.WeakSet()
+connections: weakref.WeakSet[Connection] = weakref.WeakSet()
 
 _REPORT_SECONDS = 1
 
@@ -49,7 +61,7 @@ def begin() -> None:
         threading._register_atexit(_before_exit)  # type: ignore[attr-defined]
 
 
-def watch(session: "Session") -> None:
+def watch(session: Session) -> None:
     """Has a writer's unconfirmed entries reported when the process ends."""
     sessions.add(session)
     # SIGTERM is the ordinary end of a daemonic child of multiprocessing, such as the worker of a Pool.
