@@ -45,25 +45,17 @@
 //
 // # Packages
 //
-// These packages of the module are for applications:
+// Most programs need only this package. These others are also for users:
 //
-//   - [github.com/wpd-io/wpd] appends to logs and reads them.
 //   - [github.com/wpd-io/wpd/node] embeds a node, and backs up and recovers a cluster.
 //   - [github.com/wpd-io/wpd/blobstore] adapts a program's own bucket for a node.
-//   - [github.com/wpd-io/wpd/rpc/client] makes administrative calls to a remote node.
-//   - [github.com/wpd-io/wpd/rpc/wpdpb/adminv1] is the generated code of the gRPC admin API.
-//   - [github.com/wpd-io/wpd/rpc/wpdpb/logv1] is the generated code of the gRPC log API.
-//   - [github.com/wpd-io/wpd/wal/api] defines the service behind [NewClient], and its errors.
 //   - [github.com/wpd-io/wpd/wal/offline] reads and verifies a bucket or a backup without a node.
-//
-// These are for the tests of applications:
-//
-//   - [github.com/wpd-io/wpd/testcluster] runs a cluster in the test's process, and injects faults.
+//   - [github.com/wpd-io/wpd/testcluster] runs a cluster in a test's process, and injects faults.
 //   - [github.com/wpd-io/wpd/testcluster/bubble] runs such a test in fake time.
-//   - [github.com/wpd-io/wpd/blobstore/blobtest] has fake and faulty stores, and a conformance suite.
+//   - [github.com/wpd-io/wpd/blobstore/blobtest] describes the faults of a bucket in such a test.
 //
-// All other packages stay importable only for compatibility. Use their names only where a
-// package above refers to them, as node.Config does to wal.Config.
+// Later releases stay compatible with all names of this package, and with those names of the others
+// that the user docs show. Any other name of the module may change: see docs/reference/compatibility.md.
 //
 // The stored format is specified in docs/internals/format.md.
 package wpd

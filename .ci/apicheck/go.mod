@@ -2,10 +2,7 @@ module github.com/wpd-io/wpd/ci/apicheck
 
 go 1.27.0
 
-require (
-	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
-	golang.org/x/tools v0.54.0
-)
+require golang.org/x/tools v0.54.0
 
 require (
 	golang.org/x/mod v0.44.0 // indirect
