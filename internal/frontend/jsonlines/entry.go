@@ -5,13 +5,12 @@ package jsonlines
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd"
@@ -243,9 +242,6 @@ func decodeLine(line []byte, whole any, field, example string) error {
 	if !utf8.Valid(line) {
 		return fmt.Errorf("it is no UTF-8; give such data in base64, as %s_b64", field)
 	}
-	if i := loneSurrogate(line); i >= 0 {
-		return fmt.Errorf("%s is half a character; give such data in base64, as %s_b64", line[i:i+6], field)
-	}
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	if err := d.Decode(whole); err != nil {
@@ -253,6 +249,9 @@ func decodeLine(line []byte, whole any, field, example string) error {
 	}
 	if rest := bytes.TrimSpace(line[d.InputOffset():]); len(rest) > 0 {
 		return fmt.Errorf("%q follows the object; want one object a line", rest[:min(len(rest), 20)])
+	}
+	if escape := halfCharacter(line); escape != nil {
+		return fmt.Errorf("%s is half a character; give such data in base64, as %s_b64", escape, field)
 	}
 	return nil
 }
@@ -308,40 +307,18 @@ func (j Header) header() (wpd.Header, error) {
 	return h, nil
 }
 
-// loneSurrogate returns the index of an escape of half a character that its
-// other half is missing of, or -1. Package json would put another character
-// there and say nothing.
-func loneSurrogate(line []byte) int {
-	for i := 0; i < len(line); i++ {
-		next := bytes.IndexByte(line[i:], '\\')
-		if next < 0 {
-			break
-		}
-		i += next
-		r, ok := unicodeEscape(line[i:])
-		if !ok {
-			i++ // the escaped character
-			continue
-		}
-		if utf16.IsSurrogate(r) {
-			low, _ := unicodeEscape(line[i+6:])
-			if utf16.DecodeRune(r, low) == utf8.RuneError {
-				return i
-			}
-			i += 6
-		}
-		i += 5
+// halfCharacter returns the first escape of an unpaired surrogate in a line that package json has accepted, or nil.
+// That package silently puts U+FFFD there. It is the only fault that is left for the stricter jsontext to find.
+func halfCharacter(line []byte) []byte {
+	if !bytes.Contains(line, []byte(`\u`)) {
+		return nil
 	}
-	return -1
-}
-
-// unicodeEscape reads \uXXXX.
-func unicodeEscape(b []byte) (rune, bool) {
-	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
-		return 0, false
+	_, err := jsontext.NewDecoder(bytes.NewBuffer(line), jsontext.AllowDuplicateNames(true)).ReadValue()
+	if wrong, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		escape := line[wrong.ByteOffset:]
+		return escape[:min(len(escape), len(`\ud800`))]
 	}
-	n, err := strconv.ParseUint(string(b[2:6]), 16, 32)
-	return rune(n), err == nil
+	return nil
 }
 
 // ConvertUTF16 is the advice for input in UTF-16.
