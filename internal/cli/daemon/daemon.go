@@ -74,7 +74,11 @@ func (s *Service) Run(ctx context.Context) error {
 	c.Level = s.Level()
 	c.Logger = slog.New(s.handler(c.Level))
 	if c.MemoryLimit == 0 {
-		c.MemoryLimit = memory.ContainerLimit()
+		limit, err := memory.ContainerLimit()
+		if err != nil {
+			c.Logger.Warn("the container's memory limit is unknown: set memory_limit if there is one", "err", err)
+		}
+		c.MemoryLimit = limit
 	}
 	memory.PrepareWithin(&c.Log, c.MemoryLimit)
 	memlimit.LogTo(c.Logger)

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -14,6 +13,9 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // fileBytesMax is several times the size of a trust store with all public authorities.
@@ -89,6 +91,16 @@ func (p *properties) unread() (unread []setting) {
 	return unread
 }
 
+// checkEncoding refuses a setting that was read, and has bytes of another encoding. Comments and other settings may have them.
+func (p *properties) checkEncoding() error {
+	for _, s := range p.settings {
+		if s.read && strings.ContainsRune(s.value, utf8.RuneError) {
+			return fmt.Errorf(`%s: the value is not UTF-8; save the file as UTF-8, or write escapes such as \u00e4`, s)
+		}
+	}
+	return nil
+}
+
 // warnUnused names the settings that were read, and have no effect.
 func (p *properties) warnUnused(reason string, settings ...setting) {
 	for _, s := range settings {
@@ -120,29 +132,11 @@ func readFile(path string) (content []byte, err error) {
 
 var normalized = strings.NewReplacer("\ufeff", "", "\u200b", "", "\r\n", "\n", "\r", "\n")
 
-// decodeText returns text in UTF-8 with Unix line ends. What is neither UTF-16 nor UTF-8 is read
-// as Latin-1, which is Java's encoding for properties.
+// decodeText returns text in UTF-8 with Unix line ends. It takes UTF-8, and UTF-16 with a byte order mark.
+// What is invalid there reads as U+FFFD.
 func decodeText(b []byte) string {
-	bigEndian := bytes.HasPrefix(b, []byte{0xfe, 0xff}) || len(b) > 1 && b[0] == 0
-	littleEndian := bytes.HasPrefix(b, []byte{0xff, 0xfe}) || len(b) > 1 && b[1] == 0
-	var units []uint16
-	switch {
-	case bigEndian:
-		for i := 0; i+1 < len(b); i += 2 {
-			units = append(units, uint16(b[i])<<8|uint16(b[i+1]))
-		}
-	case littleEndian:
-		for i := 0; i+1 < len(b); i += 2 {
-			units = append(units, uint16(b[i+1])<<8|uint16(b[i]))
-		}
-	case utf8.Valid(b):
-		return normalized.Replace(string(b))
-	default:
-		for _, c := range b {
-			units = append(units, uint16(c))
-		}
-	}
-	return normalized.Replace(string(utf16.Decode(units)))
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), b) // these decoders reject nothing
+	return normalized.Replace(string(text))
 }
 
 var (
@@ -162,7 +156,7 @@ func readProperties(path string) (*properties, error) {
 	}
 	text := decodeText(content)
 	if strings.ContainsRune(text, 0) {
-		return nil, errors.New("it is not text; want a properties file in UTF-8, with lines such as security.protocol=SSL")
+		return nil, errors.New("it is not text, or is UTF-16 without a byte order mark; want a properties file in UTF-8, with lines such as security.protocol=SSL")
 	}
 	lines := strings.Split(text, "\n")
 	for i := range lines {

@@ -6,6 +6,7 @@
 package source
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -32,6 +33,7 @@ func Options(brokers []string, propertiesFile string) ([]kgo.Opt, []string, erro
 		return nil, nil, err
 	}
 	opts, err := login(p)
+	err = cmp.Or(p.checkEncoding(), err) // a garbled password or path is the cause of the other error
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", propertiesFile, err)
 	}

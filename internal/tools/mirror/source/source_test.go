@@ -57,7 +57,7 @@ func TestPasswords(t *testing.T) {
 		plain + jaas + `username = u password = p`:                                                        `p`,
 		plain + jaas + `username\="u" password\="a\\"b\\\\c\u00e4\ud83d\ude00";`:                          `a"b\cä😀`,
 		plain + jaas + "\\\r\n\tusername=\"u\" \\ \r\n  password=\"p\";\r\n":                              `p`,
-		plain + jaas + "username=\"u\" password=\"p\xe4\";":                                               `pä`,
+		"# Gr\xfc\xdfe\ngroup.id=\xe4\n" + plain + jaas + `username="u" password="pä";`:                   `pä`,
 		plain + "sasl.username=u\nsasl.password=a\\n#b\\\nacks=1":                                         `a\n#b\`,
 		"! c\n security.protocol : sasl_ssl \nsasl.mechanisms plain\nsasl.username=u\rsasl.password = p=": `p=`,
 		utf16.String(): `pä`,
@@ -78,8 +78,12 @@ func TestRefusedSettings(t *testing.T) {
 	const login = plain + jaas + `username="u" password="hunter2";` + "\n"
 	for properties, want := range map[string]string{
 		"sasl.username=u\nsasl.password=hunter2":                     "security.protocol is not set",
-		"# a comment":                                                "no settings",
-		"security.protocol=TLS":                                      "TLS is not supported",
+		plain + "sasl.username=u\nsasl.password=hunter2\xe4":         "sasl.password (line 4): the value is not UTF-8",
+		"\ufeff" + plain + jaas + "username=u password=hunter2\xe4;": "sasl.jaas.config (line 3): the value is not UTF-8",
+		"security.protocol=SSL\nssl.ca.location=hunter2\xe4":         "ssl.ca.location (line 2): the value is not UTF-8",
+		"a\x00=\x00b\x00":       "UTF-16 without a byte order mark",
+		"# a comment":           "no settings",
+		"security.protocol=TLS": "TLS is not supported",
 		"security.protocol=SSL\\\nssl.key.password=hunter2":          "the value is not supported",
 		"security.protocol=SASL_SSL":                                 "GSSAPI",
 		"KAFKA_SECURITY_PROTOCOL=SSL":                                "not a client's setting",

@@ -6,7 +6,6 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,22 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
-
-func TestCgroupLimit(t *testing.T) {
-	limit := func(groups string, files ...string) int64 {
-		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(groups)}}
-		for ; len(files) > 0; files = files[2:] {
-			root["sys/fs/cgroup/"+files[0]] = &fstest.MapFile{Data: []byte(files[1] + "\n")}
-		}
-		return cgroupLimit(root)
-	}
-	require.Zero(t, limit(""))
-	require.Zero(t, limit("0::/\n", "memory.max", "max"))
-	require.Zero(t, limit("4:memory:/\n", "memory/memory.limit_in_bytes", "9223372036854771712"))
-	require.EqualValues(t, 512, limit("0::/\n", "memory.max", "512"))
-	require.EqualValues(t, 512, limit("0::/a/b\n", "a/memory.max", "512", "a/b/memory.max", "1024"))
-	require.EqualValues(t, 512, limit("5:cpu:/x\n4:memory:/hidden\n0::/\n", "memory/memory.limit_in_bytes", "512"))
-}
 
 func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
