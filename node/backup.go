@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -283,7 +282,7 @@ func (c BackupConfig) checkNewDirectory(ctx context.Context, from BackupSource) 
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are
 // opened, because opening a file:// bucket makes its directory.
 func (c BackupConfig) checkURLs(source Config) error {
-	from, to := bucketurl.Place(source.Bucket), bucketurl.Place(c.To)
+	from, to := bucketurl.Parse(source.Bucket), bucketurl.Parse(c.To)
 	if u, err := url.Parse(source.Bucket); err == nil && u.Scheme == "file" && source.Store == nil {
 		if _, err := os.Stat(filepath.FromSlash(u.Path)); err != nil {
 			return &BucketError{URL: blobstore.Redact(source.Bucket), Err: err}
@@ -293,9 +292,9 @@ func (c BackupConfig) checkURLs(source Config) error {
 	case c.ToStore != nil:
 	case c.To == "":
 		return fmt.Errorf("%w: no URL to back up to", api.ErrInvalid)
-	case strings.HasPrefix(to, "mem:"):
+	case to.IsMemory():
 		return fmt.Errorf("%w: a backup into mem:// would be gone at once; want file:///path, s3://, gs:// or azblob://", api.ErrInvalid)
-	case from != "" && to != "" && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
+	case from.Overlaps(to):
 		return backup.ErrOverlap
 	}
 	return nil

@@ -92,7 +92,7 @@ func (c *Config) validateEncryption() error {
 	}
 	shown, dir := blobstore.Redact(e.KeyStore), bucketurl.Dir(e.KeyStore)
 	switch {
-	case keystore.Overlap(e.KeyStore, c.Bucket):
+	case bucketurl.Parse(e.KeyStore).MayOverlap(bucketurl.Parse(c.Bucket)):
 		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobstore.Redact(c.Bucket))
 	case strings.HasPrefix(e.KeyStore, "mem:") && !strings.HasPrefix(c.Bucket, "mem:"):
 		return errors.New("the key store mem:// would lose all keys at exit: it needs the bucket mem://")

@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
@@ -44,6 +43,13 @@ func (c *Config) validateJournalBuckets() error {
 	case c.GoCloudBucket != nil:
 		return errors.New("journal buckets tell the bucket from a copy of it by its URL, which GoCloudBucket lacks: use Bucket")
 	}
+	// No URL is quoted before this check, because a comma may have cut a secret in two.
+	for i, url := range c.JournalBuckets {
+		if !bucketurl.HasScheme(url) {
+			err := fmt.Errorf("%w: no scheme: begin it with one, such as s3://, or a directory with ./; write a comma in a URL as %%2C", blobstore.ErrURL)
+			return &bucketjournal.RefusedError{URL: fmt.Sprintf("number %d", i+1), Err: err}
+		}
+	}
 	for i, url := range c.JournalBuckets {
 		if err := c.validateJournalBucket(url, c.JournalBuckets[:i]); err != nil {
 			return &bucketjournal.RefusedError{URL: blobstore.Redact(url), Err: err}
@@ -53,14 +59,15 @@ func (c *Config) validateJournalBuckets() error {
 }
 
 func (c *Config) validateJournalBucket(url string, earlier []string) error {
-	if looksLikeList(url) {
-		return errors.New("it looks like several buckets: put commas between them; if it is one directory, make that first")
+	dir := bucketurl.Dir(url)
+	if secondURL.MatchString(url) || createsNameWithSeparator(dir) {
+		return errors.New("it may be several buckets: put commas between them; if it is one directory, make that first")
 	}
 	if err := blobstore.CheckURL(url); err != nil {
 		return err
 	}
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, ",") {
-		return errors.New("it has a comma: if another bucket follows, begin that with its scheme, such as s3://; otherwise write the comma as %2C")
+		return errors.New("it has a comma: give each bucket as an item of its own, and write a comma in a URL as %2C")
 	}
 	if length := len(blobstore.Redact(url)); length > fragment.JournalBucketURLMax {
 		return fmt.Errorf("its URL has %d bytes, and the limit is %d", length, fragment.JournalBucketURLMax)
@@ -71,42 +78,37 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 		}
 		return nil // each is a new one
 	}
-	dir := bucketurl.Dir(url)
+	place := bucketurl.Parse(url)
 	switch info, err := os.Stat(dir); {
 	case err == nil && !info.IsDir():
 		return errors.New("it is a file: choose a directory")
-	case keystore.Overlap(url, c.Bucket):
+	case place.MayOverlap(bucketurl.Parse(c.Bucket)):
 		return errors.New("it overlaps the main bucket: choose a place outside that")
-	case keystore.Overlap(url, c.Encryption.KeyStore):
+	case place.MayOverlap(bucketurl.Parse(c.Encryption.KeyStore)):
 		return errors.New("it overlaps the key store: choose a place outside that")
 	case localdisk.Inside(dir, c.DataDir), localdisk.Inside(dir, c.CacheDir), localdisk.Inside(dir, c.JournalDir):
 		return errors.New("it is inside a directory of the node, and would be lost with that: choose one outside")
 	}
 	for _, other := range earlier {
-		if keystore.Overlap(url, other) {
+		if place.MayOverlap(bucketurl.Parse(other)) {
 			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobstore.Redact(other))
 		}
 	}
 	return nil
 }
 
-// nextURL and nextPath match a separator other than the comma, and the beginning of another bucket.
-var (
-	nextURL  = regexp.MustCompile(`[\s;|][a-z0-9]+://`)
-	nextPath = regexp.MustCompile(`;|[\s|:]([a-z0-9]+:|\.{0,2})/`)
-)
+// A list with another separator than the comma must not pass for one bucket, which would keep one copy of each journal.
+var secondURL = regexp.MustCompile(`[\s;|][a-z0-9]+://`)
 
-// looksLikeList reports whether a bucket's URL is evidently a list. The names of directories that exist are no evidence.
-func looksLikeList(url string) bool {
-	dir := bucketurl.Dir(url)
-	existing := dir
-	for existing != filepath.Dir(existing) {
-		if _, err := os.Stat(existing); !errors.Is(err, fs.ErrNotExist) {
-			break
+// createsNameWithSeparator reports whether a path has a name with such a separator that does not exist yet.
+func createsNameWithSeparator(dir string) bool {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if strings.ContainsAny(filepath.Base(dir), " \t\r\n;|:") {
+			_, err := os.Stat(dir)
+			return errors.Is(err, fs.ErrNotExist)
 		}
-		existing = filepath.Dir(existing)
 	}
-	return nextURL.MatchString(url) || nextPath.MatchString(filepath.ToSlash(strings.TrimPrefix(dir, existing)))
+	return false
 }
 
 // journalPlaces returns the journal buckets of the settings.

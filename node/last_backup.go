@@ -104,7 +104,7 @@ func makeRoomForTarget(ctx context.Context, m *cluster.Member, next fsm.LastBack
 // knownSpelling returns the name under which the cluster has a target already, or else the given one.
 func knownSpelling(m *cluster.Member, target string) string {
 	for _, b := range recordedTargets(m, fsm.BackupTargets) {
-		if bucketurl.Equal(b.GetTarget(), target) {
+		if bucketurl.Parse(b.GetTarget()) == bucketurl.Parse(target) {
 			return b.GetTarget()
 		}
 	}

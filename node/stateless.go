@@ -62,7 +62,7 @@ func (c *Config) validateOutlivesMachine() error {
 		return &bucketjournal.RefusedError{URL: dirs[0], Err: errors.New("it is a directory, but the stateless node's bucket is remote, " +
 			"so acknowledged entries would be lost with this machine: name remote journal buckets, or leave out journal_buckets")}
 	}
-	if keyStore := c.Encryption.KeyStore; bucketurl.IsRemote(bucket) && bucketurl.Dir(keyStore) != "" {
+	if keyStore := c.Encryption.KeyStore; bucketurl.Parse(bucket).IsRemote() && bucketurl.Dir(keyStore) != "" {
 		return fmt.Errorf("the key store %s is a directory, but the stateless node's bucket is remote, so all encrypted logs would be lost with this machine: "+
 			"name a remote key store; wpd key backup copies this one there", keyStore)
 	}

@@ -139,7 +139,7 @@ func (r *Report) SearchBackup(ctx context.Context, url string, store, bucket seg
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(r.Backups, func(known Backup) bool { return bucketurl.Equal(known.URL, url) })
+	i := slices.IndexFunc(r.Backups, func(known Backup) bool { return bucketurl.Parse(known.URL) == bucketurl.Parse(url) })
 	if i < 0 {
 		i = len(r.Backups)
 		r.Backups = append(r.Backups, Backup{})

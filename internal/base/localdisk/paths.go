@@ -7,12 +7,12 @@ func Inside(path, dir string) bool {
 	if path == "" || dir == "" {
 		return false
 	}
-	rel, err := filepath.Rel(resolve(dir), resolve(path))
+	rel, err := filepath.Rel(Resolve(dir), Resolve(path))
 	return err == nil && filepath.IsLocal(rel)
 }
 
-// resolve makes a path absolute, and follows the symbolic links in the part that exists.
-func resolve(path string) string {
+// Resolve makes a path absolute, and follows the symbolic links in the part that exists.
+func Resolve(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
 		path = abs
 	}
@@ -20,7 +20,7 @@ func resolve(path string) string {
 		return resolved
 	}
 	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(resolve(parent), filepath.Base(path))
+		return filepath.Join(Resolve(parent), filepath.Base(path))
 	}
 	return path
 }

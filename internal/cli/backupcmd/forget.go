@@ -88,9 +88,10 @@ func findTargets(status *adminv1.GetStatusResponse, given string) (found []strin
 		return nil, err
 	}
 	target := blobstore.Redact(url)
+	parsed := bucketurl.Parse(target)
 	for _, b := range all {
-		onVolume := b.GetMountPoint() != "" && bucketurl.Equal(connect.FileURL(b.GetMountPoint()), target)
-		if onVolume || bucketurl.Equal(b.GetTarget(), target) {
+		onVolume := b.GetMountPoint() != "" && bucketurl.Parse(connect.FileURL(b.GetMountPoint())) == parsed
+		if onVolume || bucketurl.Parse(b.GetTarget()) == parsed {
 			found = append(found, b.GetTarget())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
@@ -24,48 +25,15 @@ func (v bucketsValue) Set(s string) error {
 		*v.p = nil
 		return nil
 	}
-	for _, item := range splitBuckets(s) {
-		if item == "" { // perhaps a variable that is not set
-			*v.p = append(*v.p, item)
-			continue
-		}
+	for item := range strings.SplitSeq(s, ",") {
+		item = strings.TrimSpace(item)
 		url, err := cmdline.BucketURL(item)
 		if err != nil {
 			url = cmdline.FileURL(item) // it is no directory
 		}
-		if !hasQuery(item) {
-			url = strings.ReplaceAll(url, ",", "%2C") // from the name of the working directory
-		}
-		*v.p = append(*v.p, url)
+		*v.p = append(*v.p, strings.ReplaceAll(url, ",", "%2C")) // the working directory's name may have a comma
 	}
 	return nil
-}
-
-// splitBuckets splits a list at its commas, except at one in a URL's query that no other bucket follows. The node
-// refuses such a URL, and what follows the comma stays hidden if it is part of a secret.
-func splitBuckets(list string) (items []string) {
-	for piece := range strings.SplitSeq(list, ",") {
-		piece = strings.TrimSpace(piece)
-		last := len(items) - 1
-		if piece != "" && last >= 0 && hasQuery(items[last]) && !namesBucket(piece) {
-			items[last] += "," + piece
-			continue
-		}
-		items = append(items, piece)
-	}
-	return items
-}
-
-func hasQuery(item string) bool { return strings.Contains(item, "://") && strings.Contains(item, "?") }
-
-// namesBucket reports whether a text begins as a URL does, or is a directory by the rule of cmdline.BucketURL.
-func namesBucket(text string) bool {
-	scheme, _, found := strings.Cut(text, "://")
-	if found {
-		return !strings.ContainsAny(scheme, "=&@")
-	}
-	url, err := cmdline.BucketURL(text)
-	return err != nil || url != text
 }
 
 func (v bucketsValue) String() string { return strings.Join(*v.p, ",") }
@@ -79,8 +47,11 @@ func redactAll(list string) string {
 	if list == "" {
 		return ""
 	}
-	urls := splitBuckets(list)
+	urls := strings.Split(list, ",")
 	for i, url := range urls {
+		if !bucketurl.HasScheme(url) { // a comma may have cut a secret in two
+			return "(not a list of URLs)"
+		}
 		urls[i] = blobstore.Redact(url)
 	}
 	return strings.Join(urls, ",")

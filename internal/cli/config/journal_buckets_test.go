@@ -50,6 +50,7 @@ func TestJournalBucketsHideSecrets(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	for _, list := range []string{
 		"azblob://a?sig=hunter2,hunter2", "azblob://a?sig=hunter2," + file, "s3://a?endpoint=http://u:hunter2,hunter2@h,nonsense://b?sig=hunter2",
+		"s3://a?endpoint=http://u:hunter2,hunter2@h&other=http://h",
 	} {
 		s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=" + list, "WPD_BUCKET=s3://main", "WPD_STATELESS=true"}, "")
 		require.NoError(t, err)
@@ -63,7 +64,7 @@ func TestJournalBucketsHideSecrets(t *testing.T) {
 func TestMistypedJournalBucketIsNoPartOfTheOneBefore(t *testing.T) {
 	s, err := loadSettings(t, nil, []string{"WPD_JOURNAL_BUCKETS=s3://a?region=r,logs-b,s3://c", "WPD_BUCKET=s3://main", "WPD_STATELESS=true"}, "")
 	require.NoError(t, err)
-	require.ErrorContains(t, s.Config().Validate(), "it has a comma")
+	require.ErrorContains(t, s.Config().Validate(), "journal bucket number 2: bad bucket URL: no scheme")
 }
 
 func TestJournalBucketsWithAnotherSeparatorAreRefused(t *testing.T) {
@@ -77,10 +78,11 @@ func TestJournalBucketsWithAnotherSeparatorAreRefused(t *testing.T) {
 	}
 	for _, list := range []string{
 		"./a ./b ./c", "./h;./i", "./h; i", "./a:./b", "./a /b", "./a|../b", "./a\n./b", "./a s3://b", "s3://a s3://b", "s3://a?region=r;s3://b",
+		"./new disk/j",
 	} {
 		require.ErrorContains(t, validate(list), "put commas between them", list)
 	}
-	for _, list := range []string{"./a, ./b", "./new disk/j", "./old /disk", "./old /disk/j", "s3://a?endpoint=http://localhost:9000"} {
+	for _, list := range []string{"./a, ./b", "./old /disk", "./old /disk/j", "s3://a?endpoint=http://localhost:9000"} {
 		require.NoError(t, validate(list), list)
 	}
 }

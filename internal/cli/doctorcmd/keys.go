@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
@@ -31,7 +31,7 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	if err != nil || url == "" {
 		return nil, err
 	}
-	if keystore.Overlap(url, c.bucket) {
+	if bucketurl.Parse(url).MayOverlap(bucketurl.Parse(c.bucket)) {
 		return nil, exit.Usagef(cmd, "the key store and the bucket overlap, so a node refuses them; the key store needs a place of its own")
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, time.Minute))

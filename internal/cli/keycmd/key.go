@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -110,7 +111,7 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	if keystore.Overlap(e.KeyStore, to) {
+	if bucketurl.Parse(e.KeyStore).MayOverlap(bucketurl.Parse(to)) {
 		return exit.Usagef(cmd, "%s and the key store overlap; a copy needs a place of its own", blobstore.Redact(to))
 	}
 	if err := keystore.CheckOutsideBuckets(to); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/certs"
@@ -32,7 +33,7 @@ func readEncryptVariable(cmd *cobra.Command) error {
 // setUpKeys gives the development server a key store and a master key in its directory.
 func (d *dev) setUpKeys() error {
 	store, master := filepath.Join(d.dir, "keys"), filepath.Join(d.dir, "master.key")
-	if keystore.Overlap(connect.FileURL(store), connect.FileURL(d.objects)) { // see ObjectsDir
+	if bucketurl.Parse(connect.FileURL(store)).MayOverlap(bucketurl.Parse(connect.FileURL(d.objects))) { // see ObjectsDir
 		return nil
 	}
 	d.Node.Encryption.KeyStore, d.Node.Encryption.MasterKeyFile = connect.FileURL(store), master

@@ -272,7 +272,8 @@ func (c *Config) compareBoots(ctx context.Context, key, newestKey string) error 
 		return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
 	}
 	hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started
-	if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, hasDataDir) {
+	was, is := copied.Process.Bucket, newest.Process.Bucket
+	if was != "" && is != "" && !bucketurl.Parse(is).Continues(bucketurl.Parse(was), hasDataDir) {
 		return checked.Doubt(refuse("the target is a backup of the cluster on %q, and this cluster runs on %q, so it may be a clone"+elsewhere, was, is))
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -22,14 +21,16 @@ func (c *Config) remembered(s *fsm.State) (fsm.LastBackup, bool) {
 
 // Remembered returns the one of a cluster's last backups that went to a target, also by another path to its directory.
 func Remembered(url string, all []fsm.LastBackup, incarnation uint64) (fsm.LastBackup, bool) {
-	if url == "" || strings.HasPrefix(url, "mem:") { // these do not tell one bucket from another
+	target := bucketurl.Parse(url)
+	if url == "" || target.IsMemory() { // these do not tell one bucket from another
 		return fsm.LastBackup{}, false
 	}
 	// After a recovery or a conversion, the cluster needs a new copy anyway.
 	all = slices.DeleteFunc(slices.Clone(all), func(b fsm.LastBackup) bool { return b.Incarnation != incarnation })
-	i := slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Equal(b.Target, url) })
-	if place := bucketurl.Place(url); i < 0 && place != "" && bucketurl.Dir(url) != "" {
-		i = slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Place(b.Target) == place })
+	i := slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Parse(b.Target) == target })
+	if i < 0 && bucketurl.Dir(url) != "" {
+		resolved := target.Resolved()
+		i = slices.IndexFunc(all, func(b fsm.LastBackup) bool { return bucketurl.Parse(b.Target).Resolved() == resolved })
 	}
 	if i < 0 {
 		return fsm.LastBackup{}, false

@@ -68,16 +68,16 @@ func (c *Config) fromBackup() bool { return c.From != "" || c.FromStore != nil }
 // checkFrom refuses what the configuration alone shows to be wrong. It comes before the buckets are
 // opened, because opening a file:// bucket makes its directory.
 func (c *Config) checkFrom() error {
-	from, to := bucketurl.Place(c.From), bucketurl.Place(c.Bucket)
-	byURLs := c.FromStore == nil && c.Store == nil && from != "" && to != ""
+	from, to := bucketurl.Parse(c.From), bucketurl.Parse(c.Bucket)
+	byURLs := c.FromStore == nil && c.Store == nil
 	switch {
 	case !c.fromBackup() && !c.At.IsZero():
 		return fmt.Errorf("%w: a recovery of a chosen run on the backup's own bucket would destroy the other runs; %s", api.ErrInvalid, recoverElsewhere)
 	case !c.fromBackup():
 		return nil
-	case c.Store == nil && strings.HasPrefix(to, "mem:"):
+	case c.Store == nil && to.IsMemory():
 		return fmt.Errorf("%w: a recovery into mem:// would be gone at once; want file:///path, s3://, gs:// or azblob://", api.ErrInvalid)
-	case byURLs && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
+	case byURLs && from.Overlaps(to):
 		return backup.ErrTransferOverlap
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -105,7 +106,7 @@ func (r Run) CheckVolume() error {
 	if r.root == nil {
 		r.root = os.DirFS("/")
 	}
-	dir = resolveLinks(dir) // before the table is read, because this may make an automounter mount the volume
+	dir = localdisk.Resolve(dir) // before the table is read, because this may make an automounter mount the volume
 	present, err := mountPoints(r.root, presentMounts)
 	if err != nil {
 		r.Logger.Warn("whether the target's volume is mounted is unknown", "err", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // Both tables have the format of fstab(5).
@@ -29,7 +30,7 @@ func MountPoint(url string) (point string, _ error) {
 	if dir == "" {
 		return "", nil
 	}
-	dir = resolveLinks(dir)
+	dir = localdisk.Resolve(dir)
 	present, err := mountPoints(os.DirFS("/"), presentMounts)
 	for _, mounted := range present {
 		if contains(mounted, dir) && len(mounted) > len(point) {
@@ -48,7 +49,7 @@ func isUnmounted(point, dir string, present []string) bool {
 	if slices.Contains(present, point) { // it is not touched, because an unrelated network mount may hang
 		return false
 	}
-	point = resolveLinks(point)
+	point = localdisk.Resolve(point)
 	between := func(mounted string) bool { return contains(point, mounted) && contains(mounted, dir) }
 	return contains(point, dir) && !slices.ContainsFunc(present, between)
 }
@@ -73,11 +74,6 @@ func mountPoints(root fs.FS, table string) (points []string, _ error) {
 		}
 	}
 	return points, nil
-}
-
-// resolveLinks follows the symbolic links in the part of an absolute path that exists.
-func resolveLinks(dir string) string {
-	return path.Clean(strings.TrimPrefix(bucketurl.Place(fileURL(dir)), "file://"))
 }
 
 // contains compares only the names. It is false for "/", which is never unmounted although a chroot does not list it,

@@ -162,7 +162,7 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 		return false, err
 	}
 	was, is := theirs.Process.Bucket, ours.Process.Bucket
-	if was != "" && is != "" && !bucketurl.Same(was, is, ours.Process.Dir != "") {
+	if was != "" && is != "" && !bucketurl.Parse(is).Continues(bucketurl.Parse(was), ours.Process.Dir != "") {
 		return false, otherHistory("it is of the cluster on %q, and this one has run on %q, so one is a clone", was, is)
 	}
 	return false, nil

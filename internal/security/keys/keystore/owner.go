@@ -61,13 +61,13 @@ func (o *Owner) Adoption() string {
 
 // uses reports whether the owner's nodes use this place, and not a copy of it. o may be nil.
 func (o *Owner) uses(place objects) bool {
-	return o != nil && o.KeyStore != "" && Overlap(o.KeyStore, place.bucket.URL())
+	return o != nil && bucketurl.Parse(o.KeyStore).MayOverlap(bucketurl.Parse(place.bucket.URL()))
 }
 
 // is reports whether me is the recorded cluster, and not a copy of it.
 func (o *Owner) is(me Owner) bool {
 	sameDataDirs := o.Incarnation == me.Incarnation && !me.Stateless
-	return o.Cluster == me.Cluster && o.Origin == me.Origin && bucketurl.Same(o.Bucket, me.Bucket, sameDataDirs)
+	return o.Cluster == me.Cluster && o.Origin == me.Origin && bucketurl.Parse(me.Bucket).Continues(bucketurl.Parse(o.Bucket), sameDataDirs)
 }
 
 // MoveOwner records that the owner's bucket has the URL to, if it has the URL from now. It is for the view of a key
@@ -78,7 +78,7 @@ func MoveOwner(ctx context.Context, view *blobcore.Bucket, from, to string) erro
 	if errors.Is(err, keys.ErrUnreachable) {
 		return err
 	}
-	if err != nil || owner == nil || !bucketurl.Same(owner.Bucket, from, true) {
+	if err != nil || owner == nil || !bucketurl.Parse(from).Continues(bucketurl.Parse(owner.Bucket), true) {
 		return nil // the node finds the same, and refuses what only the owner may do
 	}
 	owner.Bucket = to

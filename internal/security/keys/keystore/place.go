@@ -3,34 +3,12 @@ package keystore
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
-
-// Overlap reports whether one of two bucket URLs lies within the other.
-func Overlap(a, b string) bool {
-	x, errX := url.Parse(a)
-	y, errY := url.Parse(b)
-	if errX != nil || errY != nil || x.Scheme != y.Scheme || x.Scheme == "mem" {
-		return false
-	}
-	if x.Scheme == "file" {
-		return localdisk.Inside(bucketurl.Dir(a), bucketurl.Dir(b)) || localdisk.Inside(bucketurl.Dir(b), bucketurl.Dir(a))
-	}
-	p, q := x.Query(), y.Query()
-	for _, server := range []string{"endpoint", "storage_account"} { // where only one URL has it, the environment may say the same
-		if p.Has(server) && q.Has(server) && strings.TrimSuffix(p.Get(server), "/") != strings.TrimSuffix(q.Get(server), "/") {
-			return false
-		}
-	}
-	return x.Host == y.Host && (strings.HasPrefix(p.Get("prefix"), q.Get("prefix")) || strings.HasPrefix(q.Get("prefix"), p.Get("prefix")))
-}
 
 // CheckOutsideBuckets refuses a directory below that of a bucket or of a backup.
 func CheckOutsideBuckets(placeURL string) error {

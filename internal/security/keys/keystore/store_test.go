@@ -356,31 +356,6 @@ func TestStartFindsAWrongKeyStore(t *testing.T) {
 	require.Equal(t, []string{rootKey}, recovered.Keys(""))
 }
 
-func TestOverlap(t *testing.T) {
-	dir := t.TempDir()
-	require.NoError(t, os.Symlink(dir, filepath.Join(dir, "link")))
-	for pair, want := range map[string]bool{
-		"file://D/b file://D/b/keys":                          true,
-		"file://D/b file://D/link/b/":                         true,
-		"file://D/b file://D/b2":                              false,
-		"file://D?prefix=b/ file://D/b/keys":                  true,
-		"file://D?prefix=b/ file://D?prefix=keys/":            false,
-		"s3://b s3://b?prefix=keys/&region=x":                 true,
-		"s3://b?prefix=wal/ s3://b?prefix=keys/":              false,
-		"s3://b?endpoint=http://a s3://b":                     true,
-		"s3://b?endpoint=http://a s3://b?endpoint=http://a/":  true,
-		"s3://b?endpoint=http://a s3://b?endpoint=http://two": false,
-		"s3://b s3://keys":                                    false,
-		"s3://b gs://b":                                       false,
-		"mem:// mem://":                                       false,
-	} {
-		a, b, _ := strings.Cut(pair, " ")
-		a, b = strings.Replace(a, "D", dir, 1), strings.Replace(b, "D", dir, 1)
-		assert.Equal(t, want, Overlap(a, b), pair)
-		assert.Equal(t, want, Overlap(b, a), pair)
-	}
-}
-
 func TestMasterKeyFiles(t *testing.T) {
 	secret := bytes.Repeat([]byte{0xfb}, keys.Size)
 	line := base64.StdEncoding.EncodeToString(secret)

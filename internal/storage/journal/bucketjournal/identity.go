@@ -40,7 +40,7 @@ type Owner struct {
 // admit returns an error unless me is the recorded owner o.
 func (o Owner) admit(me Owner) error {
 	const advice = "give this deployment journal buckets of its own, for example with ?prefix=second/"
-	sameBucket := o.Bucket == me.Bucket || bucketurl.Same(o.Bucket, me.Bucket, false)
+	sameBucket := o.Bucket == me.Bucket || bucketurl.Parse(me.Bucket).Continues(bucketurl.Parse(o.Bucket), false)
 	switch {
 	case o.Cluster != me.Cluster && sameBucket:
 		return fmt.Errorf("it belongs to cluster %.64s, which was in this main bucket, %.300q: %w", o.Cluster, o.Bucket, ErrMainChanged)

@@ -17,7 +17,7 @@ func LostWithMachine(main string, journals []string) (dirs []string) {
 			dirs = append(dirs, url)
 		}
 	}
-	if !bucketurl.IsRemote(main) || len(dirs) < journal.Quorum(len(journals)) {
+	if !bucketurl.Parse(main).IsRemote() || len(dirs) < journal.Quorum(len(journals)) {
 		return nil
 	}
 	return dirs
