@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -24,7 +23,7 @@ func (n *Node) openCursors() {
 		HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	expiryTime := func() (at fragment.Micros) {
-		n.member.View(func(m *fsm.State) { at = engine.Of(n.logs).Trash.Gaps().ExpiryTime(m) })
+		n.member.View(func(m *fsm.State) { at = n.logs.Trash().Gaps().ExpiryTime(m) })
 		return at
 	}
 	n.groups = groups.New(n.draining, groups.Config{

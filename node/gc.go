@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. A zero field selects its default.
@@ -51,19 +50,18 @@ func (n *Node) openGC() error {
 	if c.CompactionDelay < 0 {
 		return errors.New("the compaction delay is negative")
 	}
-	watchGrowth := engine.Of(n.logs).WatchGrowth
-	trash := engine.Of(n.logs).Trash
-	n.retention = retention.New(n.member, n.logs, trash, watchGrowth())
+	trash := n.logs.Trash()
+	n.retention = retention.New(n.member, n.logs, trash, n.logs.WatchGrowth())
 	cleaner := keycompact.New(keycompact.Config{
-		Meta: n.member, Logs: n.logs, Grown: watchGrowth(), Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
-		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: engine.Of(n.logs).Topics.Settings, Logger: n.cfg.Logger,
+		Meta: n.member, Logs: n.logs, Grown: n.logs.WatchGrowth(), Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
+		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: n.logs.Topics().Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: trash, Gaps: trash.Gaps(), ClockSkew: n.member.ClockSkew, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{
 			Delay: c.CompactionDelay, StrictDelay: n.cfg.GC.CompactionDelay != 0,
-			BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, Cached: engine.Of(n.logs).CachedSlice,
+			BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, Cached: n.logs.CachedSlice,
 		},
 	})
 	n.gcOpen.Store(true)

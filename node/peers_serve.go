@@ -7,7 +7,6 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -122,7 +121,7 @@ func (h *handlers) uploadChain(ctx context.Context, q *peerv1.UploadChainRequest
 	if err != nil {
 		return nil, err
 	}
-	return &peerv1.UploadChainResponse{}, engine.Of(logs).UploadChain(ctx, fragment.Epoch(q.GetEpoch()))
+	return &peerv1.UploadChainResponse{}, logs.UploadChain(ctx, fragment.Epoch(q.GetEpoch()))
 }
 
 // elsewhere says who else writes a log, so that a question does not go round.

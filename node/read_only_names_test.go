@@ -70,7 +70,7 @@ func TestReadOnlyDescribesNothingFromOldMetadata(t *testing.T) {
 		require.ErrorIs(t, errOf(reader.Logs().Lookup(ctx, "a")), wpd.ErrUnavailable)
 		require.ErrorIs(t, errOf(reader.Logs().List(ctx, "b", "", 0)), wpd.ErrUnavailable)
 		require.ErrorIs(t, errOf(reader.Logs().Topics().Describe(ctx, "t")), wpd.ErrUnavailable)
-		require.ErrorIs(t, errOf(reader.Logs().Topics().List(ctx)), wpd.ErrUnavailable)
+		require.ErrorIs(t, reader.Logs().Topics().Walk(ctx, topics.Listing{}, func(*topics.Topic) bool { return true }), wpd.ErrUnavailable)
 		require.ErrorIs(t, errOf(log.OpenSnapshot(ctx)), wpd.ErrUnavailable)
 		outage.Remove()
 		outage.Release()

@@ -28,5 +28,5 @@ func (n *Node) expireSnapshots(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(logs.ExpireSnapshots(ctx), logs.Values().Expire(ctx), logs.Values().SearchAll(ctx))
+	return errors.Join(logs.Snapshots().Expire(ctx), logs.Values().Expire(ctx), logs.Values().SearchAll(ctx))
 }

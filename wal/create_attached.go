@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// CreateAttached implements engine.Streams. Each command of a stateless node takes a write to the bucket, so there
+// CreateAttached implements streams.Local. Each command of a stateless node takes a write to the bucket, so there
 // the command that creates the log also attaches it. The first append then finds that attachment in the metadata, as
 // after an attach whose outcome was lost: see adopt. With Raft a command is cheap, and the leader chooses the writer.
 func (w streamWriter) CreateAttached(ctx context.Context, name string, c api.LogConfig) (fragment.LogID, error) {

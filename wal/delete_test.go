@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -193,7 +192,7 @@ func TestDeletedLogIsFreed(t *testing.T) {
 		}
 		retained := map[fragment.LogID][]func() bool{}
 		for _, m := range []*member{a, b} {
-			w := engine.Of(m).Topics.NewFollower()
+			w := m.Topics().Watch()
 			defer w.Close()
 			for _, id := range []fragment.LogID{written, unwritten, kept} {
 				_, err := w.Follow(g.Context(), id)

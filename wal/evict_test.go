@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/idlelogs"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -163,7 +162,7 @@ func TestEvictionDoesNotRenewATimeToLive(t *testing.T) {
 	evicting(t, math.MaxInt, func(g *group) {
 		a := g.node("a")
 		g.meta.must(g, fsm.NewSetFeature(1, fsm.FeatureLevel))
-		calls := engine.Of(a.Service).Streams
+		calls := a.Service.Streams()
 		id, err := calls.Create(g.Context(), streams.Creation{Name: "log", EntryBytesMax: 1 << 20, Attributes: streams.Attributes{TTL: new(int64(20))}})
 		require.NoError(g, err)
 		_, err = calls.Do(g.Context(), streams.Request{Log: id, Renew: true})

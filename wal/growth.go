@@ -18,8 +18,9 @@ type growth struct {
 	grown []map[fragment.LogID]struct{}
 }
 
-// watch implements engine.Calls.WatchGrowth.
-func (g *growth) watch() func() (logs []fragment.LogID, complete bool) {
+// WatchGrowth returns a new agenda.Grown, for one caller.
+func (s *Service) WatchGrowth() func() (logs []fragment.LogID, complete bool) {
+	g := &s.logs.growth
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	watcher := len(g.grown)

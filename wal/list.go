@@ -33,11 +33,9 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 	return describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
 }
 
-// lister implements the listings of engine.Calls.
-type lister struct{ s *Service }
-
-func (l lister) listCurrent(ctx context.Context, prefix, after string, limit int) (_ []api.LogInfo, final bool, _ error) {
-	s := l.s
+// ListCurrent is List by metadata that the leader has confirmed. Without the leader it sets TailUnconfirmed
+// on all logs, and fails for an empty page. final says that no writer is to be asked.
+func (s *Service) ListCurrent(ctx context.Context, prefix, after string, limit int) (_ []api.LogInfo, final bool, _ error) {
 	if s.cfg.ReadOnly { // it cannot ask a writer, and has a bound on its lag instead
 		page, err := s.List(ctx, prefix, after, limit)
 		return page, true, err
@@ -57,16 +55,17 @@ func (l lister) listCurrent(ctx context.Context, prefix, after string, limit int
 	return page, true, nil
 }
 
-func (l lister) listWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
-	page := slices.DeleteFunc(pageOfLogs(l.s, r.Prefix, r.After, r.Limit), func(m *fsm.Log) bool { return m.Name > r.UpTo })
+// ListWritten is that of logservice.Reads.
+func (s *Service) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
+	page := slices.DeleteFunc(pageOfLogs(s, r.Prefix, r.After, r.Limit), func(m *fsm.Log) bool { return m.Name > r.UpTo })
 	slices.SortFunc(page, byPlaceInIndexes)
 	all := make([]api.LogInfo, len(page))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(infosAtOnce)
 	for i, m := range page {
 		g.Go(func() error {
-			err := l.s.meta.RetryStale(ctx, func() (err error) {
-				all[i], err = l.writtenRow(ctx, m.ID)
+			err := s.meta.RetryStale(ctx, func() (err error) {
+				all[i], err = writtenRow(ctx, s, m.ID)
 				return err
 			})
 			if errors.Is(err, fs.ErrNotExist) {
@@ -82,8 +81,7 @@ func (l lister) listWritten(ctx context.Context, r logservice.Written) ([]api.Lo
 }
 
 // writtenRow returns the zero value unless this node writes the log. Like listedInfo, it leaves an idle log alone.
-func (l lister) writtenRow(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	s := l.s
+func writtenRow(ctx context.Context, s *Service, id fragment.LogID) (api.LogInfo, error) {
 	at, err := s.chains.Locate(id)
 	if err != nil || at.Mine == nil {
 		return api.LogInfo{}, err

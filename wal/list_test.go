@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/wal"
@@ -52,7 +51,7 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 		}
 		closed := writers[40]
 		closed.puts(1)
-		_, err := engine.Of(a.Service).Streams.Do(g.Context(), streams.Request{Log: closed.id, Post: &streams.Post{Close: true}})
+		_, err := a.Service.Streams().Do(g.Context(), streams.Request{Log: closed.id, Post: &streams.Post{Close: true}})
 		require.NoError(g, err)
 		a.crash()
 

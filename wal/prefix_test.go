@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -73,7 +72,7 @@ type prefixReader struct {
 
 func (m *member) readPrefix(model *readModel) *prefixReader {
 	m.g.Helper()
-	st, err := engine.Of(m.Service).ReadPrefix(m.g.Context(), prefixread.Request{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
+	st, err := m.Service.Reads().ReadPrefix(m.g.Context(), prefixread.Request{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
 	require.NoError(m.g, err)
 	m.g.Cleanup(func() { require.NoError(m.g, st.Close()) })
 	model.position = st.Position()
@@ -231,7 +230,7 @@ func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
 				}
 				return nil
 			})
-			st, err := engine.Of(c.Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: prefixread.Tail, Follow: follow}, 1, c.Service.Read)
+			st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: prefixread.Tail, Follow: follow}, 1, c.Service.Read)
 			require.NoError(g, err)
 			require.Equal(g, follow, grown.Swap(true), "only a follower looks up the ends")
 			busy.puts(20)
@@ -373,7 +372,7 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 		c.readPrefix(newReadModel("")).drain()
 		g.wires.hold("c", "a")
 		w.puts(1)
-		st, err := engine.Of(c.Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/"}, 1, c.Service.Read)
+		st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/"}, 1, c.Service.Read)
 		require.NoError(g, err)
 		page, err := st.Next(g.Context())
 		require.NoError(g, err)
@@ -393,7 +392,7 @@ func TestPrefixReadRefusesAPositionFromTheFuture(t *testing.T) {
 		for _, point := range []prefixread.Point{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []prefixread.ChainEnd{{Epoch: open, N: 3}}}} {
 			for _, m := range g.alive() {
 				from := scope.Encode(prefixread.Position{From: point})
-				_, err := engine.Of(m.Service).ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: from}, 1, m.Service.Read)
+				_, err := m.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: from}, 1, m.Service.Read)
 				require.ErrorIs(g, err, api.ErrInvalid)
 				require.ErrorContains(g, err, "beyond what the cluster holds")
 			}

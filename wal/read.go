@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/reading"
 )
 
 // Read implements api.Service.
@@ -61,6 +62,19 @@ func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN
 	}
 	defer l.release()
 	return s.reads.Rows(ctx, l.read, from, most)
+}
+
+// Reads returns what serves this node's reads.
+func (s *Service) Reads() *reading.Service { return s.reads }
+
+// CachedSlice is segment.Cache.Peek of the node's cache.
+func (s *Service) CachedSlice(e fragment.Epoch, n uint64, log fragment.LogID) []fragment.Batch {
+	return s.cache.Peek(e, n, log)
+}
+
+// UploadChain serves another node's request to upload a chain of this node.
+func (s *Service) UploadChain(ctx context.Context, e fragment.Epoch) error {
+	return s.chains.Upload(ctx, e)
 }
 
 // Prefetched is how many bytes all readers have fetched ahead.

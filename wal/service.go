@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -37,7 +36,6 @@ type FeedStream = reading.FeedStream
 
 // Service is this node's logs. It implements api.Service.
 type Service struct {
-	handle
 	cfg      Config
 	tasks    *tasks.Group
 	meta     *metadata.Client
@@ -62,9 +60,6 @@ type Service struct {
 }
 
 var _ api.Service = (*Service)(nil)
-
-// handle gives the router the complete interfaces of package engine.
-type handle = engine.Handle
 
 // Open seals the chains that earlier boots of this node left open, opens a new chain, and returns the service. The metadata
 // must be caught up.
@@ -114,15 +109,9 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.undo.Inherited(ctx, m) },
 	})
 	s.scrub = newScrubber(s)
-	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.snapshots()}
+	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.Snapshots()}
 	s.undo = newUndo(s)
 	s.topics = newLocalTopics(s)
-	s.handle = engine.NewHandle(engine.Calls{
-		Imports: importer{s}, Snapshots: s.snapshots(), Streams: streamWriter{s}, Topics: s.topics, Trash: trashCallsOf(s),
-		CachedSlice: s.cache.Peek, WatchGrowth: s.logs.growth.watch, ReadPrefix: s.reads.ReadPrefix, Checker: participant{s},
-		UploadChain: s.chains.Upload, ListCurrent: lister{s}.listCurrent, ListWritten: lister{s}.listWritten,
-		SetTransactionIDs: s.reads.SetTransactionIDs,
-	})
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil && !cfg.ReadOnly {
 		err = s.chains.Open(ctx)

@@ -36,12 +36,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 }
 
 // Snapshots returns the calls on the snapshots of logs.
-func (s *Service) Snapshots() api.Snapshots { return s.snapshots() }
-
-// ExpireSnapshots deletes the unfinished snapshots that were abandoned.
-func (s *Service) ExpireSnapshots(ctx context.Context) error { return s.snapshots().Expire(ctx) }
-
-func (s *Service) snapshots() snapshots.Service {
+func (s *Service) Snapshots() snapshots.Service {
 	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitSnapshotted, Info: s.Info, ValueStart: s.Values().Start, Unfinished: &s.saving}
 }
 

@@ -42,7 +42,7 @@ func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.
 	return r.Log.ID, nil
 }
 
-// Digest implements engine.Streams.
+// Digest implements streams.Local.
 func (w streamWriter) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
 	return w.s.keys.Digest(ctx, log, digest)
 }

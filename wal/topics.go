@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-var _ topics.Extended = (*localTopics)(nil)
+var _ topics.Local = (*localTopics)(nil)
 
-// localTopics implements topics.Extended.
+// localTopics implements topics.Local.
 type localTopics struct {
 	*catalog.Catalog
 	s        *Service

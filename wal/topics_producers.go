@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Producers implements topics.Extended. The result is durable.
+// Producers implements topics.Local. The result is durable.
 func (t *localTopics) Producers(ctx context.Context, id fragment.LogID) ([]*fragment.KafkaProducer, error) {
 	l, err := t.s.logs.acquire(ctx, id)
 	if err != nil {

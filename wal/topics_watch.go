@@ -22,10 +22,7 @@ import (
 const leaseCheckEvery = time.Second
 
 // Watch implements topics.Local.
-func (t *localTopics) Watch() topics.Watcher { return t.NewFollower() }
-
-// NewFollower implements topics.Extended.
-func (t *localTopics) NewFollower() topics.Follower { return t.watchers.add() }
+func (t *localTopics) Watch() topics.Watcher { return t.watchers.add() }
 
 // freeDeleted drops deleted topics from the catalog, and forgotten logs from the watchers.
 func (t *localTopics) freeDeleted() {
@@ -74,7 +71,7 @@ func (s *watcherSet) freeDeleted() {
 	}
 }
 
-// watcher implements topics.Follower.
+// watcher implements topics.Watcher.
 type watcher struct {
 	set     *watcherSet
 	changed chan struct{}

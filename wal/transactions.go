@@ -210,7 +210,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 	return p.await(ctx, w, func() error { return m.offer(ctx, p.s, w) })
 }
 
-// CheckPart implements txn.Checker. It takes a write without batches as far as the join.
+// CheckPart implements txn.Logs. It takes a write without batches as far as the join.
 func (p participant) CheckPart(ctx context.Context, producer txn.Producer, part api.AtomicPart) error {
 	l, err := p.s.logs.acquire(ctx, part.Log)
 	if err != nil {
@@ -256,9 +256,6 @@ func (p participant) Open(ctx context.Context, id fragment.LogID) ([]fragment.Op
 	}
 	return l.read.Txns().AllOpen(), nil
 }
-
-// SetSettle lets readers end the transactions that an earlier coordinator has left open. It is for the router.
-func (s *Service) SetSettle(settle txn.Settle) { s.reads.SetSettle(settle) }
 
 // AllOpen implements txn.Participants.
 func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.OpenTxn {

@@ -13,7 +13,7 @@ import (
 )
 
 // Trash returns the calls on the trash.
-func (s *Service) Trash() api.Trash { return trashCallsOf(s) }
+func (s *Service) Trash() trashCalls { return trashCallsOf(s) }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
 func (s *Service) SetTrashNode(n trash.Node) { s.undo.Node = n }
@@ -80,10 +80,10 @@ func (t trashCalls) DeleteLog(ctx context.Context, r logservice.Delete) error {
 	return deleteLog(ctx, t.s, r.Log, trashops.Options{Owner: r.Owner})
 }
 
-// Gaps implements engine.Trash.
+// Gaps implements retention.Trash.
 func (t trashCalls) Gaps() *timegap.Watch { return t.s.undo.Gaps }
 
-// TrimExpired implements engine.Trash.
+// TrimExpired implements retention.Trash.
 func (t trashCalls) TrimExpired(ctx context.Context, x fsm.Expiry) error {
 	_, err := t.s.undo.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), trashops.Options{Expired: true})
 	return err

@@ -78,6 +78,3 @@ func (s *Service) Close() error {
 	s.once.Do(func() { s.err = s.pool.close() })
 	return s.err
 }
-
-// Cluster is ClusterID.
-func (s *Service) Cluster() string { return s.ClusterID() }

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"net"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -14,7 +15,8 @@ import (
 )
 
 func TestDialRefusesANodeThatWouldIgnoreSettings(t *testing.T) {
-	config := (&fake{tooOld: true}).serve(t).config()
+	f := (&fake{tooOld: true}).serve(t)
+	config := f.config()
 	_, logs := client.Dial(t.Context(), config)
 	_, admin := client.DialAdmin(t.Context(), config)
 	for _, err := range []error{logs, admin} {
@@ -23,6 +25,10 @@ func TestDialRefusesANodeThatWouldIgnoreSettings(t *testing.T) {
 	}
 
 	config.Forwarded = true
+	config.Dialer = func(ctx context.Context, _ string) (net.Conn, error) {
+		conn, err := f.dial(ctx)
+		return &begun{Conn: conn, t: t}, err
+	}
 	dial(t, config) // another node may
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -59,12 +58,6 @@ func (noKeyStore) KeyStore(context.Context) (*adminv1.GetKeyStoreResponse, error
 func (noKeyStore) AdoptKeyStore(context.Context) error { return errNoKeyStore }
 
 func (noKeyStore) AddClusterKey(context.Context, []byte, bool) error { return errNoKeyStore }
-
-// adaptDefaults returns the defaults of Config.Topics, or nil if it has none.
-func adaptDefaults(admin topics.Admin) topics.DefaultsAdmin {
-	defaults, _ := admin.(topics.DefaultsAdmin)
-	return defaults
-}
 
 // adaptPreviews returns the calls that the type of Config.Previews lacks.
 func adaptPreviews(p previewer) adminservice.Previews {

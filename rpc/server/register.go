@@ -83,11 +83,9 @@ func (s *Server) registerLogs(r registrar) {
 
 func (s *Server) registerTopics(r registrar) {
 	c := &s.cfg
-	topics := &topicService{logs: s.logs, topics: c.Topics, defaultsAdmin: adaptDefaults(c.Topics)}
+	topics := &topicService{logs: s.logs, topics: c.Topics}
 	logv1.RegisterTopicServiceServer(r, topics)
-	if topics.defaultsAdmin != nil {
-		logv1.RegisterTopicDefaultsServiceServer(r, &topicDefaultsService{admin: topics.defaultsAdmin})
-	}
+	logv1.RegisterTopicDefaultsServiceServer(r, &topicDefaultsService{admin: c.Topics})
 	if c.Previews != nil {
 		previews := &previewService{logs: &logService{s: s}, topics: topics, previews: c.Previews, requests: adaptPreviews(c.Previews)}
 		logv1.RegisterPreviewServiceServer(r, previews)

@@ -43,11 +43,3 @@ func (s *topicDefaultsService) ChangeTopicDefaults(ctx context.Context, r *logv1
 	}, false)
 	return &logv1.ChangeTopicDefaultsResponse{Defaults: settingsTo(d)}, err
 }
-
-// defaults returns the cluster's defaults for new topics.
-func (s *topicService) defaults(ctx context.Context) (topics.Defaults, error) {
-	if s.defaultsAdmin == nil {
-		return nil, nil
-	}
-	return s.defaultsAdmin.Defaults(ctx)
-}

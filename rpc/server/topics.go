@@ -25,9 +25,8 @@ const partitionsAtOnce = 16
 // topicService is wpd.log.v1.TopicService.
 type topicService struct {
 	logv1.UnimplementedTopicServiceServer
-	logs          logservice.Router
-	topics        topics.Admin
-	defaultsAdmin topics.DefaultsAdmin // nil: topics has no defaults
+	logs   logservice.Router
+	topics topics.Admin
 }
 
 // kafkaName returns the topic that a request names. The call's rule has checked the name as a
@@ -124,7 +123,7 @@ func (s *topicService) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequ
 	if err != nil {
 		return nil, err
 	}
-	defaults, err := s.defaults(ctx)
+	defaults, err := s.topics.Defaults(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +162,7 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 func (s *topicService) ListTopics(ctx context.Context, r *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
 	answer, bytes := &logv1.ListTopicsResponse{}, 0
 	listing := topics.Listing{Prefix: r.GetPrefix(), After: r.GetAfter(), Confirmed: !r.GetAllowStale()}
-	err := topics.Walk(ctx, s.topics, listing, func(t *topics.Topic) bool {
+	err := s.topics.Walk(ctx, listing, func(t *topics.Topic) bool {
 		if auth.From(ctx).Sees(t.Log) {
 			m := topicTo(ctx, t)
 			answer.Topics = append(answer.Topics, m)

@@ -260,7 +260,7 @@ func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ erro
 	}
 	c := wpd.NewClient(s, s.Close)
 	c.SetTracerProvider(tracing.ProviderOf(ctx))
-	return c, s.Cluster(), nil
+	return c, s.ClusterID(), nil
 }
 
 // unreachable says what to do about a server that does not answer.

@@ -10,14 +10,17 @@ import (
 // Local is the part of Service that one node's logs provide to the router. Methods without a
 // comment are those of Service.
 type Local interface {
+	Forker
+	DefaultsAdmin
+
 	Create(ctx context.Context, name string, partitions int, c Config, checkOnly bool) (*Topic, error)
 	Grow(ctx context.Context, name string, partitions int, checkOnly bool) (*Topic, error)
 	Configure(ctx context.Context, name string, change func(*Config) error, checkOnly bool) (*Topic, error)
 	Describe(ctx context.Context, name string) (*Topic, error)
-	List(ctx context.Context) ([]*Topic, error)
 	Find(ctx context.Context, name string) (*Topic, error)
 	FindID(ctx context.Context, id ID) (*Topic, error)
-	Layout(logs []fragment.LogID) Layout
+	Walk(ctx context.Context, l Listing, yield func(*Topic) bool) error
+	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 	Watch() Watcher
 
 	// Drop deletes a topic. It returns the partitions that other nodes write. Those nodes may
@@ -25,10 +28,17 @@ type Local interface {
 	Drop(ctx context.Context, name string) (map[fragment.LogID]*api.ElsewhereError, error)
 	// CheckLevel returns an *api.LevelError if the cluster has no topics yet.
 	CheckLevel() error
-	// Advertise begins to make this node a broker at an address.
-	Advertise(address string)
+	// Layout counts the nodes with the sick identities as down, unless they write one of the logs.
+	Layout(sick []string, logs []fragment.LogID) Layout
+	// Settings returns the Config.Settings of a log's topic, as this node knows them.
+	Settings(log fragment.LogID) (map[string]string, error)
+	// Advertise begins to make this node a broker at an address, and with named listeners as in Broker.Listeners.
+	// Either argument may be empty.
+	Advertise(address, named string)
 	// Advertised returns an error between Advertise and its success.
 	Advertised() error
+	// ListenersAdvertised is Advertised for the named listeners.
+	ListenersAdvertised() error
 	// MayAttach reports whether this node takes logs that have no writer.
 	MayAttach() bool
 	// Append may wait for the log. After an error nothing was stored, and done is not called.
@@ -36,26 +46,6 @@ type Local interface {
 	Append(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) error
 	// AppendNow is Append, but does nothing and returns false if it would wait for the log.
 	AppendNow(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) (bool, error)
-}
-
-// Extended is all that one node's logs provide to the router. Package wal has released Local and Watcher,
-// so further methods go here and into Follower.
-type Extended interface {
-	Local
-	Forker
-	Walker
-	DefaultsAdmin
-	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
-	NewFollower() Follower
-	// LayoutWithout is Layout, in which the nodes with these identities are down unless they write one of the logs.
-	LayoutWithout(sick []string, logs []fragment.LogID) Layout
-	// AdvertiseListeners is Advertise for a node that may have named listeners, as in Broker.Listeners.
-	// Either argument may be empty.
-	AdvertiseListeners(address, named string)
-	// ListenersAdvertised is Advertised for the named listeners.
-	ListenersAdvertised() error
-	// Settings returns the Config.Settings of a log's topic, as this node knows them.
-	Settings(log fragment.LogID) (map[string]string, error)
 }
 
 // Forker makes the fork of a topic.
@@ -66,13 +56,6 @@ type Forker interface {
 	// Fork creates a topic whose partitions share the source's entries before the given LSNs. If the source was
 	// configured, cleaned or trimmed meanwhile, the error is api.ErrUnavailable. Further errors: those of Create.
 	Fork(ctx context.Context, source *Topic, name string, at []fragment.LSN) (*Topic, error)
-}
-
-// Follower is a Watcher that can also watch the logs of other nodes.
-type Follower interface {
-	Watcher
-	// Follow is Bounds, also for a log that another node writes.
-	Follow(ctx context.Context, log fragment.LogID) (Bounds, error)
 }
 
 // ForksAtOnce bounds the partitions that the fork of a topic works on at a time.

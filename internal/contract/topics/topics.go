@@ -20,7 +20,6 @@ const PartitionsMax = 1024
 // api.ErrUncertain or an *api.LevelError.
 type Service interface {
 	Admin
-	DefaultsAdmin
 
 	// Ready says why the Kafka clients of a listener cannot be served yet: an *api.LevelError or
 	// api.ErrUnavailable. It waits a short time for the listener's registration.
@@ -58,13 +57,20 @@ type Service interface {
 	Append(ctx context.Context, b Batch, done func(api.Ack, error))
 	// Watch returns a new Watcher, which the caller must close.
 	Watch() Watcher
-	// NewFollower is Watch for a caller that also watches the logs of other nodes.
-	NewFollower() Follower
+}
+
+// Listing selects the topics whose Log has a prefix and sorts after a name.
+type Listing struct {
+	Prefix, After string
+	// Confirmed makes the call fail if no leader confirms the list. Otherwise it is as fresh as Describe.
+	Confirmed bool
 }
 
 // Admin lists and changes topics. Names are those of Kafka; see LogName. Changes are visible
 // at this node when they return.
 type Admin interface {
+	DefaultsAdmin
+
 	// Create makes a topic. Its partitions count against the quota of the token in ctx.
 	// Errors: api.ErrExists, ErrName, ErrPartitions, api.ErrInvalid, *api.LimitError.
 	Create(ctx context.Context, name string, partitions int, c Config, checkOnly bool) (*Topic, error)
@@ -81,8 +87,9 @@ type Admin interface {
 	Erase(ctx context.Context, t *Topic) error
 	// Describe is Find, but sees all changes before the call if a leader answers soon.
 	Describe(ctx context.Context, name string) (*Topic, error)
-	// List returns all topics, ordered by Topic.Log, as fresh as Describe.
-	List(ctx context.Context) ([]*Topic, error)
+	// Walk calls yield for the topics in the order of their Log, until it returns false. Its cost follows the result,
+	// which matters because every log is a topic. A topic that is created or deleted meanwhile may or may not appear.
+	Walk(ctx context.Context, l Listing, yield func(*Topic) bool) error
 }
 
 // ID identifies one life of a topic, which goes on if a deletion is undone under the same name. It is never zero.
@@ -183,6 +190,8 @@ type Watcher interface {
 	// and *api.BeyondTailError of a read do. Errors: api.ErrMoved (another node writes the log),
 	// api.ErrNotFound, api.ErrUnavailable, api.ErrClosed.
 	Bounds(ctx context.Context, log fragment.LogID) (Bounds, error)
+	// Follow is Bounds, also for a log that another node writes.
+	Follow(ctx context.Context, log fragment.LogID) (Bounds, error)
 	// Changed keeps one signal until it is received, so none is lost between Bounds and the
 	// wait. A signal may be spurious.
 	Changed() <-chan struct{}

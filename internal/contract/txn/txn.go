@@ -64,15 +64,11 @@ type Logs interface {
 	Participants
 	// Stage appends all that a transaction has for a log. It can be repeated.
 	Stage(ctx context.Context, p Producer, join Join, part api.AtomicPart) (api.Ack, error)
-	// Open returns the open transactions of a log that no other node writes, as of the call.
-	Open(ctx context.Context, log fragment.LogID) ([]fragment.OpenTxn, error)
-}
-
-// Checker is apart from Logs, which wal.Service returns, and which therefore cannot gain a method.
-type Checker interface {
-	// CheckPart returns the error with which Logs.Stage would refuse a part now, whatever its entries. It stores nothing.
+	// CheckPart returns the error with which Stage would refuse a part now, whatever its entries. It stores nothing.
 	// If it passes, it has not confirmed that this node still writes the log.
 	CheckPart(ctx context.Context, p Producer, part api.AtomicPart) error
+	// Open returns the open transactions of a log that no other node writes, as of the call.
+	Open(ctx context.Context, log fragment.LogID) ([]fragment.OpenTxn, error)
 }
 
 // Settle returns when a log has the markers of all transactions that were decided before the call, or can only be aborted.

@@ -33,7 +33,7 @@ var layers = []struct {
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex", "internal/maintenance/recovery/copies"}},
 	{"engine", []string{
-		"wal", "cluster", "rpc/server", "rpc/peer", "internal/service/router/engine",
+		"wal", "cluster", "rpc/server", "rpc/peer",
 		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/collected",
 	}},
 	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},

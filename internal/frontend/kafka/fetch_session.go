@@ -34,8 +34,8 @@ const (
 // A session belongs to its connection. A client that continues one elsewhere is told that it was
 // not found, and starts another. So no client can reach the session of another.
 type connFetches struct {
-	current   *fetchSession   // nil: none
-	watcher   topics.Follower // nil: none yet
+	current   *fetchSession  // nil: none
+	watcher   topics.Watcher // nil: none yet
 	readers   keptReaders
 	redirects redirects
 
@@ -78,9 +78,9 @@ type fetchTopic struct {
 	err   error
 }
 
-func (c *connFetches) watch(service topics.Service) topics.Follower {
+func (c *connFetches) watch(service topics.Service) topics.Watcher {
 	if c.watcher == nil {
-		c.watcher = service.NewFollower()
+		c.watcher = service.Watch()
 	}
 	return c.watcher
 }

@@ -150,7 +150,7 @@ const (
 // visibleTopics returns all topics that the caller may see.
 func (r *request) visibleTopics(ctx context.Context) (all []*topics.Topic, _ error) {
 	var full error
-	err := topics.Walk(ctx, r.conn.server.cfg.Topics, topics.Listing{}, func(t *topics.Topic) bool {
+	err := r.conn.server.cfg.Topics.Walk(ctx, topics.Listing{}, func(t *topics.Topic) bool {
 		if !r.call.Sees(t.Log) {
 			return true
 		}

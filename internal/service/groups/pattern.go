@@ -74,7 +74,7 @@ func (s *Service) matching(ctx context.Context, pattern string) ([]*topics.Topic
 	prefix, _ := re.LiteralPrefix()
 	prefix, _, _ = strings.Cut(prefix, ".") // from there on, the log's name may differ from the topic's
 	var all []*topics.Topic
-	err = topics.Walk(ctx, s.cfg.Topics, topics.Listing{Prefix: prefix}, func(t *topics.Topic) bool {
+	err = s.cfg.Topics.Walk(ctx, topics.Listing{Prefix: prefix}, func(t *topics.Topic) bool {
 		if re.FindString(t.Name) == t.Name {
 			all = append(all, t)
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
@@ -173,7 +172,7 @@ func (a *conditionalAppend) create(ctx context.Context) (fragment.LogID, error) 
 		return 0, err
 	}
 	logs := a.router.logs
-	log, err := engine.Of(logs).Streams.CreateAttached(ctx, a.Name, *a.Create)
+	log, err := logs.Streams().CreateAttached(ctx, a.Name, *a.Create)
 	if errors.Is(err, api.ErrExists) {
 		return logs.Lookup(ctx, a.Name)
 	}

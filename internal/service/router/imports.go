@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
@@ -37,13 +36,13 @@ func (s *Router) MayBeImporting(log fragment.LogID) (may bool) {
 
 // Create implements importing.Service.
 func (i imports) Create(ctx context.Context, spec importing.Spec) (importing.Created, error) {
-	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return engine.Of(l).Imports.Create(ctx, spec) })
+	return locally(ctx, i.router, func(l *wal.Service) (importing.Created, error) { return l.Imports().Create(ctx, spec) })
 }
 
 // SetMirrorState implements importing.Service.
 func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s importing.MirrorState) error {
 	_, err := locally(ctx, i.router, func(l *wal.Service) (struct{}, error) {
-		return struct{}{}, engine.Of(l).Imports.SetMirrorState(ctx, first, version, s)
+		return struct{}{}, l.Imports().SetMirrorState(ctx, first, version, s)
 	})
 	return err
 }
@@ -118,6 +117,6 @@ func (i imports) atWriter(ctx context.Context, log fragment.LogID, f func(contex
 		if remote, ok := w.(*client.Service); ok {
 			return f(ctx, remote.Imports())
 		}
-		return f(ctx, engine.Of(i.router.logs).Imports)
+		return f(ctx, i.router.logs.Imports())
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -31,7 +30,7 @@ const (
 // ListConfirmed implements logservice.Reads.
 func (s *Router) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) {
-		page, final, err := engine.Of(l).ListCurrent(ctx, prefix, after, limit)
+		page, final, err := l.ListCurrent(ctx, prefix, after, limit)
 		if err != nil || final || len(page) == 0 {
 			return page, err
 		}
@@ -55,7 +54,7 @@ func (s *Router) ListConfirmed(ctx context.Context, prefix, after string, limit 
 
 // ListWritten implements logservice.Reads.
 func (s *Router) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) { return engine.Of(l).ListWritten(ctx, r) })
+	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) { return l.ListWritten(ctx, r) })
 }
 
 // byWriter returns the logs that other nodes write, by their addresses, and those that are between two writers.

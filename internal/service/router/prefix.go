@@ -4,14 +4,13 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/wal"
 )
 
 // ReadPrefix implements prefixread.Reader. Every node serves it itself.
 func (s *Router) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
 	return locally(ctx, s, func(l *wal.Service) (prefixread.Stream, error) {
-		stream, err := engine.Of(l).ReadPrefix(ctx, r, s.incarnation, s.openRead)
+		stream, err := l.Reads().ReadPrefix(ctx, r, s.incarnation, s.openRead)
 		if err != nil {
 			return nil, err
 		}

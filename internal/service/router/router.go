@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/streams/keepalive"
 	"github.com/wpd-io/wpd/internal/service/streams/sweep"
 	"github.com/wpd-io/wpd/rpc"
@@ -116,9 +115,9 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.logs = logs
 	s.history = history
 	s.incarnation = history.Current()
-	s.topics.own = engine.Of(logs).Topics
-	logs.SetSettle(s.txns.settle)
-	engine.Of(logs).SetTransactionIDs(s.openTransactions)
+	s.topics.own = logs.Topics()
+	logs.Reads().SetSettle(s.txns.settle)
+	logs.Reads().SetTransactionIDs(s.openTransactions)
 	logs.SetTrashNode(s.trash.node)
 	s.topics.start(func() { close(s.started) })
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -19,18 +18,18 @@ func (s *Router) TrimFenced(ctx context.Context, log fragment.LogID, g fragment.
 
 // BeginSnapshot implements api.Snapshots.
 func (s *Router) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
-	return locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return engine.Of(l).Snapshots.BeginSnapshot(ctx, r) })
+	return locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Snapshots().BeginSnapshot(ctx, r) })
 }
 
 // CommitSnapshot implements api.Snapshots.
 func (s *Router) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api.SnapshotInfo, error) {
-	return locally(ctx, s, func(l *wal.Service) (api.SnapshotInfo, error) { return engine.Of(l).Snapshots.CommitSnapshot(ctx, r) })
+	return locally(ctx, s, func(l *wal.Service) (api.SnapshotInfo, error) { return l.Snapshots().CommitSnapshot(ctx, r) })
 }
 
 // AbortSnapshot implements api.Snapshots.
 func (s *Router) AbortSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Snapshots.AbortSnapshot(ctx, log, data)
+		return nothing{}, l.Snapshots().AbortSnapshot(ctx, log, data)
 	})
 	return err
 }
@@ -38,21 +37,21 @@ func (s *Router) AbortSnapshot(ctx context.Context, log, data fragment.LogID) er
 // ListSnapshots implements api.Snapshots.
 func (s *Router) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.SnapshotInfo, error) {
-		return engine.Of(l).Snapshots.ListSnapshots(ctx, log)
+		return l.Snapshots().ListSnapshots(ctx, log)
 	})
 }
 
 // KnownSnapshots implements logservice.Snapshots.
 func (s *Router) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.SnapshotInfo, error) {
-		return engine.Of(l).Snapshots.KnownSnapshots(ctx, log)
+		return l.Snapshots().KnownSnapshots(ctx, log)
 	})
 }
 
 // DeleteSnapshot implements api.Snapshots.
 func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Snapshots.DeleteSnapshot(ctx, log, data)
+		return nothing{}, l.Snapshots().DeleteSnapshot(ctx, log, data)
 	})
 	return err
 }
@@ -60,7 +59,7 @@ func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) e
 // PinSnapshot implements logservice.Snapshots.
 func (s *Router) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Snapshots.PinSnapshot(ctx, log, data)
+		return nothing{}, l.Snapshots().PinSnapshot(ctx, log, data)
 	})
 	return err
 }

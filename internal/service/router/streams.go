@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -64,14 +63,14 @@ func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
 // Create implements httpapi.Logs.
 func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log, err error) {
 	l.Attributes, l.Incarnation = c.Attributes, s.router.incarnation
-	l.ID, err = engine.Of(s.router.logs).Streams.Create(ctx, c)
+	l.ID, err = s.router.logs.Streams().Create(ctx, c)
 	s.router.meta.View(func(st *fsm.State) { l.Cluster, l.Level = st.Cluster().ID, st.Cluster().Feature })
 	return l, err
 }
 
 // Digest implements httpapi.Logs.
 func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
-	return engine.Of(s.router.logs).Streams.Digest(ctx, log, digest)
+	return s.router.logs.Streams().Digest(ctx, log, digest)
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
@@ -205,7 +204,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 		}
 	}
 	if addr == "" {
-		return engine.Of(s.router.logs).Streams.Do(ctx, r)
+		return s.router.logs.Streams().Do(ctx, r)
 	}
 	if rpc.Forwarded(ctx) {
 		return result, fmt.Errorf("%w: another node writes the log", api.ErrMoved)

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -36,7 +35,7 @@ const (
 // forwards no batch.
 type Topics struct {
 	router  *Router
-	own     topics.Extended // this node's; set by Router.Start
+	own     topics.Local // this node's; set by Router.Start
 	queues  queues
 	joining queues // see queueOf
 	refused refusedBatches
@@ -54,13 +53,13 @@ var _ topics.Service = (*Topics)(nil)
 func (s *Router) Topics() *Topics { return s.topics }
 
 // Advertise makes this node a broker at an address, as soon as the cluster's feature level allows
-// it. The arguments are those of topics.Extended.AdvertiseListeners. It does not wait. Call it at most once.
+// it. The arguments are those of topics.Local.Advertise. It does not wait. Call it at most once.
 func (t *Topics) Advertise(address, named string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.address, t.named = address, named
 	if logs := t.router.Local(); logs != nil {
-		engine.Of(logs).Topics.AdvertiseListeners(address, named)
+		logs.Topics().Advertise(address, named)
 	}
 }
 
@@ -70,7 +69,7 @@ func (t *Topics) start(open func()) {
 	defer t.mu.Unlock()
 	open()
 	if t.address != "" || t.named != "" {
-		t.own.AdvertiseListeners(t.address, t.named)
+		t.own.Advertise(t.address, t.named)
 	}
 }
 
@@ -81,12 +80,12 @@ func (t *Topics) local() (topics.Local, error) {
 		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, t.router.Starting())
 	}
 	if !t.atLevel.Load() {
-		if err := engine.Of(logs).Topics.CheckLevel(); err != nil {
+		if err := logs.Topics().CheckLevel(); err != nil {
 			return nil, err
 		}
 		t.atLevel.Store(true)
 	}
-	return engine.Of(logs).Topics, nil
+	return logs.Topics(), nil
 }
 
 // Ready implements topics.Service.
@@ -115,7 +114,7 @@ func (t *Topics) CheckListenerLevel(listener string) (err error) {
 // Create implements topics.Admin.
 func (t *Topics) Create(ctx context.Context, name string, partitions int, c topics.Config, checkOnly bool) (*topics.Topic, error) {
 	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
-		return engine.Of(l).Topics.Create(ctx, name, partitions, c, checkOnly)
+		return l.Topics().Create(ctx, name, partitions, c, checkOnly)
 	})
 }
 
@@ -125,7 +124,7 @@ func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnl
 		defer t.logGrowth(ctx, name, partitions)(&outcome)
 	}
 	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
-		return engine.Of(l).Topics.Grow(ctx, name, partitions, checkOnly)
+		return l.Topics().Grow(ctx, name, partitions, checkOnly)
 	})
 }
 
@@ -133,7 +132,7 @@ func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnl
 func (t *Topics) Configure(ctx context.Context, name string, change func(*topics.Config) error, checkOnly bool) (*topics.Topic, error) {
 	configure := func(change func(*topics.Config) error) (*topics.Topic, error) {
 		return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
-			return engine.Of(l).Topics.Configure(ctx, name, change, checkOnly)
+			return l.Topics().Configure(ctx, name, change, checkOnly)
 		})
 	}
 	if checkOnly {
@@ -144,30 +143,25 @@ func (t *Topics) Configure(ctx context.Context, name string, change func(*topics
 
 // Describe implements topics.Admin.
 func (t *Topics) Describe(ctx context.Context, name string) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.Describe(ctx, name) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Describe(ctx, name) })
 }
 
-// List implements topics.Admin.
-func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return engine.Of(l).Topics.List(ctx) })
-}
-
-// Walk implements topics.Walker.
+// Walk implements topics.Admin.
 func (t *Topics) Walk(ctx context.Context, listing topics.Listing, yield func(*topics.Topic) bool) error {
 	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Topics.Walk(ctx, listing, yield)
+		return nothing{}, l.Topics().Walk(ctx, listing, yield)
 	})
 	return err
 }
 
 // Find implements topics.Service.
 func (t *Topics) Find(ctx context.Context, name string) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.Find(ctx, name) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Find(ctx, name) })
 }
 
 // FindID implements topics.Service.
 func (t *Topics) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
-	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return engine.Of(l).Topics.FindID(ctx, id) })
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().FindID(ctx, id) })
 }
 
 // Producers implements topics.Service.
@@ -181,7 +175,7 @@ func (t *Topics) Producers(ctx context.Context, log fragment.LogID) ([]*fragment
 func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
 	if t.router.Local() != nil {
 		sick := slices.Collect(maps.Keys(t.router.cfg.Verdicts()))
-		return t.own.LayoutWithout(sick, logs)
+		return t.own.Layout(sick, logs)
 	}
 	layout := topics.Layout{Self: topics.NoBroker}
 	for range logs {
@@ -192,9 +186,6 @@ func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
 
 // Watch implements topics.Service. It may be called only after Start.
 func (t *Topics) Watch() topics.Watcher { return t.own.Watch() }
-
-// NewFollower implements topics.Service. It may be called only after Start.
-func (t *Topics) NewFollower() topics.Follower { return t.own.NewFollower() }
 
 // Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
 func (t *Topics) Delete(ctx context.Context, name string) (outcome error) {
@@ -212,7 +203,7 @@ func (t *Topics) Delete(ctx context.Context, name string) (outcome error) {
 func (t *Topics) delete(ctx context.Context, name string) error {
 	s := t.router
 	writers, err := locally(ctx, s, func(l *wal.Service) (map[fragment.LogID]*api.ElsewhereError, error) {
-		return engine.Of(l).Topics.Drop(ctx, name)
+		return l.Topics().Drop(ctx, name)
 	})
 	if err != nil {
 		return err

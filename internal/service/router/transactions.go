@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -76,13 +75,13 @@ func (s *Router) Participant() txn.Logs {
 	return nil
 }
 
-// CheckPart implements txn.Checker, for a log that no other node writes.
+// CheckPart implements transactions.Router.
 func (s *Router) CheckPart(ctx context.Context, p txn.Producer, part api.AtomicPart) error {
 	logs, err := s.AwaitLocal(ctx)
 	if err != nil {
 		return err
 	}
-	return engine.Of(logs).Checker.CheckPart(ctx, p, part)
+	return logs.Transactions().CheckPart(ctx, p, part)
 }
 
 // Transact implements transactions.Router.

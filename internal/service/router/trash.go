@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/engine"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
@@ -116,7 +115,7 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 // trashCallsOf returns the calls of this node's logs, or of another node's.
 func trashCallsOf(l writer) logservice.Trash {
 	if local, ok := l.(*wal.Service); ok {
-		return engine.Of(local).Trash
+		return local.Trash()
 	}
 	return l.(*client.Service)
 }
@@ -155,40 +154,40 @@ func (s *Router) DeleteLog(ctx context.Context, r logservice.Delete) (outcome er
 
 // TrashWindow implements api.Trash.
 func (s *Router) TrashWindow(ctx context.Context) (time.Duration, error) {
-	return locally(ctx, s, func(l *wal.Service) (time.Duration, error) { return engine.Of(l).Trash.TrashWindow(ctx) })
+	return locally(ctx, s, func(l *wal.Service) (time.Duration, error) { return l.Trash().TrashWindow(ctx) })
 }
 
 // SetTrashWindow implements api.Trash.
 func (s *Router) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, engine.Of(l).Trash.SetTrashWindow(ctx, window)
+		return nothing{}, l.Trash().SetTrashWindow(ctx, window)
 	})
 	return err
 }
 
 // ListTrash implements api.Trash.
 func (s *Router) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) { return engine.Of(l).Trash.ListTrash(ctx, prefix, after) })
+	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) { return l.Trash().ListTrash(ctx, prefix, after) })
 }
 
 // KnownTrash implements logservice.Trash.
 func (s *Router) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) {
-		return engine.Of(l).Trash.KnownTrash(ctx, prefix, after)
+		return l.Trash().KnownTrash(ctx, prefix, after)
 	})
 }
 
 // RestoreTrash implements api.Trash.
 func (s *Router) RestoreTrash(ctx context.Context, r api.TrashRestore) (api.TrashRestored, error) {
-	return locally(ctx, s, func(l *wal.Service) (api.TrashRestored, error) { return engine.Of(l).Trash.RestoreTrash(ctx, r) })
+	return locally(ctx, s, func(l *wal.Service) (api.TrashRestored, error) { return l.Trash().RestoreTrash(ctx, r) })
 }
 
 // PurgeTrash implements api.Trash.
 func (s *Router) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
-	return locally(ctx, s, func(l *wal.Service) (int, error) { return engine.Of(l).Trash.PurgeTrash(ctx, name, id) })
+	return locally(ctx, s, func(l *wal.Service) (int, error) { return l.Trash().PurgeTrash(ctx, name, id) })
 }
 
 // EmptyTrash implements api.Trash.
 func (s *Router) EmptyTrash(ctx context.Context) (int, error) {
-	return locally(ctx, s, func(l *wal.Service) (int, error) { return engine.Of(l).Trash.EmptyTrash(ctx) })
+	return locally(ctx, s, func(l *wal.Service) (int, error) { return l.Trash().EmptyTrash(ctx) })
 }

@@ -90,6 +90,7 @@ func (s *recorder) add(more string) error {
 // peer is a node with its own copy of the metadata, which follows the world's only in Confirm and notice.
 type peer struct {
 	Meta
+	topics.Watcher
 	w       *world
 	name    string
 	all     *Coordinators[*recorder]

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // ErrGone means that a log was deleted and forks of it remain. The protocol reserves its name.
@@ -53,4 +54,8 @@ type Creation struct {
 type Local interface {
 	Writer
 	Create(ctx context.Context, c Creation) (fragment.LogID, error)
+	// CreateAttached creates a log whose first append follows at once.
+	CreateAttached(ctx context.Context, name string, c api.LogConfig) (fragment.LogID, error)
+	// Digest returns what Attributes.Content is if the log was created with that digest.
+	Digest(ctx context.Context, log fragment.LogID, digest string) (string, error)
 }

@@ -29,7 +29,8 @@ const noun = "transaction"
 // Router reaches the writers of logs.
 type Router interface {
 	logservice.Router
-	txn.Checker
+	// CheckPart is that of txn.Logs, for a log that no other node writes.
+	CheckPart(ctx context.Context, p txn.Producer, part api.AtomicPart) error
 	// Transact makes a call at the node that writes a log, and repeats it through take-overs until ctx ends.
 	Transact(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest, here peer.TransactFunc) (*peerv1.TransactResponse, error)
 	// Participant returns this node's logs; nil while the node starts.

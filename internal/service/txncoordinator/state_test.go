@@ -88,7 +88,7 @@ type stillTopics struct{ topics.Service }
 
 func (stillTopics) Watch() topics.Watcher { return stillWatcher{} }
 
-type stillWatcher struct{}
+type stillWatcher struct{ topics.Watcher }
 
 func (stillWatcher) Changed() <-chan struct{} { return nil }
 func (stillWatcher) Close()                   {}

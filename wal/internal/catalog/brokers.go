@@ -23,11 +23,9 @@ func (c *Catalog) require(level uint64) (err error) {
 	return metadata.Refusal(err)
 }
 
-// Advertise makes this node a broker at an address, in the background, once the feature level allows it.
-func (c *Catalog) Advertise(address string) { c.AdvertiseListeners(address, "") }
-
-// AdvertiseListeners implements topics.Extended. The address does not wait for the feature level of named listeners.
-func (c *Catalog) AdvertiseListeners(address, named string) {
+// Advertise implements topics.Local. It works in the background, once the feature level allows it.
+// The address does not wait for the level of named listeners.
+func (c *Catalog) Advertise(address, named string) {
 	c.advertising.begin()
 	c.advertisingNamed.begin()
 	self := c.Meta.Self
@@ -79,7 +77,7 @@ const registrationWait = 2 * time.Second
 // Advertised waits a short time for Advertise to succeed, and returns an error if it has not.
 func (c *Catalog) Advertised() error { return c.await(&c.advertising) }
 
-// ListenersAdvertised implements topics.Extended.
+// ListenersAdvertised implements topics.Local.
 func (c *Catalog) ListenersAdvertised() error {
 	if c.advertisingNamed.pending.Load() == nil {
 		return nil
@@ -104,11 +102,8 @@ func (c *Catalog) await(r *registration) error {
 	return fmt.Errorf("%w: this node has not registered its Kafka address yet", api.ErrUnavailable)
 }
 
-// Layout returns the brokers and the logs' leaders.
-func (c *Catalog) Layout(logs []fragment.LogID) topics.Layout { return c.LayoutWithout(nil, logs) }
-
-// LayoutWithout implements topics.Extended.
-func (c *Catalog) LayoutWithout(sick []string, logs []fragment.LogID) topics.Layout {
+// Layout implements topics.Local.
+func (c *Catalog) Layout(sick []string, logs []fragment.LogID) topics.Layout {
 	layout := topics.Layout{Self: topics.NoBroker, Leaders: make([]int32, len(logs)), Journals: c.JournalCopies}
 	c.Meta.View(func(s *fsm.State) {
 		layout.Cluster = s.Cluster().ID.String()

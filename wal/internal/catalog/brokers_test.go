@@ -24,7 +24,7 @@ func TestLayout(t *testing.T) {
 		for _, p := range topic.Partitions {
 			logs = append(logs, p.Log)
 		}
-		return n.Layout(logs).Leaders
+		return n.Layout(nil, logs).Leaders
 	}
 	spread := n.create("spread", 3, topics.Config{})
 	require.ElementsMatch(t, []int32{1, 2, 3}, leaders(spread))
@@ -35,7 +35,7 @@ func TestLayout(t *testing.T) {
 	require.Equal(t, []int32{3, 2}, leaders(zoned), "a log's writer is its leader")
 
 	n.must(fsm.NewBeginSeal(chains["n2"], 0, "n1"))
-	layout := n.Layout([]fragment.LogID{1000})
+	layout := n.Layout(nil, []fragment.LogID{1000})
 	require.Equal(t, []topics.Broker{{ID: 1, Addr: "n1:9092", Zone: "zone-n1", Node: "n1"}, {ID: 3, Addr: "n3:9092", Zone: "zone-n3", Node: "n3"}}, layout.Brokers)
 	require.EqualValues(t, 1, layout.Self)
 	require.Equal(t, []int32{topics.NoBroker}, layout.Leaders, "the log does not exist")

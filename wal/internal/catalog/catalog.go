@@ -51,7 +51,7 @@ func (c *Catalog) Find(ctx context.Context, name string) (*topics.Topic, error) 
 	return t, err
 }
 
-// Settings implements topics.Extended.
+// Settings implements topics.Local.
 func (c *Catalog) Settings(log fragment.LogID) (map[string]string, error) {
 	l, err := c.Meta.Log(log)
 	if err != nil || l.Config.Topic.Settings == "" {

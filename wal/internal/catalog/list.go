@@ -12,16 +12,7 @@ import (
 // topicsAtOnce is how many topics Walk describes in one view of the metadata, during which no command is applied.
 const topicsAtOnce = 256
 
-// List returns all topics.
-func (c *Catalog) List(ctx context.Context) (all []*topics.Topic, err error) {
-	err = c.Walk(ctx, topics.Listing{}, func(t *topics.Topic) bool {
-		all = append(all, t)
-		return true
-	})
-	return all, err
-}
-
-// Walk implements topics.Walker.
+// Walk implements topics.Admin.
 func (c *Catalog) Walk(ctx context.Context, l topics.Listing, yield func(*topics.Topic) bool) (err error) {
 	refresh := c.Meta.Refresh
 	if l.Confirmed {

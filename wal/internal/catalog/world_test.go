@@ -114,11 +114,10 @@ func (n *node) describe(name string) *topics.Topic {
 // listed returns the names of all topics.
 func (n *node) listed() (names []string) {
 	n.w.Helper()
-	all, err := n.List(n.w.Context())
-	require.NoError(n.w, err)
-	for _, topic := range all {
+	require.NoError(n.w, n.Walk(n.w.Context(), topics.Listing{}, func(topic *topics.Topic) bool {
 		names = append(names, topic.Name)
-	}
+		return true
+	}))
 	return names
 }
 

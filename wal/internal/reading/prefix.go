@@ -91,7 +91,8 @@ const (
 	caughtUp
 )
 
-// ReadPrefix implements engine.Calls.ReadPrefix.
+// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have. routed reads a
+// journal log at its writer node, which has a transaction's marker long before the bucket does.
 func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnation uint64, routed txn.ReadFunc) (prefixread.Stream, error) {
 	if err := cmp.Or(prefixread.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
 		return nil, err

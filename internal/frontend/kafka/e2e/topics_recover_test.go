@@ -80,8 +80,11 @@ func TestTopicsAreRecovered(t *testing.T) {
 
 				w.recover(withCheckpoint)
 				require.NoError(w, w.at(0).CheckLevel())
-				all, err := w.at(0).List(ctx)
-				require.NoError(w, err)
+				var all []*topics.Topic
+				require.NoError(w, w.at(0).Walk(ctx, topics.Listing{}, func(t *topics.Topic) bool {
+					all = append(all, t)
+					return true
+				}))
 				require.Len(w, all, 3)
 				for i, want := range []*topics.Topic{again, grown, plain} {
 					require.Equal(w, want.ID, all[i].ID, want.Name)
