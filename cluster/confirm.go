@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Confirm is a read barrier: after it returns nil, View shows everything that was committed
@@ -37,8 +38,8 @@ func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
 	err = m.atLeader(ctx, 0, func() error {
 		_, err := m.leaderChecks.do(ctx)
 		return err
-	}, func(ctx context.Context, addr string) error {
-		index, err = m.config.Peers.Confirm(ctx, addr)
+	}, func(ctx context.Context, leader health.Callee) error {
+		index, err = m.config.Peers.Confirm(ctx, leader)
 		m.metrics.lease.forwarded("confirm", err)
 		return markRetryable(err)
 	})

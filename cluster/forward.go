@@ -82,7 +82,7 @@ func (m *Member) mayRetry(err error) bool {
 // atLeader makes one attempt at the leader. It calls local if this member leads, and otherwise
 // remote with the leader's gRPC address. remote is canceled once leadership has changed and grace
 // has passed.
-func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func() error, remote func(ctx context.Context, addr string) error) error {
+func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func() error, remote func(context.Context, health.Callee) error) error {
 	identity, changed := m.leader()
 	if identity == m.me.Identity {
 		return local()
@@ -97,7 +97,7 @@ func (m *Member) atLeader(ctx context.Context, grace time.Duration, local func()
 		defer cancel()
 		m.awaitChange(ctx, changed, grace)
 	})
-	err := remote(health.WithCallee(ctx, identity), addr)
+	err := remote(ctx, health.Callee{Identity: identity, Addr: addr})
 	cancel()
 	watching.Wait()
 	return err

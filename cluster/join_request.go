@@ -179,7 +179,7 @@ func (g *raftBackend) requestJoin(ctx context.Context) (Joined, error) {
 	for _, to := range g.memberAddresses() {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		var answer Joined
-		answer, err = g.config.Peers.Join(health.WithCallee(ctx, to.identity), to.addr, r)
+		answer, err = g.config.Peers.Join(ctx, to, r)
 		cancel()
 		if err == nil {
 			return answer, nil
@@ -202,14 +202,11 @@ func (g *raftBackend) dialMembers() {
 	}
 }
 
-// memberAddress is where a member serves gRPC.
-type memberAddress struct{ identity, addr string }
-
 // memberAddresses returns where other members serve gRPC, as gossip and the
 // metadata have it.
-func (g *raftBackend) memberAddresses() (addrs []memberAddress) {
+func (g *raftBackend) memberAddresses() (addrs []health.Callee) {
 	add := func(identity, addr string) {
-		to := memberAddress{identity, addr}
+		to := health.Callee{Identity: identity, Addr: addr}
 		if identity != g.me.Identity && addr != "" && !slices.Contains(addrs, to) {
 			addrs = append(addrs, to)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // crew is some members in one bubble, whose raft and whose calls to each other
@@ -342,23 +343,23 @@ type fakePeers struct {
 	from string
 }
 
-func (p *fakePeers) Propose(ctx context.Context, addr string, command []byte) (index uint64, err error) {
-	return peerCall(ctx, p, addr, func(m *Member) (uint64, error) { return m.ServePropose(ctx, command) })
+func (p *fakePeers) Propose(ctx context.Context, to health.Callee, command []byte) (index uint64, err error) {
+	return peerCall(ctx, p, to.Addr, func(m *Member) (uint64, error) { return m.ServePropose(ctx, command) })
 }
 
-func (p *fakePeers) Confirm(ctx context.Context, addr string) (index uint64, err error) {
-	return peerCall(ctx, p, addr, func(m *Member) (uint64, error) { return m.ServeConfirm(ctx) })
+func (p *fakePeers) Confirm(ctx context.Context, to health.Callee) (index uint64, err error) {
+	return peerCall(ctx, p, to.Addr, func(m *Member) (uint64, error) { return m.ServeConfirm(ctx) })
 }
 
-func (p *fakePeers) Renew(ctx context.Context, addr string, r Renewal) (Renewed, error) {
-	return peerCall(ctx, p, addr, func(m *Member) (Renewed, error) { return m.ServeRenew(ctx, r) })
+func (p *fakePeers) Renew(ctx context.Context, to health.Callee, r Renewal) (Renewed, error) {
+	return peerCall(ctx, p, to.Addr, func(m *Member) (Renewed, error) { return m.ServeRenew(ctx, r) })
 }
 
-func (p *fakePeers) Place(ctx context.Context, addr string, log fragment.LogID) (string, error) {
-	return peerCall(ctx, p, addr, func(m *Member) (string, error) { return m.ServePlace(ctx, log) })
+func (p *fakePeers) Place(ctx context.Context, to health.Callee, log fragment.LogID) (string, error) {
+	return peerCall(ctx, p, to.Addr, func(m *Member) (string, error) { return m.ServePlace(ctx, log) })
 }
 
-func (p *fakePeers) Join(context.Context, string, JoinRequest) (Joined, error) {
+func (p *fakePeers) Join(context.Context, health.Callee, JoinRequest) (Joined, error) {
 	return Joined{}, errors.ErrUnsupported
 }
 

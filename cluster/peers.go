@@ -18,16 +18,16 @@ import (
 type Peers interface {
 	// Propose has the leader commit an encoded command. It returns the Raft index at which the
 	// state machine applied or refused it.
-	Propose(ctx context.Context, addr string, command []byte) (index uint64, err error)
+	Propose(ctx context.Context, to health.Callee, command []byte) (index uint64, err error)
 	// Confirm returns a Raft index that covers every command committed before the call.
-	Confirm(ctx context.Context, addr string) (index uint64, err error)
+	Confirm(ctx context.Context, to health.Callee) (index uint64, err error)
 	// Renew asks the leader to renew a node's lease.
-	Renew(ctx context.Context, addr string, r Renewal) (Renewed, error)
+	Renew(ctx context.Context, to health.Callee, r Renewal) (Renewed, error)
 	// Place asks the leader which node should write a log that has no writer.
-	Place(ctx context.Context, addr string, log fragment.LogID) (identity string, err error)
+	Place(ctx context.Context, to health.Callee, log fragment.LogID) (identity string, err error)
 	// Join asks the leader to add a node to the group, or to update its address. A refusal is
 	// returned in Joined, not as an error.
-	Join(ctx context.Context, addr string, r JoinRequest) (Joined, error)
+	Join(ctx context.Context, to health.Callee, r JoinRequest) (Joined, error)
 }
 
 // Introducer is an optional interface of a Peers that identifies the caller in its calls. Open

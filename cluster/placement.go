@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/telemetry/lograte"
 )
 
@@ -26,8 +27,8 @@ func (m *Member) Place(ctx context.Context, log fragment.LogID) (identity string
 		return m.atLeader(ctx, 0, func() (err error) {
 			identity, err = m.ServePlace(ctx, log)
 			return err
-		}, func(ctx context.Context, addr string) (err error) {
-			identity, err = m.config.Peers.Place(ctx, addr, log)
+		}, func(ctx context.Context, leader health.Callee) (err error) {
+			identity, err = m.config.Peers.Place(ctx, leader, log)
 			m.metrics.lease.forwarded("place", err)
 			return markRetryable(err)
 		})

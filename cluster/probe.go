@@ -91,12 +91,11 @@ func (p *prober) portsRefuse(ctx context.Context, n *fsm.Node) bool {
 	return raftstream.Refused(err)
 }
 
-// ping reports whether a node answers a call. Every version answers Confirm, and a follower
-// does so at once.
+// ping reports whether a node answers a call. A follower answers Confirm at once.
 func (p *prober) ping(ctx context.Context, n *fsm.Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.pingTimeout())
 	defer cancel()
-	_, err := p.m.config.Peers.Confirm(health.WithCallee(ctx, n.Identity), n.GRPC)
+	_, err := p.m.config.Peers.Confirm(ctx, health.Callee{Identity: n.Identity, Addr: n.GRPC})
 	return err == nil || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrClosed) || errors.Is(err, ErrRefused)
 }
 
@@ -109,7 +108,7 @@ func (p *prober) ask(ctx context.Context, identity string, r health.ProbeRequest
 	if n == nil || n.GRPC == "" {
 		return health.Finding{}, false
 	}
-	f, err := p.client.Probe(health.WithCallee(ctx, identity), n.GRPC, r)
+	f, err := p.client.Probe(ctx, health.Callee{Identity: identity, Addr: n.GRPC}, r)
 	return f, err == nil
 }
 

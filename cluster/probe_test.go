@@ -74,8 +74,8 @@ type probingPeers struct {
 	old bool // the other nodes do not know the call
 }
 
-func (p probingPeers) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
-	m, err := p.at(addr)
+func (p probingPeers) Probe(ctx context.Context, to health.Callee, r health.ProbeRequest) (health.Finding, error) {
+	m, err := p.at(to.Addr)
 	if err != nil || p.old {
 		return health.Finding{}, errors.Join(err, errors.ErrUnsupported)
 	}

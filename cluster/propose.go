@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // enqueueTimeout bounds the wait until Raft accepts a proposal. Only a hanging disk causes
@@ -54,8 +55,8 @@ func (m *Member) propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, err
 		err := m.atLeader(ctx, forwardGrace, func() (err error) {
 			_, r, err = m.commit(ctx, command)
 			return err
-		}, func(ctx context.Context, addr string) (err error) {
-			index, err = m.config.Peers.Propose(ctx, addr, command)
+		}, func(ctx context.Context, leader health.Callee) (err error) {
+			index, err = m.config.Peers.Propose(ctx, leader, command)
 			m.metrics.lease.forwarded("propose", err)
 			return markUncertain(err)
 		})

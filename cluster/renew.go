@@ -116,8 +116,8 @@ func (r *renewer) renew(ctx context.Context) {
 	err := m.atLeader(ctx, forwardGrace, func() (err error) {
 		answer, err = m.ServeRenew(ctx, renewal)
 		return err
-	}, func(ctx context.Context, addr string) (err error) {
-		answer, err = m.config.Peers.Renew(ctx, addr, renewal)
+	}, func(ctx context.Context, leader health.Callee) (err error) {
+		answer, err = m.config.Peers.Renew(ctx, leader, renewal)
 		return err
 	})
 	switch {

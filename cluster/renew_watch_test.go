@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -19,18 +20,18 @@ type cutPeers struct {
 	cut *atomic.Bool
 }
 
-func (p cutPeers) Renew(ctx context.Context, addr string, r Renewal) (Renewed, error) {
+func (p cutPeers) Renew(ctx context.Context, to health.Callee, r Renewal) (Renewed, error) {
 	if p.cut.Load() {
 		return Renewed{}, ErrUnreachable
 	}
-	return p.townPeers.Renew(ctx, addr, r)
+	return p.townPeers.Renew(ctx, to, r)
 }
 
-func (p cutPeers) Confirm(ctx context.Context, addr string) (uint64, error) {
+func (p cutPeers) Confirm(ctx context.Context, to health.Callee) (uint64, error) {
 	if p.cut.Load() {
 		return 0, ErrUnreachable
 	}
-	return p.townPeers.Confirm(ctx, addr)
+	return p.townPeers.Confirm(ctx, to)
 }
 
 // All gRPC ports are cut during a rolling upgrade. A member without a prober answers the

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // town is a bucket, a network, and nodes on them, for a bubble. A node's stores
@@ -249,40 +250,40 @@ func (p *townPeers) at(addr string) (*Member, error) {
 	return nil, fmt.Errorf("%w: no such address %s", ErrUnreachable, addr)
 }
 
-func (p *townPeers) Propose(ctx context.Context, addr string, command []byte) (uint64, error) {
-	m, err := p.at(addr)
+func (p *townPeers) Propose(ctx context.Context, to health.Callee, command []byte) (uint64, error) {
+	m, err := p.at(to.Addr)
 	if err != nil {
 		return 0, err
 	}
 	return m.ServePropose(ctx, command)
 }
 
-func (p *townPeers) Confirm(ctx context.Context, addr string) (uint64, error) {
-	m, err := p.at(addr)
+func (p *townPeers) Confirm(ctx context.Context, to health.Callee) (uint64, error) {
+	m, err := p.at(to.Addr)
 	if err != nil {
 		return 0, err
 	}
 	return m.ServeConfirm(ctx)
 }
 
-func (p *townPeers) Renew(ctx context.Context, addr string, r Renewal) (Renewed, error) {
-	m, err := p.at(addr)
+func (p *townPeers) Renew(ctx context.Context, to health.Callee, r Renewal) (Renewed, error) {
+	m, err := p.at(to.Addr)
 	if err != nil {
 		return Renewed{}, err
 	}
 	return m.ServeRenew(ctx, r)
 }
 
-func (p *townPeers) Place(ctx context.Context, addr string, log fragment.LogID) (string, error) {
-	m, err := p.at(addr)
+func (p *townPeers) Place(ctx context.Context, to health.Callee, log fragment.LogID) (string, error) {
+	m, err := p.at(to.Addr)
 	if err != nil {
 		return "", err
 	}
 	return m.ServePlace(ctx, log)
 }
 
-func (p *townPeers) Join(ctx context.Context, addr string, r JoinRequest) (Joined, error) {
-	m, err := p.at(addr)
+func (p *townPeers) Join(ctx context.Context, to health.Callee, r JoinRequest) (Joined, error) {
+	m, err := p.at(to.Addr)
 	if err != nil {
 		return Joined{}, err
 	}

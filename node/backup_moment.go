@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/moment"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -55,11 +54,11 @@ func (n *Node) callPause(ctx context.Context, q *peerv1.PauseWritesRequest) (*pe
 	if n.peers == nil || q.GetIdentity() == n.member.Identity() {
 		return n.servePause(ctx, q)
 	}
-	addr, err := n.peers.find(q.GetIdentity())
+	to, err := n.peers.find(q.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
-	return n.peers.client.PauseWrites(health.WithCallee(ctx, q.GetIdentity()), addr, q)
+	return n.peers.client.PauseWrites(ctx, to, q)
 }
 
 func (n *Node) servePause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {

@@ -34,20 +34,20 @@ func (p *peers) Introduce(id fragment.ClusterID, identity string) {
 }
 
 // Propose implements cluster.Peers.
-func (p *peers) Propose(ctx context.Context, addr string, command []byte) (uint64, error) {
-	r, err := p.client.Propose(ctx, addr, &peerv1.ProposeRequest{Command: command})
+func (p *peers) Propose(ctx context.Context, to health.Callee, command []byte) (uint64, error) {
+	r, err := p.client.Propose(ctx, to, &peerv1.ProposeRequest{Command: command})
 	return r.GetIndex(), toCluster(err)
 }
 
 // Confirm implements cluster.Peers.
-func (p *peers) Confirm(ctx context.Context, addr string) (uint64, error) {
-	r, err := p.client.Confirm(ctx, addr)
+func (p *peers) Confirm(ctx context.Context, to health.Callee) (uint64, error) {
+	r, err := p.client.Confirm(ctx, to)
 	return r.GetIndex(), toCluster(err)
 }
 
 // Renew implements cluster.Peers.
-func (p *peers) Renew(ctx context.Context, addr string, r cluster.Renewal) (cluster.Renewed, error) {
-	a, err := p.client.Renew(ctx, addr, renewalTo(r))
+func (p *peers) Renew(ctx context.Context, to health.Callee, r cluster.Renewal) (cluster.Renewed, error) {
+	a, err := p.client.Renew(ctx, to, renewalTo(r))
 	if err != nil {
 		return cluster.Renewed{}, toCluster(err)
 	}
@@ -55,14 +55,14 @@ func (p *peers) Renew(ctx context.Context, addr string, r cluster.Renewal) (clus
 }
 
 // Place implements cluster.Peers.
-func (p *peers) Place(ctx context.Context, addr string, log fragment.LogID) (string, error) {
-	r, err := p.client.Place(ctx, addr, &peerv1.PlaceRequest{LogId: uint64(log)})
+func (p *peers) Place(ctx context.Context, to health.Callee, log fragment.LogID) (string, error) {
+	r, err := p.client.Place(ctx, to, &peerv1.PlaceRequest{LogId: uint64(log)})
 	return r.GetIdentity(), toCluster(err)
 }
 
 // Join implements cluster.Peers.
-func (p *peers) Join(ctx context.Context, addr string, r cluster.JoinRequest) (cluster.Joined, error) {
-	a, err := p.client.Join(ctx, addr, joinTo(r))
+func (p *peers) Join(ctx context.Context, to health.Callee, r cluster.JoinRequest) (cluster.Joined, error) {
+	a, err := p.client.Join(ctx, to, joinTo(r))
 	return cluster.Joined{Refusal: cluster.Refusal(a.GetRefusal()), Holder: a.GetHolder()}, toCluster(err)
 }
 
@@ -104,11 +104,11 @@ func toCluster(err error) error {
 
 // Follow implements wal.Peers.
 func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (wal.FeedStream, error) {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return nil, err
 	}
-	f, err := p.client.Follow(health.WithCallee(ctx, node), addr, &peerv1.FollowRequest{ChainEpoch: uint64(epoch)})
+	f, err := p.client.Follow(ctx, to, &peerv1.FollowRequest{ChainEpoch: uint64(epoch)})
 	if err != nil {
 		return nil, router.PeerError(err)
 	}
@@ -117,55 +117,56 @@ func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (
 
 // Subscribe implements wal.Peers.
 func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch, logs []uint64) error {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return err
 	}
-	return p.client.Subscribe(health.WithCallee(ctx, node), addr, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
+	return p.client.Subscribe(ctx, to, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
 }
 
 // UploadChain implements wal.Peers.
 func (p *peers) UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return err
 	}
-	return p.client.UploadChain(health.WithCallee(ctx, node), addr, &peerv1.UploadChainRequest{Epoch: uint64(epoch)})
+	return p.client.UploadChain(ctx, to, &peerv1.UploadChainRequest{Epoch: uint64(epoch)})
 }
 
 // Tail implements wal.Peers.
 func (p *peers) Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error) {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return 0, err
 	}
-	r, err := p.client.Tail(health.WithCallee(ctx, node), addr, &peerv1.TailRequest{LogId: uint64(log), KnownLsn: uint64(known)})
+	r, err := p.client.Tail(ctx, to, &peerv1.TailRequest{LogId: uint64(log), KnownLsn: uint64(known)})
 	return fragment.LSN(r.GetTailLsn()), router.PeerError(err)
 }
 
 // Release has a node hand a log over. Errors are those of wal/api.
 func (p *peers) Release(ctx context.Context, node string, log fragment.LogID) error {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return err
 	}
-	_, err = p.client.Release(health.WithCallee(ctx, node), addr, &peerv1.ReleaseRequest{LogId: uint64(log)})
+	_, err = p.client.Release(ctx, to, &peerv1.ReleaseRequest{LogId: uint64(log)})
 	return router.PeerError(err)
 }
 
 // Take has a node become the writer of a log that has none. Errors are those of wal/api.
 func (p *peers) Take(ctx context.Context, node string, log fragment.LogID) error {
-	addr, err := p.find(node)
+	to, err := p.find(node)
 	if err != nil {
 		return err
 	}
-	_, err = p.client.Take(health.WithCallee(ctx, node), addr, &peerv1.TakeRequest{LogId: uint64(log)})
+	_, err = p.client.Take(ctx, to, &peerv1.TakeRequest{LogId: uint64(log)})
 	return router.PeerError(err)
 }
 
-func (p *peers) find(node string) (addr string, err error) {
-	if addr = p.addr(node); addr == "" {
-		return "", fmt.Errorf("%w: node %s has no address", api.ErrUnavailable, node)
+func (p *peers) find(node string) (health.Callee, error) {
+	addr := p.addr(node)
+	if addr == "" {
+		return health.Callee{}, fmt.Errorf("%w: node %s has no address", api.ErrUnavailable, node)
 	}
-	return addr, nil
+	return health.Callee{Identity: node, Addr: addr}, nil
 }

@@ -138,7 +138,7 @@ func TestPeerErrors(t *testing.T) {
 	defer p.client.Close() //nolint:errcheck // a test's
 	p.Introduce(id, "n1-00")
 	place := func() error {
-		_, err := p.Place(t.Context(), l.Addr().String(), 1)
+		_, err := p.Place(t.Context(), health.Callee{Addr: l.Addr().String()}, 1)
 		return err
 	}
 	all := []error{cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed, cluster.ErrRefused, cluster.ErrUncertain, cluster.ErrUnreachable}
@@ -167,13 +167,13 @@ func TestPeerErrors(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err = p.Confirm(ctx, l.Addr().String())
+	_, err = p.Confirm(ctx, health.Callee{Addr: l.Addr().String()})
 	require.ErrorIs(t, err, cluster.ErrUnreachable)
 	require.ErrorIs(t, err, context.Canceled)
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	require.NoError(t, closed.Close())
-	_, err = p.Propose(t.Context(), closed.Addr().String(), nil)
+	_, err = p.Propose(t.Context(), health.Callee{Addr: closed.Addr().String()}, nil)
 	require.ErrorIs(t, err, cluster.ErrUnreachable)
 	require.ErrorContains(t, err, syscall.ECONNREFUSED.Error())
 	broken := toCluster(&peer.BrokenError{Addr: "x", Sent: true, Err: io.ErrUnexpectedEOF})

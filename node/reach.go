@@ -25,8 +25,8 @@ const reachLeases = 3
 var _ health.ProbeClient = (*peers)(nil)
 
 // Probe implements health.ProbeClient.
-func (p *peers) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
-	return p.client.Probe(ctx, addr, r)
+func (p *peers) Probe(ctx context.Context, to health.Callee, r health.ProbeRequest) (health.Finding, error) {
+	return p.client.Probe(ctx, to, r)
 }
 
 func (n *Node) serveProbe(ctx context.Context, r health.ProbeRequest) health.Finding {
@@ -106,11 +106,11 @@ func (w *reachWatch) writesLogs(identity string) (yes bool) {
 
 // ping returns an error if a node does not answer. A refusal is an answer.
 func (p *peers) ping(ctx context.Context, identity string) error {
-	addr, err := p.find(identity)
+	to, err := p.find(identity)
 	if err != nil {
 		return err
 	}
-	if _, err := p.client.Confirm(health.WithCallee(ctx, identity), addr); errs.Has[*peer.BrokenError](err) {
+	if _, err := p.client.Confirm(ctx, to); errs.Has[*peer.BrokenError](err) {
 		return err
 	}
 	return nil

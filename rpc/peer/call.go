@@ -16,63 +16,63 @@ import (
 )
 
 // Propose asks the leader to put a command through raft.
-func (c *Client) Propose(ctx context.Context, addr string, q *peerv1.ProposeRequest) (*peerv1.ProposeResponse, error) {
-	return ask(ctx, c, addr, false, q, peerv1.PeerServiceClient.Propose)
+func (c *Client) Propose(ctx context.Context, to health.Callee, q *peerv1.ProposeRequest) (*peerv1.ProposeResponse, error) {
+	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Propose)
 }
 
 // Confirm asks the leader for a Raft index that covers everything committed before the call.
-func (c *Client) Confirm(ctx context.Context, addr string) (*peerv1.ConfirmResponse, error) {
-	return ask(ctx, c, addr, false, &peerv1.ConfirmRequest{}, peerv1.PeerServiceClient.Confirm)
+func (c *Client) Confirm(ctx context.Context, to health.Callee) (*peerv1.ConfirmResponse, error) {
+	return ask(ctx, c, to, false, &peerv1.ConfirmRequest{}, peerv1.PeerServiceClient.Confirm)
 }
 
 // Renew asks the leader to renew a lease of this node. It waits for no other
 // call.
-func (c *Client) Renew(ctx context.Context, addr string, q *peerv1.RenewRequest) (*peerv1.RenewResponse, error) {
-	return ask(ctx, c, addr, true, q, peerv1.PeerServiceClient.Renew)
+func (c *Client) Renew(ctx context.Context, to health.Callee, q *peerv1.RenewRequest) (*peerv1.RenewResponse, error) {
+	return ask(ctx, c, to, true, q, peerv1.PeerServiceClient.Renew)
 }
 
 // Place asks the leader which node shall write a log.
-func (c *Client) Place(ctx context.Context, addr string, q *peerv1.PlaceRequest) (*peerv1.PlaceResponse, error) {
-	return ask(ctx, c, addr, false, q, peerv1.PeerServiceClient.Place)
+func (c *Client) Place(ctx context.Context, to health.Callee, q *peerv1.PlaceRequest) (*peerv1.PlaceResponse, error) {
+	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Place)
 }
 
 // Join asks the leader to take this node into the group.
-func (c *Client) Join(ctx context.Context, addr string, q *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
-	return ask(ctx, c, addr, true, q, peerv1.PeerServiceClient.Join)
+func (c *Client) Join(ctx context.Context, to health.Callee, q *peerv1.JoinRequest) (*peerv1.JoinResponse, error) {
+	return ask(ctx, c, to, true, q, peerv1.PeerServiceClient.Join)
 }
 
 // Release asks the node that writes a log to hand it over.
-func (c *Client) Release(ctx context.Context, addr string, q *peerv1.ReleaseRequest) (*peerv1.ReleaseResponse, error) {
-	return ask(ctx, c, addr, false, q, peerv1.PeerServiceClient.Release)
+func (c *Client) Release(ctx context.Context, to health.Callee, q *peerv1.ReleaseRequest) (*peerv1.ReleaseResponse, error) {
+	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Release)
 }
 
 // Take makes a node the writer of a log that has none.
-func (c *Client) Take(ctx context.Context, addr string, q *peerv1.TakeRequest) (*peerv1.TakeResponse, error) {
-	return ask(ctx, c, addr, false, q, peerv1.PeerServiceClient.Take)
+func (c *Client) Take(ctx context.Context, to health.Callee, q *peerv1.TakeRequest) (*peerv1.TakeResponse, error) {
+	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Take)
 }
 
 // Tail asks the node that writes a log for its linearizable tail.
-func (c *Client) Tail(ctx context.Context, addr string, q *peerv1.TailRequest) (*peerv1.TailResponse, error) {
-	return ask(ctx, c, addr, false, q, peerv1.PeerServiceClient.Tail)
+func (c *Client) Tail(ctx context.Context, to health.Callee, q *peerv1.TailRequest) (*peerv1.TailResponse, error) {
+	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Tail)
 }
 
 // ask makes a unary call. An urgent one does not wait for a slot.
-func ask[Q, A any](ctx context.Context, c *Client, addr string, urgent bool, q Q, f func(peerv1.PeerServiceClient, context.Context, Q, ...grpc.CallOption) (*A, error)) (*A, error) {
-	return askOn(ctx, c, addr, urgent, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*A, error) {
+func ask[Q, A any](ctx context.Context, c *Client, to health.Callee, urgent bool, q Q, f func(peerv1.PeerServiceClient, context.Context, Q, ...grpc.CallOption) (*A, error)) (*A, error) {
+	return askOn(ctx, c, to, urgent, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*A, error) {
 		return f(x.rpc, ctx, q, opts...)
 	})
 }
 
 // askOn is ask for any service.
-func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f func(context.Context, *conn, ...grpc.CallOption) (*A, error)) (*A, error) {
+func askOn[A any](ctx context.Context, c *Client, to health.Callee, urgent bool, f func(context.Context, *conn, ...grpc.CallOption) (*A, error)) (*A, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, CallTimeout)
 		defer cancel()
 	}
-	x, before, err := c.acquire(ctx, addr, false)
+	x, before, err := c.acquire(to, false)
 	if err != nil {
-		return nil, &BrokenError{Addr: addr, Err: err}
+		return nil, &BrokenError{Addr: to.Addr, Err: err}
 	}
 	if !urgent {
 		select {
@@ -80,14 +80,14 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 			defer func() { <-x.slots }()
 		case <-ctx.Done():
 			c.release(x, false)
-			return nil, &BrokenError{Addr: addr, Err: ctx.Err()}
+			return nil, &BrokenError{Addr: to.Addr, Err: ctx.Err()}
 		}
 	}
 	var a *A
-	var to peer.Peer // of the connection that the call was given to
+	var reached peer.Peer // of the connection that the call was given to
 	out, err := c.outgoing(ctx)
 	if err == nil {
-		a, err = f(out, x, grpc.Peer(&to))
+		a, err = f(out, x, grpc.Peer(&reached))
 	}
 	said := fromStatus(err)
 	c.release(x, err == nil || said != nil)
@@ -97,7 +97,7 @@ func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f fu
 	case said != nil:
 		return nil, said
 	}
-	err = c.broken(ctx, addr, to.Addr != nil, err)
+	err = c.broken(ctx, to.Addr, reached.Addr != nil, err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		c.silent(x, before)
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -87,21 +88,21 @@ func TestCalls(t *testing.T) {
 	ctx := t.Context()
 	for name, call := range map[string]func(proto.Message) (proto.Message, error){
 		"propose": func(q proto.Message) (proto.Message, error) {
-			return c.Propose(ctx, nodeAddr, q.(*peerv1.ProposeRequest))
+			return c.Propose(ctx, anyNode, q.(*peerv1.ProposeRequest))
 		},
-		"confirm": func(proto.Message) (proto.Message, error) { return c.Confirm(ctx, nodeAddr) },
+		"confirm": func(proto.Message) (proto.Message, error) { return c.Confirm(ctx, anyNode) },
 		"renew": func(q proto.Message) (proto.Message, error) {
-			return c.Renew(ctx, nodeAddr, q.(*peerv1.RenewRequest))
+			return c.Renew(ctx, anyNode, q.(*peerv1.RenewRequest))
 		},
 		"place": func(q proto.Message) (proto.Message, error) {
-			return c.Place(ctx, nodeAddr, q.(*peerv1.PlaceRequest))
+			return c.Place(ctx, anyNode, q.(*peerv1.PlaceRequest))
 		},
-		"join": func(q proto.Message) (proto.Message, error) { return c.Join(ctx, nodeAddr, q.(*peerv1.JoinRequest)) },
+		"join": func(q proto.Message) (proto.Message, error) { return c.Join(ctx, anyNode, q.(*peerv1.JoinRequest)) },
 		"release": func(q proto.Message) (proto.Message, error) {
-			return c.Release(ctx, nodeAddr, q.(*peerv1.ReleaseRequest))
+			return c.Release(ctx, anyNode, q.(*peerv1.ReleaseRequest))
 		},
-		"take": func(q proto.Message) (proto.Message, error) { return c.Take(ctx, nodeAddr, q.(*peerv1.TakeRequest)) },
-		"tail": func(q proto.Message) (proto.Message, error) { return c.Tail(ctx, nodeAddr, q.(*peerv1.TailRequest)) },
+		"take": func(q proto.Message) (proto.Message, error) { return c.Take(ctx, anyNode, q.(*peerv1.TakeRequest)) },
+		"tail": func(q proto.Message) (proto.Message, error) { return c.Tail(ctx, anyNode, q.(*peerv1.TailRequest)) },
 	} {
 		got, err := call(pairs[name].request)
 		require.NoError(t, err, name)
@@ -130,7 +131,7 @@ func TestErrors(t *testing.T) {
 		}
 		want := &peer.Error{Reason: peerv1.ErrorReason(reason), Text: "no: \xff", Leader: "n3-00"}
 		for _, given = range []error{want, fmt.Errorf("deep down: %w", want)} {
-			_, err := c.Place(t.Context(), nodeAddr, &peerv1.PlaceRequest{})
+			_, err := c.Place(t.Context(), anyNode, &peerv1.PlaceRequest{})
 			got, ok := errors.AsType[*peer.Error](err)
 			require.True(t, ok, "%v", err)
 			require.Equal(t, want.Reason, got.Reason)
@@ -147,10 +148,10 @@ func TestErrors(t *testing.T) {
 		{fmt.Errorf("x: %w", api.ErrClosed), api.ErrUnavailable},
 	} {
 		given = c2.given
-		_, err := c.Place(t.Context(), nodeAddr, &peerv1.PlaceRequest{})
+		_, err := c.Place(t.Context(), anyNode, &peerv1.PlaceRequest{})
 		require.ErrorIs(t, err, c2.is)
 		require.NotContains(t, err.Error(), "secret")
-		f, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{})
+		f, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{})
 		require.NoError(t, err)
 		_, err = f.Next()
 		require.NoError(t, err)
@@ -160,7 +161,7 @@ func TestErrors(t *testing.T) {
 		require.False(t, broken)
 	}
 	given = &api.ElsewhereError{Node: "n3-00", Addr: "n3:1"}
-	_, err := c.Place(t.Context(), nodeAddr, &peerv1.PlaceRequest{})
+	_, err := c.Place(t.Context(), anyNode, &peerv1.PlaceRequest{})
 	require.Equal(t, given, err, "with its facts")
 }
 
@@ -172,22 +173,22 @@ func TestStrangers(t *testing.T) {
 	defer n.close()
 	c := n.client()
 	defer c.Close() //nolint:errcheck // a test's
-	_, err := c.Renew(t.Context(), nodeAddr, &peerv1.RenewRequest{Identity: "n3-00"})
+	_, err := c.Renew(t.Context(), anyNode, &peerv1.RenewRequest{Identity: "n3-00"})
 	require.ErrorIs(t, err, api.ErrInvalid)
 	require.ErrorContains(t, err, "in the name of")
-	_, err = c.Join(t.Context(), nodeAddr, &peerv1.JoinRequest{Identity: "n3-00"})
+	_, err = c.Join(t.Context(), anyNode, &peerv1.JoinRequest{Identity: "n3-00"})
 	require.ErrorIs(t, err, api.ErrInvalid)
 
 	c.Introduce("6a7a7e0e-0000-4000-8000-000000000002", "n1-00")
-	_, err = c.Confirm(t.Context(), nodeAddr)
+	_, err = c.Confirm(t.Context(), anyNode)
 	require.Equal(t, &api.WrongClusterError{Have: clusterID}, err)
-	f, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{})
+	f, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{})
 	require.NoError(t, err)
 	_, err = f.Next()
 	require.Equal(t, &api.WrongClusterError{Have: clusterID}, err)
 
 	c.Introduce(clusterID, "")
-	_, err = c.Confirm(t.Context(), nodeAddr)
+	_, err = c.Confirm(t.Context(), anyNode)
 	broken, ok := errors.AsType[*peer.BrokenError](err)
 	require.True(t, ok)
 	require.False(t, broken.Sent)
@@ -226,7 +227,7 @@ func brokenOf(t *testing.T, err error, sent bool) {
 	broken, ok := errors.AsType[*peer.BrokenError](err)
 	require.True(t, ok, "%v", err)
 	require.Equal(t, sent, broken.Sent, "%v", err)
-	require.Equal(t, nodeAddr, broken.Addr)
+	require.Equal(t, anyNode, broken.Addr)
 	for _, is := range []error{api.ErrUncertain, api.ErrUnavailable, api.ErrClosed} {
 		require.NotErrorIs(t, err, is)
 	}
@@ -243,7 +244,7 @@ func TestBroken(t *testing.T) {
 		}})
 		c := n.client()
 		propose := func(ctx context.Context) error {
-			_, err := c.Propose(ctx, nodeAddr, &peerv1.ProposeRequest{})
+			_, err := c.Propose(ctx, anyNode, &peerv1.ProposeRequest{})
 			return err
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -282,7 +283,7 @@ func TestBroken(t *testing.T) {
 		require.NoError(t, c.Close())
 		require.NoError(t, c.Close())
 		brokenOf(t, propose(t.Context()), false)
-		_, err = c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{})
+		_, err = c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{})
 		brokenOf(t, err, false)
 	})
 }
@@ -305,7 +306,7 @@ func TestDeadlineSeenFirst(t *testing.T) {
 		}})
 		c := n.client()
 		ctx := hasty{t.Context(), time.Now().Add(time.Second)}
-		_, err := c.Propose(ctx, nodeAddr, &peerv1.ProposeRequest{})
+		_, err := c.Propose(ctx, anyNode, &peerv1.ProposeRequest{})
 		require.NoError(t, ctx.Err())
 		brokenOf(t, err, true)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -330,10 +331,10 @@ func TestClientClose(t *testing.T) {
 		c := n.client()
 		over := make(chan error, 2)
 		go func() {
-			_, err := c.Confirm(t.Context(), nodeAddr)
+			_, err := c.Confirm(t.Context(), anyNode)
 			over <- err
 		}()
-		f, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{})
+		f, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{})
 		require.NoError(t, err)
 		go func() {
 			_, err := f.Next()
@@ -386,14 +387,14 @@ func TestRenewalsFirst(t *testing.T) {
 		const calls, followers = 1000, 300
 		for range calls {
 			wg.Go(func() {
-				_, err := c.Propose(ctx, nodeAddr, &peerv1.ProposeRequest{})
+				_, err := c.Propose(ctx, anyNode, &peerv1.ProposeRequest{})
 				if _, ok := errors.AsType[*peer.BrokenError](err); !ok {
 					t.Error(err)
 				}
 			})
 		}
 		for i := range uint64(followers) {
-			_, err := c.Follow(ctx, nodeAddr, &peerv1.FollowRequest{ChainEpoch: i})
+			_, err := c.Follow(ctx, anyNode, &peerv1.FollowRequest{ChainEpoch: i})
 			require.NoError(t, err)
 		}
 		time.Sleep(100 * time.Millisecond) // of the bubble: so many at once may have to queue
@@ -403,7 +404,7 @@ func TestRenewalsFirst(t *testing.T) {
 		require.Equal(t, 3, n.dialled(), "one connection for calls, two for feeds")
 		for range 50 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			_, err := c.Renew(ctx, nodeAddr, &peerv1.RenewRequest{Identity: "n1-00"})
+			_, err := c.Renew(ctx, anyNode, &peerv1.RenewRequest{Identity: "n1-00"})
 			cancel()
 			require.NoError(t, err)
 		}
@@ -425,7 +426,7 @@ func TestSwallowed(t *testing.T) {
 		renew := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			defer cancel()
-			_, err := c.Renew(ctx, nodeAddr, &peerv1.RenewRequest{Identity: "n1-00"})
+			_, err := c.Renew(ctx, anyNode, &peerv1.RenewRequest{Identity: "n1-00"})
 			return err
 		}
 		require.NoError(t, renew())
@@ -454,14 +455,14 @@ func TestSlowIsNotSilent(t *testing.T) {
 		c := n.client()
 		over := make(chan error)
 		go func() {
-			_, err := c.Propose(t.Context(), nodeAddr, &peerv1.ProposeRequest{})
+			_, err := c.Propose(t.Context(), anyNode, &peerv1.ProposeRequest{})
 			over <- err
 		}()
 		synctest.Wait()
-		_, err := c.Renew(t.Context(), nodeAddr, &peerv1.RenewRequest{Identity: "n1-00"})
+		_, err := c.Renew(t.Context(), anyNode, &peerv1.RenewRequest{Identity: "n1-00"})
 		require.EqualError(t, err, "no")
 		brokenOf(t, <-over, true)
-		_, err = c.Renew(t.Context(), nodeAddr, &peerv1.RenewRequest{Identity: "n1-00"})
+		_, err = c.Renew(t.Context(), anyNode, &peerv1.RenewRequest{Identity: "n1-00"})
 		require.EqualError(t, err, "no")
 		require.Equal(t, 1, n.dialled())
 		require.NoError(t, c.Close())
@@ -480,7 +481,7 @@ func TestManyNodes(t *testing.T) {
 	}})
 	c.Introduce(clusterID, "n1-00")
 	for i := range 300 {
-		_, err := c.Confirm(t.Context(), fmt.Sprintf("n%d:1", i))
+		_, err := c.Confirm(t.Context(), health.Callee{Addr: fmt.Sprintf("n%d:1", i)})
 		require.NoError(t, err)
 	}
 	open := 0

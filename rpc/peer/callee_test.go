@@ -17,13 +17,14 @@ import (
 
 // The wrong node does nothing, the call counts as not sent, and the next one dials again.
 func TestCallForAnotherNode(t *testing.T) {
+	gone := health.Callee{Identity: "n3-00", Addr: nodeAddr}
 	calls := map[string]func(context.Context, *peer.Client) error{
 		"call": func(ctx context.Context, c *peer.Client) error {
-			_, err := c.Propose(ctx, nodeAddr, &peerv1.ProposeRequest{})
+			_, err := c.Propose(ctx, gone, &peerv1.ProposeRequest{})
 			return err
 		},
 		"feed": func(ctx context.Context, c *peer.Client) error {
-			f, err := c.Follow(ctx, nodeAddr, &peerv1.FollowRequest{})
+			f, err := c.Follow(ctx, gone, &peerv1.FollowRequest{})
 			if err != nil {
 				return err
 			}
@@ -32,7 +33,7 @@ func TestCallForAnotherNode(t *testing.T) {
 		},
 		"call of another cluster": func(ctx context.Context, c *peer.Client) error {
 			c.Introduce("6a7a7e0e-0000-4000-8000-000000000002", "n1-00")
-			_, err := c.Renew(ctx, nodeAddr, &peerv1.RenewRequest{Identity: "n1-00"})
+			_, err := c.Renew(ctx, gone, &peerv1.RenewRequest{Identity: "n1-00"})
 			return err
 		},
 	}
@@ -43,7 +44,7 @@ func TestCallForAnotherNode(t *testing.T) {
 			c := n.client()
 			defer c.Close() //nolint:errcheck // a test's
 			for dials := 1; dials <= 2; dials++ {
-				err := call(health.WithCallee(t.Context(), "n3-00"), c)
+				err := call(t.Context(), c)
 				broken, ok := errors.AsType[*peer.BrokenError](err)
 				require.True(t, ok, err)
 				require.False(t, broken.Sent)
@@ -55,7 +56,7 @@ func TestCallForAnotherNode(t *testing.T) {
 }
 
 // Calls for a node that is gone do not disturb the one that has its address now. That one also serves calls without
-// a name, as older nodes make them.
+// a name.
 func TestAddressOfTwoNodes(t *testing.T) {
 	n := serve(t, &script{confirm: func(context.Context, *peerv1.ConfirmRequest) (*peerv1.ConfirmResponse, error) {
 		return &peerv1.ConfirmResponse{}, nil
@@ -64,7 +65,7 @@ func TestAddressOfTwoNodes(t *testing.T) {
 	c := n.client()
 	defer c.Close() //nolint:errcheck // a test's
 	confirm := func(identity string) error {
-		_, err := c.Confirm(health.WithCallee(t.Context(), identity), nodeAddr)
+		_, err := c.Confirm(t.Context(), health.Callee{Identity: identity, Addr: nodeAddr})
 		return err
 	}
 	require.NoError(t, confirm(nodeIdentity))

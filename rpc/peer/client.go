@@ -24,20 +24,14 @@ type Client struct {
 	mu       sync.Mutex // guards what follows
 	cluster  string
 	identity string
-	nodes    map[target]*node
+	nodes    map[health.Callee]*node
 	conns    map[*conn]struct{}
 	clock    uint64 // counts uses of nodes
 	closed   bool
 }
 
-// target is a node at an address. Two nodes may have the same address in the metadata, if one of them is gone. They
-// share no connection, so that calls for the one that is gone do not make the other lose its connections.
-type target struct {
-	addr     string
-	identity string // empty: any node
-}
-
-// node is the connections to one node.
+// node is the connections to one callee. Two nodes may have the same address in the metadata, if one of them is gone.
+// They share no connection, so that calls for the one that is gone do not make the other lose its connections.
 type node struct {
 	calls *conn   // nil: there is none
 	feeds []*conn // none of them is retired
@@ -48,7 +42,7 @@ type node struct {
 type conn struct {
 	*grpc.ClientConn
 	rpc peerv1.PeerServiceClient
-	to  target
+	to  health.Callee
 	// slots bounds the calls that are not urgent.
 	slots chan struct{}
 
@@ -61,7 +55,7 @@ type conn struct {
 // New makes a client, which has no connection yet. Calls fail until Introduce is called.
 func New(c Config) *Client {
 	c.fill()
-	x := &Client{cfg: c, nodes: make(map[target]*node), conns: make(map[*conn]struct{})}
+	x := &Client{cfg: c, nodes: make(map[health.Callee]*node), conns: make(map[*conn]struct{})}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	return x
 }
@@ -100,10 +94,9 @@ func (c *Client) outgoing(ctx context.Context) (context.Context, error) {
 	return metadata.AppendToOutgoingContext(ctx, rpc.MetadataCluster, c.cluster, rpc.MetadataNode, c.identity, rpc.MetadataZone, c.cfg.Zone), nil
 }
 
-// acquire returns a connection to the node that ctx names, for a call or for a feed; release
-// must follow. before is how many calls it had answered.
-func (c *Client) acquire(ctx context.Context, addr string, feed bool) (x *conn, before uint64, err error) {
-	to := target{addr: addr, identity: health.CalleeOf(ctx)}
+// acquire returns a connection to a node, for a call or for a feed; release must follow. before is how many
+// calls it had answered.
+func (c *Client) acquire(to health.Callee, feed bool) (x *conn, before uint64, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -134,7 +127,7 @@ func (c *Client) acquire(ctx context.Context, addr string, feed bool) (x *conn, 
 	return x, x.answered, nil
 }
 
-func (c *Client) nodeLocked(to target) *node {
+func (c *Client) nodeLocked(to health.Callee) *node {
 	n := c.nodes[to]
 	if n == nil {
 		c.forgetLocked()
@@ -151,9 +144,9 @@ func (c *Client) forgetLocked() {
 	if len(c.nodes) < nodesMax {
 		return
 	}
-	var oldest target
+	var oldest health.Callee
 	for to, n := range c.nodes {
-		if oldest.addr == "" || n.used < c.nodes[oldest].used {
+		if oldest.Addr == "" || n.used < c.nodes[oldest].used {
 			oldest = to
 		}
 	}
@@ -166,9 +159,9 @@ func (c *Client) forgetLocked() {
 	}
 }
 
-func (c *Client) connectLocked(to target) (*conn, error) {
+func (c *Client) connectLocked(to health.Callee) (*conn, error) {
 	x := &conn{to: to, slots: make(chan struct{}, callsMax)}
-	cc, err := c.cfg.connect(to.addr, wrongnode.Guard{Callee: func() string { return to.identity }, Drop: func() { c.drop(x) }})
+	cc, err := c.cfg.connect(to.Addr, wrongnode.Guard{Callee: func() string { return to.Identity }, Drop: func() { c.drop(x) }})
 	if err != nil {
 		return nil, err
 	}
@@ -225,5 +218,5 @@ func (c *Client) silent(x *conn, before uint64) {
 	}
 	n.calls = nil
 	c.retireLocked(x)
-	c.cfg.Logger.Info("closed a connection to a node: a call timed out", "addr", x.to.addr)
+	c.cfg.Logger.Info("closed a connection to a node: a call timed out", "addr", x.to.Addr)
 }

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+
+	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Feed gives the messages of a chain's feed. Next is not safe for concurrent
@@ -25,12 +27,12 @@ type Feed struct {
 
 // Follow opens the feed of a chain at the node that writes it. The feed lasts until the node ends it, ctx ends, or
 // Close is called. The caller must call Close. If the node does not have the chain, the first Next returns the error.
-func (c *Client) Follow(ctx context.Context, addr string, q *peerv1.FollowRequest) (*Feed, error) {
-	x, _, err := c.acquire(ctx, addr, true)
+func (c *Client) Follow(ctx context.Context, to health.Callee, q *peerv1.FollowRequest) (*Feed, error) {
+	x, _, err := c.acquire(to, true)
 	if err != nil {
-		return nil, &BrokenError{Addr: addr, Err: err}
+		return nil, &BrokenError{Addr: to.Addr, Err: err}
 	}
-	f := &Feed{c: c, addr: addr, conn: x}
+	f := &Feed{c: c, addr: to.Addr, conn: x}
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	out, err := c.outgoing(f.ctx)
 	if err == nil {

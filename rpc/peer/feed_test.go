@@ -39,7 +39,7 @@ func TestFeed(t *testing.T) {
 	c := n.client()
 	defer c.Close() //nolint:errcheck // a test's
 	for epoch := range uint64(10) {
-		f, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{ChainEpoch: epoch})
+		f, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{ChainEpoch: epoch})
 		require.NoError(t, err)
 		for _, size := range sizes {
 			b, err := f.Next()
@@ -76,7 +76,7 @@ func TestFeedEnds(t *testing.T) {
 		}})
 		c := n.client()
 		follow := func(ctx context.Context) *peer.Feed {
-			f, err := c.Follow(ctx, nodeAddr, &peerv1.FollowRequest{})
+			f, err := c.Follow(ctx, anyNode, &peerv1.FollowRequest{})
 			require.NoError(t, err)
 			_, err = f.Next()
 			require.NoError(t, err)
@@ -135,17 +135,17 @@ func TestFeedSlow(t *testing.T) {
 			},
 		})
 		c := n.client()
-		slow, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{ChainEpoch: 1})
+		slow, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{ChainEpoch: 1})
 		require.NoError(t, err)
 		synctest.Wait()
 		require.LessOrEqual(t, sent.Load(), int32(4))
-		fast, err := c.Follow(t.Context(), nodeAddr, &peerv1.FollowRequest{ChainEpoch: 2})
+		fast, err := c.Follow(t.Context(), anyNode, &peerv1.FollowRequest{ChainEpoch: 2})
 		require.NoError(t, err)
 		for range messages {
 			_, err := fast.Next()
 			require.NoError(t, err)
 		}
-		_, err = c.Tail(t.Context(), nodeAddr, &peerv1.TailRequest{})
+		_, err = c.Tail(t.Context(), anyNode, &peerv1.TailRequest{})
 		require.NoError(t, err)
 		for range messages {
 			_, err := slow.Next()

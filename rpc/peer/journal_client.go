@@ -36,14 +36,14 @@ func (e *refusalError) Unwrap() error { return e.kind }
 
 // Journals returns the journals of the node with an identity. Each call asks find where that
 // node serves. It is for package node; its result is of an internal type.
-func (c *Client) Journals(identity string, find func(identity string) (addr string, err error)) journal.Member {
+func (c *Client) Journals(identity string, find func(identity string) (health.Callee, error)) journal.Member {
 	return &remoteJournals{c: c, identity: identity, find: find}
 }
 
 type remoteJournals struct {
 	c        *Client
 	identity string
-	find     func(identity string) (string, error)
+	find     func(identity string) (health.Callee, error)
 }
 
 func (m *remoteJournals) name(epoch fragment.Epoch) *peerv1.JournalName {
@@ -52,13 +52,13 @@ func (m *remoteJournals) name(epoch fragment.Epoch) *peerv1.JournalName {
 
 // call runs f on a connection for feeds, so that no lease renewal waits behind records.
 func (m *remoteJournals) call(ctx context.Context, f func(context.Context, peerv1.JournalServiceClient) error) error {
-	addr, err := m.find(m.identity)
+	to, err := m.find(m.identity)
 	if err != nil {
 		return err
 	}
-	x, _, err := m.c.acquire(health.WithCallee(ctx, m.identity), addr, true)
+	x, _, err := m.c.acquire(to, true)
 	if err != nil {
-		return &BrokenError{Addr: addr, Err: err}
+		return &BrokenError{Addr: to.Addr, Err: err}
 	}
 	defer m.c.release(x, false)
 	out, err := m.c.outgoing(ctx)
@@ -74,7 +74,7 @@ func (m *remoteJournals) call(ctx context.Context, f func(context.Context, peerv
 	if said := fromStatus(err); said != nil {
 		return said
 	}
-	return m.c.broken(ctx, addr, true, err)
+	return m.c.broken(ctx, to.Addr, true, err)
 }
 
 type replicateStream = grpc.BidiStreamingClient[peerv1.ReplicateRequest, peerv1.ReplicateResponse]

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/journal/journaltest"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -36,7 +37,9 @@ func serveJournals(t *testing.T, store journal.Member) func(identity string) jou
 	c := n.client()
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return func(identity string) journal.Member {
-		return c.Journals(identity, func(string) (string, error) { return nodeAddr, nil })
+		return c.Journals(identity, func(identity string) (health.Callee, error) {
+			return health.Callee{Identity: identity, Addr: nodeAddr}, nil
+		})
 	}
 }
 

@@ -5,14 +5,15 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type pauseFunc = func(context.Context, *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error)
 
-// PauseWrites makes the call of that name at the node at addr. It waits for no other call. It is for package node.
-func (c *Client) PauseWrites(ctx context.Context, addr string, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
-	return askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.PauseWritesResponse, error) {
+// PauseWrites makes the call of that name at a node. It waits for no other call.
+func (c *Client) PauseWrites(ctx context.Context, to health.Callee, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	return askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.PauseWritesResponse, error) {
 		return peerv1.NewPauseServiceClient(x).PauseWrites(ctx, q, opts...)
 	})
 }

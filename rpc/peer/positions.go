@@ -5,15 +5,16 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type carryFunc = func(context.Context, *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error)
 
-// CarryPositions makes the call of that name at the node at addr. It waits for no other call, because one such
-// call may depend on another. It is for package node.
-func (c *Client) CarryPositions(ctx context.Context, addr string, q *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error) {
-	return askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.CarryPositionsResponse, error) {
+// CarryPositions makes the call of that name at a node. It waits for no other call, because one such
+// call may depend on another.
+func (c *Client) CarryPositions(ctx context.Context, to health.Callee, q *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error) {
+	return askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.CarryPositionsResponse, error) {
 		return peerv1.NewPositionServiceClient(x).CarryPositions(ctx, q, opts...)
 	})
 }

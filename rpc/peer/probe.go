@@ -10,12 +10,12 @@ import (
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
-// Probe asks the node at addr about another node. It waits for no other call. It is for package node.
-func (c *Client) Probe(ctx context.Context, addr string, r health.ProbeRequest) (health.Finding, error) {
+// Probe asks a node about another one. It waits for no other call.
+func (c *Client) Probe(ctx context.Context, to health.Callee, r health.ProbeRequest) (health.Finding, error) {
 	q := &peerv1.ProbeRequest{
 		Identity: r.Identity, Boot: r.Boot, Ping: r.Ping, Silence: r.Silence, Check: r.Check, BucketLimitMicros: r.BucketLimit.Microseconds(),
 	}
-	a, err := askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
+	a, err := askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
 		return peerv1.NewProbeServiceClient(x).Probe(ctx, q, opts...)
 	})
 	return health.Finding{

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
@@ -19,10 +20,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Stream makes a request of the HTTP API at the node at addr. It is for package node. It uses
+// Stream makes a request of the HTTP API at a node. It uses
 // the connections of feeds, so that large and waiting requests delay no renewal of a lease.
 // Errors: those of wal/api, *BrokenError.
-func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ streams.Result, err error) {
+func (c *Client) Stream(ctx context.Context, to health.Callee, r streams.Request) (_ streams.Result, err error) {
 	if parent := tracing.From(ctx); parent != nil && r.Post != nil {
 		span := parent.Child(tracing.Forward)
 		defer func() { span.End(err) }()
@@ -44,9 +45,9 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 	if err != nil {
 		return streams.Result{}, err
 	}
-	x, _, err := c.acquire(ctx, addr, true)
+	x, _, err := c.acquire(to, true)
 	if err != nil {
-		return streams.Result{}, &BrokenError{Addr: addr, Err: err}
+		return streams.Result{}, &BrokenError{Addr: to.Addr, Err: err}
 	}
 	defer c.release(x, false)
 	calling, cancel := context.WithCancel(ctx)
@@ -56,7 +57,7 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 		call, err = peerv1.NewStreamServiceClient(x).Do(calling)
 	}
 	if err != nil {
-		return streams.Result{}, c.broken(ctx, addr, false, err)
+		return streams.Result{}, c.broken(ctx, to.Addr, false, err)
 	}
 	for len(rest) > 0 {
 		n := min(len(rest), rpc.AppendFrameBytes)
@@ -70,7 +71,7 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 		if said := fromStatus(err); said != nil {
 			return streams.Result{}, said
 		}
-		return streams.Result{}, c.broken(ctx, addr, true, err)
+		return streams.Result{}, c.broken(ctx, to.Addr, true, err)
 	}
 	return streams.Result{
 		Verdict: streams.Verdict(a.GetVerdict()), Tail: fragment.LSN(a.GetTailLsn()), Closed: a.GetClosed(),

@@ -5,14 +5,15 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type subscribeFunc = func(context.Context, *peerv1.SubscribeRequest) error
 
-// Subscribe makes the call of that name at the node at addr. It is for package node.
-func (c *Client) Subscribe(ctx context.Context, addr string, q *peerv1.SubscribeRequest) error {
-	_, err := askOn(ctx, c, addr, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.SubscribeResponse, error) {
+// Subscribe makes the call of that name at a node.
+func (c *Client) Subscribe(ctx context.Context, to health.Callee, q *peerv1.SubscribeRequest) error {
+	_, err := askOn(ctx, c, to, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.SubscribeResponse, error) {
 		return peerv1.NewFeedServiceClient(x).Subscribe(ctx, q, opts...)
 	})
 	return err

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/contract/txn/upload"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -15,16 +16,16 @@ import (
 // TransactFunc answers a call of wpd.peer.v1.TransactionService.
 type TransactFunc func(context.Context, *peerv1.TransactRequest) (*peerv1.TransactResponse, error)
 
-// Transact makes a call of a transaction at the node at addr. It is for package node. It uses the connections
+// Transact makes a call of a transaction at a node. It uses the connections
 // of feeds, so that calls that wait for the bucket delay no other. Errors: those of wal/api, *BrokenError.
-func (c *Client) Transact(ctx context.Context, addr string, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
+func (c *Client) Transact(ctx context.Context, to health.Callee, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
 	out, err := c.outgoing(ctx)
 	var x *conn
 	if err == nil {
-		x, _, err = c.acquire(ctx, addr, true)
+		x, _, err = c.acquire(to, true)
 	}
 	if err != nil {
-		return nil, &BrokenError{Addr: addr, Err: err}
+		return nil, &BrokenError{Addr: to.Addr, Err: err}
 	}
 	defer c.release(x, false)
 	send := peerv1.TransactionServiceClient.Transact
@@ -33,7 +34,7 @@ func (c *Client) Transact(ctx context.Context, addr string, q *peerv1.TransactRe
 	}
 	a, err := send(peerv1.NewTransactionServiceClient(x), out, q, grpc.MaxCallRecvMsgSize(2*rpc.MessageBytesMax))
 	if err != nil {
-		return nil, cmp.Or(rpc.WithText(fromStatus(err), err), c.broken(ctx, addr, true, err))
+		return nil, cmp.Or(rpc.WithText(fromStatus(err), err), c.broken(ctx, to.Addr, true, err))
 	}
 	return a, nil
 }

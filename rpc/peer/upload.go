@@ -5,14 +5,15 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
 type uploadFunc = func(context.Context, *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error)
 
-// UploadChain makes the call of that name at the node at addr. It is for package node.
-func (c *Client) UploadChain(ctx context.Context, addr string, q *peerv1.UploadChainRequest) error {
-	_, err := askOn(ctx, c, addr, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.UploadChainResponse, error) {
+// UploadChain makes the call of that name at a node.
+func (c *Client) UploadChain(ctx context.Context, to health.Callee, q *peerv1.UploadChainRequest) error {
+	_, err := askOn(ctx, c, to, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.UploadChainResponse, error) {
 		return peerv1.NewUploadServiceClient(x).UploadChain(ctx, q, opts...)
 	})
 	return err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -23,6 +24,9 @@ const (
 	nodeAddr     = "n2:1"
 	nodeIdentity = "n2-00"
 )
+
+// anyNode names no identity, so the node at its address serves the call.
+var anyNode = health.Callee{Addr: nodeAddr}
 
 // noLogs is the log service of a node without logs.
 type noLogs struct{ api.Service }

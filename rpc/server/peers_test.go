@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -47,7 +48,7 @@ func (s *served) follower() *peer.Client {
 func renew(t testing.TB, c *peer.Client) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	_, err := c.Renew(ctx, "leader:1", &peerv1.RenewRequest{Identity: "n2-00", Boot: 3})
+	_, err := c.Renew(ctx, health.Callee{Addr: "leader:1"}, &peerv1.RenewRequest{Identity: "n2-00", Boot: 3})
 	return err
 }
 
@@ -126,7 +127,7 @@ func TestRenewalsAmongCalls(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	kept := x.follower()
 	for range 300 { // of the node's own
-		wg.Go(func() { _, _ = kept.Propose(ctx, "leader:1", &peerv1.ProposeRequest{}) })
+		wg.Go(func() { _, _ = kept.Propose(ctx, health.Callee{Addr: "leader:1"}, &peerv1.ProposeRequest{}) })
 	}
 	eventually(t, "they have arrived", func() bool { return x.metric("wpd_rpc_calls") >= 50+10*8+192 })
 	for range 100 {

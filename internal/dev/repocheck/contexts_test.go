@@ -46,7 +46,6 @@ var contextValues = map[string]struct {
 	"internal/storage/blobcore/storecall/listsize.go": {1, "a listing's sizes, from behind blobstore.Raw"},
 	"internal/storage/blobcore/storecall/logger.go":   {1, "a command's logger, through node.Open and blobstore.Open"},
 	"internal/storage/blobcore/storecall/wrapper.go":  {1, "a command's view of all requests, through node.Open and blobstore.Open"},
-	"internal/membership/health/callee.go":            {1, "the node that a call is meant for, through cluster.Peers and rpc/peer"},
 	"internal/contract/logservice/adapt_context.go":   {1, "requests that pass another program's api.Service"},
 	"internal/maintenance/gc/reserve/call.go":         {2, "a collector's claim on the reserve, through blobstore.Bucket"},
 

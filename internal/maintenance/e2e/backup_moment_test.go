@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -224,7 +225,7 @@ func TestAbandonedPauseExpires(t *testing.T) {
 		defer peers.Close()
 		peers.Introduce(state.Cluster().ID.String(), chain.Node)
 		step := func(step peerv1.PauseStep, id uint64) error {
-			_, err := peers.PauseWrites(w.Context(), w.Node(0).Addr(), &peerv1.PauseWritesRequest{Step: step, Pause: id, Identity: chain.Node, Boot: chain.Boot})
+			_, err := peers.PauseWrites(w.Context(), health.Callee{Addr: w.Node(0).Addr()}, &peerv1.PauseWritesRequest{Step: step, Pause: id, Identity: chain.Node, Boot: chain.Boot})
 			return err
 		}
 		for _, write := range writes {

@@ -28,9 +28,9 @@ type Finding struct {
 	Check     Check
 }
 
-// ProbeClient sends a ProbeRequest to the node that serves gRPC at addr. Released versions answer with an error.
+// ProbeClient sends a ProbeRequest to a node.
 type ProbeClient interface {
-	Probe(ctx context.Context, addr string, r ProbeRequest) (Finding, error)
+	Probe(ctx context.Context, to Callee, r ProbeRequest) (Finding, error)
 }
 
 // ErrCutOff is why a node takes no logs although it renews its lease.

@@ -170,9 +170,6 @@ func (s *Router) EraseKey(ctx context.Context, id keys.ID) error {
 
 // OpenProducer implements api.Service.
 func (s *Router) OpenProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
-	if err := s.checkTermLevel(ctx, r.Term64); err != nil {
-		return o, err
-	}
 	err = s.atWriter(ctx, r.Log, r.Epoch == 0, func(ctx context.Context, l writer) (err error) {
 		o, err = l.OpenProducer(ctx, r)
 		return err

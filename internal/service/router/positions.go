@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -24,7 +23,7 @@ func (s *Router) CarryPositions(ctx context.Context, log fragment.LogID, q *peer
 			return err
 		}
 		return s.untilTakeover(ctx, log, addr, true, func(ctx context.Context) error {
-			a, err = s.peers.CarryPositions(health.WithCallee(ctx, s.identityAt(addr)), addr, q)
+			a, err = s.peers.CarryPositions(ctx, s.calleeAt(addr), q)
 			return PeerError(err)
 		})
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -37,6 +38,10 @@ type remote struct {
 
 func (r *remotes) init(ctx context.Context, c client.Config) {
 	r.ctx, r.config, r.all = ctx, c, make(map[string]*remote)
+}
+
+func (s *Router) calleeAt(addr string) health.Callee {
+	return health.Callee{Identity: s.identityAt(addr), Addr: addr}
 }
 
 // identityAt returns the node that a call to an address is meant for; empty: no member has the address. A node that

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/rpc"
@@ -233,7 +232,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 	}
 	// A paused writer would hold the call for long after its takeover.
 	_ = s.router.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) error {
-		result, err = s.router.peers.Stream(health.WithCallee(ctx, s.router.identityAt(addr)), addr, r)
+		result, err = s.router.peers.Stream(ctx, s.router.calleeAt(addr), r)
 		return nil
 	})
 	// A node that stops ends its calls with ErrClosed, whatever they have done.

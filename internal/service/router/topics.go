@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -336,7 +337,7 @@ func (t *Topics) place(ctx context.Context, l topics.Local, log fragment.LogID) 
 	}
 	addr := s.AddressOf(identity)
 	err = s.untilTakeover(ctx, log, addr, false, func(ctx context.Context) error {
-		_, err := s.peers.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)})
+		_, err := s.peers.Take(ctx, health.Callee{Identity: identity, Addr: addr}, &peerv1.TakeRequest{LogId: uint64(log)})
 		return err
 	})
 	if err != nil && !errors.Is(err, api.ErrMoved) {

@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -130,7 +129,7 @@ func (s *Router) transactAt(ctx context.Context, log fragment.LogID, addr string
 		return nil, &api.BusyError{What: "too many calls of transactions wait for other nodes"}
 	}
 	_ = s.untilTakeover(ctx, log, addr, true, func(ctx context.Context) error { // the policy repeats it, whatever ended it
-		a, err = s.peers.Transact(health.WithCallee(ctx, s.identityAt(addr)), addr, q)
+		a, err = s.peers.Transact(ctx, s.calleeAt(addr), q)
 		return nil
 	})
 	if broken, ok := errors.AsType[*peer.BrokenError](err); ok && broken.Sent {

@@ -2,7 +2,7 @@
 // call names its node, and any other node refuses it before it does anything. The caller then drops the connection,
 // because only a new one resolves the host name again.
 //
-// A call without a name is served. Nodes of older releases neither send nor check one.
+// A call without a name is served.
 package wrongnode
 
 import (
