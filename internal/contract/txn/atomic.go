@@ -26,7 +26,7 @@ const (
 	// AtomicItemsMax bounds the entries and headers, which take memory even if they are empty.
 	AtomicItemsMax = 100_000
 	AtomicLogsMax  = 256
-	// plainBytesMax is what fits into one message, and what nodes of feature level 5 take.
+	// plainBytesMax is what fits into one message.
 	plainBytesMax = 1_000_000
 	// itemBytes is what an entry and a header count besides their content.
 	itemBytes  = 12
@@ -82,7 +82,7 @@ func headerBytes(headers []fragment.Header) (n int) {
 	return n
 }
 
-// Plain reports whether a request of this size needs neither feature level 6 nor a stream.
+// Plain reports whether a request of this size needs no stream.
 func Plain(r api.AtomicRequest, bytes int) bool { return bytes <= plainBytesMax && !NamesWriter(r) }
 
 // NamesWriter reports whether a part of a request belongs to an exclusive writer.

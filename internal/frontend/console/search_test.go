@@ -24,7 +24,7 @@ type metadataNode struct {
 
 func newMetadataNode(t *testing.T) *metadataNode {
 	n := &metadataNode{state: fsm.New()}
-	n.apply(t, fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+	n.apply(t, fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	return n
 }
 

@@ -120,13 +120,10 @@ func (s *Server) apiVersions(_ context.Context, r *request, req *kmsg.ApiVersion
 	r.conn.mirror.Store(req.ClientSoftwareName == largevalue.MirrorSoftware)
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(s.endpoints)) {
-		if key == kmsg.ConsumerGroupHeartbeat.Int16() && req.ClientSoftwareName == "kgo" && s.cfg.Groups.CheckIncremental() != nil {
-			continue // without this API, franz-go chooses the classic protocol by itself
-		}
 		e := s.endpoints[key]
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: e.min, MaxVersion: e.max})
 	}
-	announceTransactions(resp, s.cfg.Transactions)
+	announceTransactions(resp)
 	return resp, nil
 }
 

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,7 +100,7 @@ func (h *produceHandler) produce(in *incoming) (answer, error) {
 		p.txn = in.string()
 	}
 	if p.txn != "" {
-		refused = ofTxnError(kmsg.Produce, 0, cmp.Or(p.r.call.AllowTransaction(p.txn), h.transactions.Ready()))
+		refused = ofTxnError(kmsg.Produce, 0, p.r.call.AllowTransaction(p.txn))
 	}
 	p.acks = in.int16()
 	if p.acks < -1 || p.acks > 1 {

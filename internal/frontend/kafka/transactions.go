@@ -52,13 +52,11 @@ func (h *transactionHandler) apis() []*endpoint {
 }
 
 // announceTransactions tells clients that they may use version 2 of KIP-890.
-func announceTransactions(resp *kmsg.ApiVersionsResponse, transactions *txncoordinator.Service) {
+func announceTransactions(resp *kmsg.ApiVersionsResponse) {
 	const feature = "transaction.version"
-	if transactions.Ready() == nil {
-		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 2})
-		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 2, MaxVersionLevel: 2})
-		resp.FinalizedFeaturesEpoch = 1
-	}
+	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 2})
+	resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 2, MaxVersionLevel: 2})
+	resp.FinalizedFeaturesEpoch = 1
 }
 
 // ofTxnError gives an error of the coordinator its code. Clients repeat a call after the codes of all
@@ -69,7 +67,7 @@ func ofTxnError(key kmsg.Key, version int16, err error) error {
 	}
 	code := kerr.CoordinatorNotAvailable
 	switch since, atCoordinator := fencedSince[key]; {
-	case errors.Is(err, api.ErrNotAllowed), errs.Has[*api.LevelError](err): // the one code after which every client stops at once
+	case errors.Is(err, api.ErrNotAllowed): // the one code after which every client stops at once
 		code = kerr.TransactionalIDAuthorizationFailed
 	case errs.Has[*api.FencedError](err) && atCoordinator && version >= since:
 		code = kerr.ProducerFenced

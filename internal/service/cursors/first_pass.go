@@ -60,7 +60,7 @@ func (s *Service) cleanedTo(log fragment.LogID) (end fragment.LSN, compacted boo
 func (s *Service) put(r *record, p place) {
 	r.next = p.next
 	r.updated = now()
-	r.pass = firstPass{unread: p.unread != nil && s.shards.Require(readopts.LevelFirstPass) == nil}
+	r.pass = firstPass{unread: p.unread != nil && s.shards.HasLevel(readopts.LevelFirstPass)}
 }
 
 // beginRead updates a record for a new reader, and returns that reader's api.Cursor.TombstonesFrom.
@@ -72,7 +72,7 @@ func (s *Service) beginRead(r *record) fragment.LSN {
 	if !r.pass.unread && r.next > 1 {
 		return min(r.pass.neededFrom, cleanedTo) // a recovery may have undone cleanings
 	}
-	if s.shards.Require(readopts.LevelFirstPass) == nil {
+	if s.shards.HasLevel(readopts.LevelFirstPass) {
 		r.pass.neededFrom = cleanedTo
 	}
 	return readopts.HoldsNothing

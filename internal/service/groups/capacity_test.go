@@ -22,13 +22,13 @@ type fixedMeta struct {
 func (m fixedMeta) View(f func(*fsm.State)) { f(m.state) }
 
 // serviceWith returns a service in a cluster with so many topics of 1,000 partitions.
-func serviceWith(t *testing.T, level uint64, topics int) *Service {
+func serviceWith(t *testing.T, topics int) *Service {
 	state := fsm.New()
 	apply := func(c *fsmpb.Command) {
 		r, err := state.Apply(state.AppliedIndex()+1, c)
 		require.NoError(t, errors.Join(err, r.Err))
 	}
-	apply(fsm.NewInitCluster(fragment.ClusterID{1}, level))
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	for i := range topics {
 		apply(fsm.NewCreateTopic(fmt.Sprint("t", i), fsm.LogConfig{EntryBytesMax: 1, Topic: fragment.Topic{Partitions: 1000}}, 1, ""))
 	}
@@ -38,7 +38,7 @@ func serviceWith(t *testing.T, level uint64, topics int) *Service {
 func TestCapacityFollowsTheLogs(t *testing.T) {
 	for topics, steps := range map[int]int{0: 1, 8: 1, 9: 2, 70: 8} {
 		want := capacity{group: steps * 2 << 20, shard: usage{offsets: steps * 4 << 20, members: steps * 3 << 20}}
-		require.Equal(t, want, serviceWith(t, fsm.LevelShardParts, topics).capacity(), "%d topics", topics)
+		require.Equal(t, want, serviceWith(t, topics).capacity(), "%d topics", topics)
 	}
 }
 
@@ -48,11 +48,7 @@ func TestGroupsOfFiftyThousandPartitions(t *testing.T) {
 		offsets[i] = Offset{Log: fragment.LogID(i + 1), Next: 1}
 	}
 	var limit *api.LimitError
-	s, shard := serviceWith(t, fsm.LevelShardParts-1, 50), newTable()
-	require.ErrorAs(t, s.commit(shard, "g", "", offsets), &limit, "the shard could not store its snapshot")
-	require.Empty(t, shard.groups)
-
-	s = serviceWith(t, fsm.LevelShardParts, 50)
+	s, shard := serviceWith(t, 50), newTable()
 	for i := range 4 {
 		require.NoError(t, s.commit(shard, fmt.Sprint("g", i), "token", offsets))
 	}

@@ -96,20 +96,10 @@ func await[T any](ctx context.Context, c *coordinator, answer <-chan T) (v T, _ 
 	}
 }
 
-// beginCall is the first step of every call on the table. It fences the call, and tells the table
-// when the feature level has risen.
-func (c *coordinator) beginCall(t *table) error {
-	if err := c.term.Fence(t); err != nil {
-		return err
-	}
-	t.extended = t.extended || c.service.shards.Require(levelExtended) == nil
-	return nil
-}
-
 // start is shardlog.Start within the term.
 func start[R any](ctx context.Context, c *coordinator, writes bool, f func(*table) (R, error)) (wait func() (R, error)) {
 	return shardlog.Start(ctx, c.shard, writes, func(_ context.Context, t *table) (none R, _ error) {
-		if err := c.beginCall(t); err != nil {
+		if err := c.term.Fence(t); err != nil {
 			return none, err
 		}
 		return f(t)
@@ -121,7 +111,7 @@ func start[R any](ctx context.Context, c *coordinator, writes bool, f func(*tabl
 func (c *coordinator) enqueue(f func(*table) error, done func(error)) {
 	err := c.shard.Enqueue(c.ctx, func(_ context.Context, current shardlog.Table) error {
 		t := current.(*table)
-		if err := c.beginCall(t); err != nil {
+		if err := c.term.Fence(t); err != nil {
 			return err
 		}
 		return f(t)

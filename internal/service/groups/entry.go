@@ -11,9 +11,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// The versions of an entry. Feature level 5 adds tokens, incremental groups and more about offsets.
+// The versions of an entry. The first is only read. It lacks tokens, incremental groups, transactions, and the
+// epoch, time and retention of an offset.
 const (
-	entryVersion    = 1
+	firstVersion    = 1
 	extendedVersion = 2
 )
 
@@ -29,11 +30,10 @@ const (
 
 // entry is one entry of a shard's log.
 type entry struct {
-	extended bool
-	base     fragment.LSN // of the newest snapshot; the entry's own if it is one
-	term     uint64       // of the coordinator
-	records  []record
-	pending  []pending
+	base    fragment.LSN // of the newest snapshot; the entry's own if it is one
+	term    uint64       // of the coordinator
+	records []record
+	pending []pending
 }
 
 // record has the changes of one group.
@@ -111,10 +111,7 @@ func (b *encoder) logs(all []fragment.LogID) {
 }
 
 func (e entry) encode() []byte {
-	b := &encoder{entryVersion}
-	if e.extended {
-		b = &encoder{extendedVersion}
-	}
+	b := &encoder{extendedVersion}
 	b.number(uint64(e.base))
 	b.number(e.term)
 	for _, r := range e.records {
@@ -131,19 +128,15 @@ func (e entry) encode() []byte {
 			continue
 		}
 		b.number(uint64(r.used))
-		if e.extended {
-			put(b, r.token)
-		}
+		put(b, r.token)
 		b.count(len(r.offsets))
 		for _, o := range r.offsets {
 			b.number(uint64(o.Log))
 			b.number(uint64(o.Next))
 			put(b, o.Metadata)
-			if e.extended {
-				b.number(uint64(o.Epoch))
-				b.number(uint64(r.used - o.Time))
-				b.number(uint64(o.Retention.Milliseconds()))
-			}
+			b.number(uint64(o.Epoch))
+			b.number(uint64(r.used - o.Time))
+			b.number(uint64(o.Retention.Milliseconds()))
 		}
 		b.logs(r.removed)
 		if r.generation != nil {
@@ -242,43 +235,43 @@ func list[T any](d *decoder, element func() T) (all []T) {
 	return all
 }
 
-func (e *entry) allows(flags uint64) bool {
+func validFlags(flags uint64, extended bool) bool {
 	switch flags &^ flagDrop {
 	case flagKeep, flagKeep | flagClassic:
 		return true
 	case flagKeep | flagIncremental, flagKeep | flagIncremental | flagPartial:
-		return e.extended
+		return extended
 	}
 	return flags == flagDrop
 }
 
 func decodeEntry(b []byte) (e entry, _ error) {
-	if len(b) == 0 || b[0] != entryVersion && b[0] != extendedVersion {
-		return e, fmt.Errorf("it does not begin with the version %d or %d", entryVersion, extendedVersion)
+	if len(b) == 0 || b[0] != firstVersion && b[0] != extendedVersion {
+		return e, fmt.Errorf("it does not begin with the version %d or %d", firstVersion, extendedVersion)
 	}
 	d := &decoder{rest: b[1:]}
-	e.extended = b[0] == extendedVersion
+	extended := b[0] == extendedVersion
 	e.base = fragment.LSN(d.number())
 	e.term = d.number()
 	for len(d.rest) > 0 {
 		r := record{name: d.text()}
 		flags := d.number()
-		if flags == flagPending && e.extended && r.name == "" {
+		if flags == flagPending && extended && r.name == "" {
 			e.pending = append(e.pending, d.pending())
 			continue
 		}
 		r.drop = flags&flagDrop != 0
 		r.keep = flags&flagKeep != 0
 		r.partial = flags&flagPartial != 0
-		if d.err == nil && !e.allows(flags) {
+		if d.err == nil && !validFlags(flags, extended) {
 			return e, fmt.Errorf("record %d has the flags %#x", len(e.records)+1, flags)
 		}
 		if r.keep {
 			r.used = fragment.Micros(d.number())
-			if e.extended {
+			if extended {
 				r.token = d.text()
 			}
-			r.offsets = list(d, func() Offset { return d.offset(r.used, e.extended) })
+			r.offsets = list(d, func() Offset { return d.offset(r.used, extended) })
 			r.removed = list(d, d.log)
 		}
 		incremental := flags&flagIncremental != 0

@@ -89,7 +89,7 @@ type beatAnswer struct {
 // ConsumerHeartbeat joins or leaves an incremental group, or keeps a member in it and takes it
 // towards its target. It waits for the bucket only if the member's state changes.
 func (s *Service) ConsumerHeartbeat(ctx context.Context, r HeartbeatRequest) (resp HeartbeatResponse, _ error) {
-	if err := cmp.Or(s.CheckIncremental(), r.check()); err != nil {
+	if err := r.check(); err != nil {
 		return resp, err
 	}
 	c, err := s.coordinatorOf(ctx, r.Group)

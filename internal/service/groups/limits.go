@@ -25,7 +25,7 @@ const (
 	offsetsBytesMax = 4 << 20
 	shardBytesMax   = 7 << 20
 
-	// From fsm.LevelShardParts on, the three limits above apply for each logsPerStep logs that the cluster
+	// The three limits above apply for each logsPerStep logs that the cluster
 	// has begun, up to stepsMax times. So one group can read all partitions of a large cluster, and
 	// clients cannot fill the memory of a small one.
 	logsPerStep = 8192
@@ -54,12 +54,9 @@ type capacity struct {
 }
 
 func (s *Service) capacity() capacity {
-	steps := 1
-	s.cfg.Meta.View(func(m *fsm.State) {
-		if m.Cluster().Feature >= fsm.LevelShardParts {
-			steps = min(1+(m.LogCount()-1)/logsPerStep, stepsMax)
-		}
-	})
+	var logs int
+	s.cfg.Meta.View(func(m *fsm.State) { logs = m.LogCount() })
+	steps := min(1+(logs-1)/logsPerStep, stepsMax)
 	return capacity{group: steps * groupBytesMax, shard: usage{offsetsBytesMax, shardBytesMax - offsetsBytesMax}.times(steps)}
 }
 

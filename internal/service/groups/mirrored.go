@@ -11,7 +11,7 @@ import (
 
 // epochMirrored in Offset.Epoch marks an offset that a mirror has set. No client can commit that epoch. Any commit or
 // other reset replaces the mark, and forgetEpochs removes it when the group gets members. So the mark says that
-// nothing in this cluster depends on the offset yet. Only imported logs have it, so it needs their feature level.
+// nothing in this cluster depends on the offset yet. Only imported logs have it.
 const epochMirrored = math.MaxUint32
 
 // checkMirrored refuses a mirror's reset that would replace a group's own progress in the topic.

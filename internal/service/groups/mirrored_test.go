@@ -14,7 +14,7 @@ func TestGoldenMirroredOffset(t *testing.T) {
 	require.NoError(t, err)
 	stored, err := hex.DecodeString(strings.Join(strings.Fields(string(text)), ""))
 	require.NoError(t, err)
-	e := entry{extended: true, base: 5, term: 9, records: []record{
+	e := entry{base: 5, term: 9, records: []record{
 		{name: "b", keep: true, used: 1000, offsets: []Offset{{Log: 3, Next: 300, Metadata: "m", Epoch: epochMirrored, Time: 900}}},
 	}}
 	require.Equal(t, stored, e.encode())

@@ -70,9 +70,6 @@ func (s *Service) commit(t *table, name, token string, offsets []Offset) error {
 		if o.Time == 0 || o.Time > at {
 			o.Time = at
 		}
-		if !t.extended {
-			o.Epoch, o.Retention = 0, 0 // a take-over would lose them
-		}
 		changed[o.Log] = o
 	}
 	more := 0 // bytes by which the group grows

@@ -148,7 +148,6 @@ func (s *Service) Stage(ctx context.Context, who Identity, token string, produce
 		}
 	}
 	stored := start(ctx, c, true, func(t *table) (none struct{}, _ error) {
-		t.extended = true // the coordinator has seen the feature level
 		s.end(t, grant.Last)
 		old, open := t.pending[producer.ID]
 		if !ticket.Allows(grant) || open && old.Serial != grant.Serial {

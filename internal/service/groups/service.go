@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"log/slog"
 	"sync"
@@ -12,18 +11,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 )
 
-const (
-	noun = "group"
-	// levelExtended is the feature level of entries with extendedVersion.
-	levelExtended = 5
-)
+const noun = "group"
 
 // Config is what a Service works with.
 type Config struct {
@@ -83,27 +77,12 @@ func (s *Service) Locate(ctx context.Context, group string) (log fragment.LogID,
 		return 0, err
 	}
 	if log = s.shards.Log(ShardOf(group)); log == 0 {
-		if log, err = s.create(ctx, ShardOf(group)); err != nil {
+		if log, err = s.shards.Create(ctx, ShardOf(group)); err != nil {
 			return 0, err
 		}
 	}
 	_, err = s.shards.Place(ctx, log)
 	return log, err
-}
-
-// CheckIncremental returns ErrClassicOnly while the feature level allows no incremental groups.
-func (s *Service) CheckIncremental() error {
-	if err := s.shards.Require(levelExtended); err != nil {
-		return fmt.Errorf("%w, or upgrade the cluster: %v", ErrClassicOnly, err)
-	}
-	return nil
-}
-
-func (s *Service) create(ctx context.Context, shard int) (fragment.LogID, error) {
-	if err := s.shards.Require(fsm.LevelGroups); err != nil {
-		return 0, err
-	}
-	return s.shards.Create(ctx, shard)
 }
 
 // coordinatorOf returns a group's coordinator if that is this node, and starts it if need be.

@@ -17,7 +17,6 @@ type table struct {
 	groups  map[string]*stored
 	pending map[int64]pending // by producer
 
-	extended bool // the feature level allows extendedVersion
 	accounts accounts
 	dropped  time.Time // when Drop last ran
 
@@ -289,7 +288,7 @@ func (t *table) Pending() (_ []byte, base fragment.LSN) {
 }
 
 func (t *table) delta() entry {
-	e := entry{extended: t.extended, base: t.Base(), term: t.term, pending: t.changedPending}
+	e := entry{base: t.Base(), term: t.term, pending: t.changedPending}
 	for name, c := range t.changed {
 		e.records = append(e.records, c.record(name, t.groups[name]))
 	}
@@ -327,7 +326,6 @@ func (t *table) Replay(lsn fragment.LSN, data []byte) (fragment.LSN, error) {
 		return 0, err
 	}
 	t.term = e.term
-	t.extended = t.extended || e.extended
 	if e.base == lsn {
 		clear(t.groups)
 		clear(t.pending)

@@ -34,15 +34,15 @@ func TestGoldenEntry(t *testing.T) {
 			Assignment: []byte{0xaa}, Protocols: []Protocol{{"p", []byte{0xbb}}},
 		}}, false}},
 	}}
-	extended := entry{extended: true, base: 5, term: 9, records: []record{
+	extended := entry{base: 5, term: 9, records: []record{
 		{name: "b", keep: true, used: 1000, token: "k", offsets: []Offset{{3, 300, "m", 8, 900, time.Second}}},
 		{name: "c", keep: true, used: 1, partial: true, left: []string{"j"}, generation: &Generation{4, "t", "p", "", []Member{{
 			ID: "i", Instance: "s", Client: "c", Host: "h", Session: time.Second, Rebalance: 2 * time.Second, Assignment: []byte{},
 			Consumer: &Consumer{3, 2, 1, true, "r", "p", ".", []string{"a"}, []string{"b"}, []fragment.LogID{5, 6}, []fragment.LogID{5}, []fragment.LogID{7}},
 		}}, true}},
 	}}
+	require.Equal(t, golden(t, 2), extended.encode())
 	for i, e := range []entry{e, extended} {
-		require.Equal(t, golden(t, i+1), e.encode())
 		got, err := decodeEntry(golden(t, i+1))
 		require.NoError(t, err)
 		require.Equal(t, e, got)
@@ -56,7 +56,7 @@ func TestGoldenEntry(t *testing.T) {
 // What the limits count is more than what is stored, so a snapshot fits into an entry.
 func TestLargestSnapshotFits(t *testing.T) {
 	require.Less(t, shardBytesMax+1024, fragment.EntryBytesMax)
-	size := func(r record) int { return len(entry{extended: true, records: []record{r}}.encode()) }
+	size := func(r record) int { return len(entry{records: []record{r}}.encode()) }
 	r := record{keep: true, used: -1, token: strings.Repeat("t", 200), generation: &Generation{Number: math.MaxInt32}}
 	bare := size(r)
 	require.Less(t, bare+nameBytesMax, groupBytes)
@@ -93,7 +93,6 @@ func FuzzDecodeEntry(f *testing.F) {
 func TestEntriesReplayToTheTable(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	live, replayed := newTable(), newTable()
-	live.extended, replayed.extended = true, true
 	for round := range 2000 {
 		for range rnd.IntN(6) {
 			name, log := fmt.Sprint(rnd.IntN(4)), fragment.LogID(1+rnd.IntN(3))
@@ -132,7 +131,7 @@ func TestEntriesReplayToTheTable(t *testing.T) {
 }
 
 func TestGoldenPendingOffsets(t *testing.T) {
-	e := entry{extended: true, base: 5, term: 9, pending: []pending{
+	e := entry{base: 5, term: 9, pending: []pending{
 		{fragment.OpenTxn{Producer: 19, Epoch: 2, Serial: 7, Time: 100}, "k", []pendingOffset{{Offset{Log: 3, Next: 300, Metadata: "m", Epoch: 8}, "g", 6}}},
 		{OpenTxn: fragment.OpenTxn{Producer: 35}},
 	}}

@@ -21,7 +21,6 @@ import (
 // positions implements shardlog.Trash.Positions.
 func (s *Service) positions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.Position] {
 	t := of.(*table)
-	keepsMarks := s.shards.Require(fsm.LevelMirrorState) == nil
 	return func(yield func(fragment.LogID, kept.Position) bool) {
 		for name, g := range t.groups {
 			for log, o := range g.offsets {
@@ -29,7 +28,7 @@ func (s *Service) positions(of shardlog.Table, in func(fragment.LogID) bool) ite
 					continue
 				}
 				p := kept.Position{Name: name, LSN: o.LSN(), Metadata: o.Metadata, Token: g.token, Retention: o.Retention}
-				p.Mirrored = keepsMarks && o.Epoch == epochMirrored
+				p.Mirrored = o.Epoch == epochMirrored
 				if !yield(log, p) {
 					return
 				}
@@ -70,7 +69,6 @@ func (s *Service) restore(into shardlog.Table, item *fsm.TrashItem) {
 	if logs == nil {
 		return
 	}
-	t.extended = true // the trash has a higher feature level
 	if _, done := shardlog.Restored(t, item); !done {
 		s.restoreOffsets(t, item, logs)
 	}

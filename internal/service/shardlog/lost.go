@@ -31,8 +31,7 @@ type awaitedLoss struct {
 // admitLoss returns nil if the table may do without some lost entries before tail.
 func (sh *Shard) admitLoss(loss *api.DataLossError, tail fragment.LSN) error {
 	r := fsm.Range{From: loss.From, To: min(loss.To, tail)}
-	cannotBeAccepted := sh.set.Require(fsm.LevelAcceptedLoss) != nil // the shard would wait for ever
-	if cannotBeAccepted || sh.accepted(r) {
+	if sh.accepted(r) {
 		return nil
 	}
 	// Not wrapped: the caller's own log has lost nothing.

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// From fsm.LevelShardParts on, a large entry of a table is stored as consecutive parts, each with an
+// A large entry of a table is stored as consecutive parts, each with an
 // append of its own. It counts only once its last part is stored, so a writer may fail between two.
 
 // partVersion begins a part. No table's entry begins with it.

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 )
 
 // golden returns stored parts, which must decode for ever.
@@ -26,7 +25,7 @@ func golden(t testing.TB) (parts [][]byte) {
 }
 
 func TestGoldenParts(t *testing.T) {
-	newWorld(t, fsm.LevelShardParts, 3)
+	newWorld(t, 3)
 	entry := []byte{1, 2, 3, 4, 5}
 	require.Equal(t, golden(t), split(entry, 5, 300))
 	var a assembly
@@ -55,23 +54,17 @@ func FuzzDecodePart(f *testing.F) {
 	})
 }
 
-func TestEntryAboveTheLimitNeedsTheFeatureLevel(t *testing.T) {
-	w := newWorld(t, fsm.LevelShardParts-1, PartBytes)
-	sh, want := w.node(), strings.Repeat("a", fragment.EntryBytesMax-8)
-	require.NoError(t, w.add(sh, want))
-	require.Len(t, w.batches, 1, "older nodes cannot read parts")
-
-	large := strings.Repeat("b", fragment.EntryBytesMax)
-	require.ErrorContains(t, w.add(sh, large), "wpd cluster upgrade")
-	w.requireText(want, sh)
-	w.apply(fsm.NewSetFeature(fsm.LevelShardParts-1, fsm.LevelShardParts))
+func TestEntryAboveTheLimit(t *testing.T) {
+	w := newWorld(t, PartBytes)
+	sh, large := w.node(), strings.Repeat("b", fragment.EntryBytesMax)
+	require.NoError(t, w.add(sh, "a"))
 	require.NoError(t, w.add(sh, large))
-	w.requireText(want+large, sh)
+	w.requireText("a"+large, sh)
 }
 
 // Each write first fails at each of its parts. Two nodes take turns, and the log is trimmed to every snapshot.
 func TestEntryCountsWithItsLastPart(t *testing.T) {
-	w := newWorld(t, fsm.LevelShardParts, 16)
+	w := newWorld(t, 16)
 	nodes := []*Shard{w.node(), w.node()}
 	want, failures := "", 0
 	for round := range 3 * deltasMin {
@@ -100,7 +93,7 @@ func TestEntryCountsWithItsLastPart(t *testing.T) {
 }
 
 func TestNodeReadsAnEntryWhileItIsStored(t *testing.T) {
-	w := newWorld(t, fsm.LevelShardParts, 16)
+	w := newWorld(t, 16)
 	writer, reader := w.node(), w.node()
 	long := strings.Repeat("b", 100)
 	require.NoError(t, w.add(writer, "a"))
@@ -116,7 +109,7 @@ func TestNodeReadsAnEntryWhileItIsStored(t *testing.T) {
 
 func TestLostPartLosesOnlyItsEntry(t *testing.T) {
 	for lost := fragment.LSN(2); lost <= 4; lost++ {
-		w := newWorld(t, fsm.LevelShardParts, 16)
+		w := newWorld(t, 16)
 		writer := w.node()
 		for _, more := range []string{"a", strings.Repeat("b", 40), strings.Repeat("c", 40)} {
 			require.NoError(t, w.add(writer, more))
@@ -138,7 +131,7 @@ func TestLostPartLosesOnlyItsEntry(t *testing.T) {
 
 // The first entry after a recovery has the whole table, and is no snapshot that is due.
 func TestLoadedTableDropsDeletedLogs(t *testing.T) {
-	w := newWorld(t, fsm.LevelShardParts-1, PartBytes)
+	w := newWorld(t, PartBytes)
 	require.NoError(t, w.add(w.node(), "a"))
 	got := w.load(w.node())
 	require.False(t, got.SnapshotDue())

@@ -132,9 +132,6 @@ func (s *Set) Create(ctx context.Context, i int) (fragment.LogID, error) {
 	if other, ok := errors.AsType[*fsm.ExistsError](err); ok {
 		return other.ID, nil
 	}
-	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
-		return 0, &api.LevelError{Need: level.Need, Have: level.Have}
-	}
 	if err != nil {
 		return 0, fmt.Errorf("%w: create %s: %v", api.ErrUnavailable, name, err)
 	}
@@ -205,13 +202,10 @@ func (s *Set) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// Require returns an *api.LevelError if the cluster is below a feature level.
-func (s *Set) Require(level uint64) (err error) {
-	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(level) })
-	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
-		return &api.LevelError{Need: level.Need, Have: level.Have}
-	}
-	return err
+// HasLevel reports whether this node knows that the cluster has reached a feature level.
+func (s *Set) HasLevel(level uint64) (has bool) {
+	s.cfg.Meta.View(func(m *fsm.State) { has = m.Cluster().Feature >= level })
+	return has
 }
 
 // Deleted reports whether this node knows that a log was deleted.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -254,14 +253,7 @@ func (sh *Shard) write(ctx context.Context) error {
 // store appends an entry at the table's tail, and returns the LSN at which it ends.
 func (sh *Shard) store(ctx context.Context, entry []byte, base fragment.LSN) (last fragment.LSN, _ error) {
 	p := sh.table.progress()
-	pieces := [][]byte{entry}
-	if err := sh.set.Require(fsm.LevelShardParts); err == nil {
-		pieces = split(entry, p.base, base)
-	} else if len(entry) > fragment.EntryBytesMax {
-		// The tables admit less, but a loss or a recovery can bring back what was removed.
-		return 0, fmt.Errorf("store %d bytes, where one entry takes %d: %w", len(entry), fragment.EntryBytesMax, err)
-	}
-	for i, data := range pieces {
+	for i, data := range split(entry, p.base, base) {
 		last = p.Tail() + fragment.LSN(i)
 		r := logcall.Request{Log: sh.Log, Entries: []fragment.Entry{{Data: data}}, IfTail: last, Codec: fragment.CodecS2}
 		if _, err := logcall.Once(ctx, sh.set.cfg.Logs, r); err != nil {

@@ -85,12 +85,12 @@ type world struct {
 	readFrom fragment.LSN // where the last read began
 }
 
-func newWorld(t *testing.T, level uint64, partBytes int) *world {
+func newWorld(t *testing.T, partBytes int) *world {
 	old := PartBytes
 	PartBytes = partBytes
 	t.Cleanup(func() { PartBytes = old })
 	w := &world{t: t, state: fsm.New(), first: 1}
-	w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, level))
+	w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	return w
 }
 
@@ -103,9 +103,9 @@ func (w *world) apply(c *fsmpb.Command) {
 // inWorld runs a test in fake time. The shard's log exists, and has no writer. The nodes "a" and "b" are registered.
 func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, fsm.LevelShardParts, PartBytes)
+		w := newWorld(t, PartBytes)
 		for _, name := range []string{"a", "b"} {
-			w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.LevelShardParts}))
+			w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.FeatureLevel}))
 		}
 		w.apply(fsm.NewCreateInternalLog(logName("text", 0), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax}, 1))
 		test(t, w)

@@ -91,11 +91,7 @@ func (s *Service) Fork(ctx context.Context, source *topics.Topic, name string, r
 
 // checkName refuses a fork that cannot be created, before any commit is paused for it. With mayExist, it returns
 // the fork of the source that has the name already, if there is one.
-func (c *call) checkName(ctx context.Context, name string, mayExist bool) (_ *topics.Topic, err error) {
-	c.View(func(m *fsm.State) { err = m.Require(fsm.LevelTopicForks) })
-	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
-		return nil, &api.LevelError{Need: level.Need, Have: level.Have}
-	}
+func (c *call) checkName(ctx context.Context, name string, mayExist bool) (*topics.Topic, error) {
 	_, refused := c.Topics.Create(ctx, name, len(c.source.Partitions), topics.Config{}, true)
 	if !mayExist || !errors.Is(refused, api.ErrExists) {
 		return nil, refused

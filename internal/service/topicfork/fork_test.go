@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -115,14 +114,6 @@ func TestForkIsRefused(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestForkNeedsItsFeatureLevel(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
-		w.state = fsm.New()
-		w.do(fsm.NewInitCluster(fragment.ClusterID{1}, 4))
-		require.Equal(w, &api.LevelError{Need: 5, Have: 4}, w.refused(&logv1.ForkTopicRequest{}))
-	})
 }
 
 func TestForkWarnsThatItsRetentionIsNotPaused(t *testing.T) {

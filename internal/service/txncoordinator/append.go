@@ -24,18 +24,12 @@ const atomicTimeout = callPatience
 
 // AppendAtomic implements api.Transactions. The id's coordinator is the producer.
 func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error) {
-	size, err := txn.CheckAtomic(r)
-	if err != nil {
+	if _, err := txn.CheckAtomic(r); err != nil {
 		return nil, err
 	}
 	token := auth.From(ctx).Creator() // a new id counts against the quota of this access token
 	ctx, cancel := s.outgoing(ctx, 2*atomicTimeout)
 	defer cancel()
-	if !txn.Plain(r, size) {
-		if err := s.requireAtomicStreams(ctx); err != nil {
-			return nil, err
-		}
-	}
 	if _, err := s.Locate(ctx, r.ID); err != nil {
 		return nil, err
 	}
@@ -56,20 +50,6 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 		acks[i] = sorted[slices.IndexFunc(r.Parts, func(q api.AtomicPart) bool { return q.Log == p.Log })]
 	}
 	return acks, nil
-}
-
-// requireAtomicStreams returns an *api.LevelError while another node might ignore a generation, or not take a stream.
-func (s *Service) requireAtomicStreams(ctx context.Context) error {
-	if s.shards.Require(fsm.LevelAtomicStreams) == nil {
-		return nil
-	}
-	if err := s.shards.Confirm(ctx); err != nil { // this node may not know of an upgrade yet
-		return err
-	}
-	if err := s.shards.Require(fsm.LevelAtomicStreams); err != nil {
-		return fmt.Errorf("an atomic append with an exclusive writer, or of more than 1,000,000 bytes: %w", err)
-	}
-	return nil
 }
 
 // digest hashes the logs and entries of a request. The row keeps the digest of the last commit, which tells

@@ -62,9 +62,6 @@ func (s *Service) recordDeletions(ctx context.Context, d txn.Decision, logs []fr
 func (s *Service) commitInTrash(ctx context.Context, d txn.Decision, logs []fragment.LogID) error {
 	var items []fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
-		if m.Require(fsm.LevelExactRestores) != nil {
-			return
-		}
 		for _, log := range logs {
 			for item, p := range m.TrashSharing(log) {
 				isDeletion := item.Reason == fsm.TrashDeleted && item.Logs[p].ID == log

@@ -1,7 +1,6 @@
 package txncoordinator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,9 +104,6 @@ func (s *Service) Maintain(ctx context.Context, all bool) (failed error) {
 // ShardOf returns the number of an id's shard. It is part of the stored format.
 func ShardOf(id string) int { return int(crc32.ChecksumIEEE([]byte(id)) % shardlog.Count) }
 
-// Ready returns an *api.LevelError while the cluster cannot have transactions.
-func (s *Service) Ready() error { return s.shards.Require(fsm.LevelTransactions) }
-
 // Locate returns the log whose writer is an id's coordinator.
 func (s *Service) Locate(ctx context.Context, id string) (fragment.LogID, error) {
 	if err := txn.CheckID(id); err != nil {
@@ -128,7 +124,7 @@ func (s *Service) shardLog(ctx context.Context, shard int) (fragment.LogID, erro
 	if log := s.shards.Log(shard); log != 0 {
 		return log, nil
 	}
-	if err := cmp.Or(s.shards.Confirm(ctx), s.Ready()); err != nil {
+	if err := s.shards.Confirm(ctx); err != nil {
 		return 0, err
 	}
 	if log := s.shards.Log(shard); log != 0 {

@@ -257,8 +257,8 @@ func follow(t *testing.T, meta *fsm.State, path []string, seen map[change][]stri
 func TestTransitions(t *testing.T) {
 	meta := fsm.New()
 	for i, c := range []*fsmpb.Command{
-		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions),
-		fsm.NewRegisterBoot(fsm.Node{Identity: "a", Name: "a", Boot: 1, Feature: fsm.LevelTransactions}),
+		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel),
+		fsm.NewRegisterBoot(fsm.Node{Identity: "a", Name: "a", Boot: 1, Feature: fsm.FeatureLevel}),
 		fsm.NewGrantChain("a", 1, 8, fsm.KindObjects, 0),
 		fsm.NewCreateInternalLog(fmt.Sprintf("$transactions/%02d", ShardOf(testID)), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax}, 1),
 		fsm.NewAttach(testShardLog, 1, 1, 0, false),

@@ -30,7 +30,7 @@ type Position struct {
 	Metadata  string
 	Token     string // that the group counts against
 	Retention time.Duration
-	Mirrored  bool // a mirror has set it, and may replace it; needs fsm.LevelMirrorState
+	Mirrored  bool // a mirror has set it, and may replace it
 }
 
 // Compare orders positions by partition and name.

@@ -63,8 +63,8 @@ func (w *sweepWorld) create(ttl int64) fragment.LogID {
 func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &sweepWorld{t: t, state: fsm.New()}
-		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
-		w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: fsm.LevelTransactions}))
+		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
+		w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: fsm.FeatureLevel}))
 		chain := w.apply(fsm.NewGrantChain("other", 1, 8, fsm.KindObjects, 0)).Epoch
 		job := Job(w, w, slog.New(slog.DiscardHandler))
 		round := func(want ...fragment.LogID) {
@@ -114,7 +114,7 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 func TestSweepAsksManyLogsAtOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &sweepWorld{t: t, state: fsm.New(), takes: time.Second}
-		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 		for range 3 * asksAtOnce {
 			w.create(1)
 		}
