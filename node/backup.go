@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
@@ -142,6 +141,9 @@ var ErrBackupNotOneMoment = errors.New("the backup is committed, but is not of o
 type BackupSource interface {
 	Status(ctx context.Context) (*adminv1.GetStatusResponse, error)
 	SaveSnapshot(ctx context.Context, w io.Writer) error
+	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
+	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
+	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
 }
 
 // PauseCommits implements the call of the same name in wpd.log.v1.TransactionService. It is used by
@@ -242,23 +244,16 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	empty := emptytarget.Run{URL: run.URL, Keep: c.Keep, Logger: c.Logger}
 	run.AdmitEmpty = func(ctx context.Context, s *fsm.State) (time.Duration, error) { return empty.WithState(s).Admit(ctx) }
 	run.AdmitOlder = func(s *fsm.State) error { return empty.WithState(s).CheckVolume() }
-	admin, lacks := adminservice.Adapt(from)
-	if !lacks.Pauses {
-		run.Pause = admin.PauseCommits
-	}
-	if !lacks.Moments {
-		run.Moment = func(ctx context.Context, w io.Writer) (backup.Moment, error) {
-			saved, err := admin.SaveMoment(ctx, w)
-			return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
-		}
+	run.Pause = from.PauseCommits
+	run.Moment = func(ctx context.Context, w io.Writer) (backup.Moment, error) {
+		saved, err := from.SaveMoment(ctx, w)
+		return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
 	}
 	if n, embedded := from.(*Node); embedded {
 		run.Freeze = sharedMetadata(n)
 	}
 	report, err := backup.Run(ctx, run)
-	if !lacks.Backups {
-		recordGoodBackup(ctx, admin, report, targetStore.URL(), c.Logger)
-	}
+	recordGoodBackup(ctx, from, report, targetStore.URL(), c.Logger)
 	if report != nil && !report.OneMoment {
 		err = errors.Join(err, fmt.Errorf("%w: %s", ErrBackupNotOneMoment, report.OneMomentFailure))
 	}

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,10 +21,7 @@ type clientService struct {
 
 type cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
 
-var (
-	_ logservice.Service = clientService{}
-	_ adminservice.Admin = clusterCalls{}
-)
+var _ logservice.Service = clientService{}
 
 // Embedded implements logservice.Service.
 func (s clientService) Embedded() logservice.Embedded { return s }

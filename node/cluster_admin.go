@@ -24,7 +24,7 @@ import (
 
 // The methods of this file serve an operator's calls about the cluster. They forward a call that
 // the leader or another node must serve.
-var _ server.Cluster = (*Node)(nil)
+var _ server.Cluster = clusterCalls{}
 
 // Cluster returns the state of the cluster, as this node sees it.
 func (n *Node) Cluster(context.Context) (*adminv1.GetClusterResponse, error) {

@@ -26,7 +26,7 @@ type keyAdmin struct {
 	beforeTakeover func(context.Context, *fsm.State) error
 }
 
-var _ server.KeyStoreAdmin = (*keyAdmin)(nil)
+var _ server.Keys = (*keyAdmin)(nil)
 
 // claim returns why the node has no key at all, if that is so.
 func (k *keyAdmin) claim() (*keystore.Claim, error) {
@@ -89,7 +89,7 @@ func (k *keyAdmin) EraseKey(ctx context.Context, id keys.ID) error {
 	return k.node.router.EraseKey(ctx, id)
 }
 
-// KeyStore implements server.KeyStoreAdmin.
+// KeyStore implements server.Keys.
 func (k *keyAdmin) KeyStore(ctx context.Context) (_ *adminv1.GetKeyStoreResponse, err error) {
 	r, e := new(adminv1.GetKeyStoreResponse), &k.node.cfg.Encryption
 	if e.KeyStore != "" {
@@ -152,7 +152,7 @@ func (k *keyAdmin) changeable(ctx context.Context) (*keystore.Claim, error) {
 	return claim, keyAPIError(err)
 }
 
-// AdoptKeyStore implements server.KeyStoreAdmin.
+// AdoptKeyStore implements server.Keys.
 func (k *keyAdmin) AdoptKeyStore(ctx context.Context) error {
 	claim, err := k.changeable(ctx)
 	if err != nil {
@@ -164,7 +164,7 @@ func (k *keyAdmin) AdoptKeyStore(ctx context.Context) error {
 	return fmt.Errorf("%w: %v", api.ErrUncertain, err)
 }
 
-// AddClusterKey implements server.KeyStoreAdmin.
+// AddClusterKey implements server.Keys.
 func (k *keyAdmin) AddClusterKey(ctx context.Context, sealed []byte, write bool) error {
 	if _, err := k.changeable(ctx); err != nil {
 		return err

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -26,7 +25,7 @@ import (
 const recordBackupWait = 10 * time.Second
 
 // recordGoodBackup tells the cluster of a run that was committed whole. r may be nil.
-func recordGoodBackup(ctx context.Context, admin adminservice.Admin, r *BackupReport, target string, logger *slog.Logger) {
+func recordGoodBackup(ctx context.Context, from BackupSource, r *BackupReport, target string, logger *slog.Logger) {
 	good := r != nil && r.DamagedTotal == 0 && len(r.Incomplete) == 0
 	if !good {
 		return
@@ -41,7 +40,7 @@ func recordGoodBackup(ctx context.Context, admin adminservice.Admin, r *BackupRe
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordBackupWait)
 	defer cancel()
-	err = admin.RecordBackup(ctx, &adminv1.RecordBackupRequest{ClusterId: r.Cluster, Backup: backupProto(last)})
+	err = from.RecordBackup(ctx, &adminv1.RecordBackupRequest{ClusterId: r.Cluster, Backup: backupProto(last)})
 	if err != nil {
 		logger.Warn("the backup is committed, but the cluster could not record that, so its status and metrics do not show it", "err", err)
 	}

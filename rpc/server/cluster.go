@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -38,8 +37,16 @@ type Cluster interface {
 	TransferLeader(ctx context.Context, node string) (leader string, err error)
 	// SaveSnapshot brings this node's metadata up to date with the leader's, and writes it to w.
 	SaveSnapshot(ctx context.Context, w io.Writer) error
+	// SaveMoment is SaveSnapshot for a backup. It also returns where the chains ended at the moment of the metadata.
+	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
 	// UpgradeCluster raises the feature level to the highest that all nodes support.
 	UpgradeCluster(ctx context.Context) (from, level uint64, err error)
+
+	// The contracts of these are those of their RPCs.
+
+	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
+	AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
+	AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error)
 }
 
 // clusterService is wpd.admin.v1.ClusterService.
@@ -48,15 +55,6 @@ type clusterService struct {
 	admin   *adminService
 	cluster Cluster
 	saving  sync.Mutex // one snapshot at a time is in memory
-
-	more  adminservice.Admin // the calls that Cluster lacks
-	lacks adminservice.Lacking
-}
-
-func newClusterService(admin *adminService, cluster Cluster) *clusterService {
-	c := &clusterService{admin: admin, cluster: cluster}
-	c.more, c.lacks = adminservice.Adapt(cluster)
-	return c
 }
 
 func (c *clusterService) GetCluster(ctx context.Context, _ *adminv1.GetClusterRequest) (*adminv1.GetClusterResponse, error) {
@@ -120,8 +118,8 @@ func (c *clusterService) SaveSnapshot(r *adminv1.SaveSnapshotRequest, stream grp
 	w := &pieces{send: func(b []byte) error {
 		return c.admin.sendSoon(ctx, stream, &adminv1.SaveSnapshotResponse{Data: b})
 	}}
-	if r.GetMoment() && !c.lacks.Moments {
-		moment, err := c.more.SaveMoment(ctx, w)
+	if r.GetMoment() {
+		moment, err := c.cluster.SaveMoment(ctx, w)
 		if err == nil {
 			err = w.flush()
 		}
@@ -156,13 +154,13 @@ func (c *clusterService) UpgradeCluster(ctx context.Context, _ *adminv1.UpgradeC
 }
 
 func (c *clusterService) AcceptJournalLoss(ctx context.Context, r *adminv1.AcceptJournalLossRequest) (*adminv1.AcceptJournalLossResponse, error) {
-	lost, err := c.more.AcceptJournalLoss(ctx, r.GetChainEpoch())
+	lost, err := c.cluster.AcceptJournalLoss(ctx, r.GetChainEpoch())
 	return &adminv1.AcceptJournalLossResponse{Lost: lost}, err
 }
 
 func (c *clusterService) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (loss *adminv1.AcceptLossResponse, err error) {
 	err = c.admin.exclusive(ctx, func(ctx context.Context) (err error) {
-		loss, err = c.more.AcceptLoss(ctx, r)
+		loss, err = c.cluster.AcceptLoss(ctx, r)
 		return err
 	})
 	return loss, err

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -67,7 +66,7 @@ type Config struct {
 	Admin     Admin                    // nil: there is no AdminService
 	Cluster   Cluster                  // nil: there is no ClusterService; needs Admin
 	Collector logservice.Collector     // nil: there is no GCService; needs Admin
-	Tokens    api.Tokens               // nil: there is no TokenService
+	Tokens    logservice.Tokens        // nil: there is no TokenService
 	Cursors   api.Cursors              // nil: there is no CursorService
 	Groups    logv1.GroupServiceServer // nil: there is no GroupService
 
@@ -79,7 +78,7 @@ type Config struct {
 	Previews   previewer            // nil: there is no PreviewService; needs Topics
 
 	Topics    topics.Admin     // nil: there is no TopicService
-	Keys      keys.Eraser      // nil: there is no KeyService
+	Keys      Keys             // nil: there is no KeyService
 	Auth      *auth.Authorizer // nil: every call is allowed
 	ClusterID string           // UUID of the cluster; required
 	NodeID    string

@@ -9,8 +9,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// KeyStoreAdmin is an optional part of Config.Keys. It serves the calls about the key store itself.
-type KeyStoreAdmin interface {
+// Keys is the calls on the node's key store.
+type Keys interface {
+	keys.Eraser
 	KeyStore(ctx context.Context) (*adminv1.GetKeyStoreResponse, error)
 	AdoptKeyStore(ctx context.Context) error
 	AddClusterKey(ctx context.Context, sealed []byte, write bool) error
@@ -19,8 +20,7 @@ type KeyStoreAdmin interface {
 // keyService is wpd.admin.v1.KeyService.
 type keyService struct {
 	adminv1.UnimplementedKeyServiceServer
-	keys  keys.Eraser
-	admin KeyStoreAdmin
+	keys Keys
 }
 
 func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (*adminv1.EraseKeyResponse, error) {
@@ -32,13 +32,13 @@ func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (
 }
 
 func (s *keyService) GetKeyStore(ctx context.Context, _ *adminv1.GetKeyStoreRequest) (*adminv1.GetKeyStoreResponse, error) {
-	return s.admin.KeyStore(ctx)
+	return s.keys.KeyStore(ctx)
 }
 
 func (s *keyService) AdoptKeyStore(ctx context.Context, _ *adminv1.AdoptKeyStoreRequest) (*adminv1.AdoptKeyStoreResponse, error) {
-	return &adminv1.AdoptKeyStoreResponse{}, s.admin.AdoptKeyStore(ctx)
+	return &adminv1.AdoptKeyStoreResponse{}, s.keys.AdoptKeyStore(ctx)
 }
 
 func (s *keyService) AddClusterKey(ctx context.Context, r *adminv1.AddClusterKeyRequest) (*adminv1.AddClusterKeyResponse, error) {
-	return &adminv1.AddClusterKeyResponse{}, s.admin.AddClusterKey(ctx, r.GetSealedKey(), r.GetWrite())
+	return &adminv1.AddClusterKeyResponse{}, s.keys.AddClusterKey(ctx, r.GetSealedKey(), r.GetWrite())
 }

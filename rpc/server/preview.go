@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -19,10 +19,12 @@ type previewer interface {
 	ConfigureLog(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (*logv1.PreviewChangeResponse, error)
 	ConfigureTopic(ctx context.Context, t *topics.Topic, change func(*topics.Config) error) (*logv1.PreviewChangeResponse, error)
 	GrowTopic(ctx context.Context, t *topics.Topic, partitions int) (*logv1.PreviewChangeResponse, error)
-	Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error)
-	TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error)
+	Trim(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error)
+	TrimByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error)
 	DeleteLog(ctx context.Context, log fragment.LogID, erase bool) (*logv1.PreviewChangeResponse, error)
 	DeleteTopic(ctx context.Context, t *topics.Topic, erase bool) (*logv1.PreviewChangeResponse, error)
+	// CheckWritable returns the error with which the node refuses every change, if it does.
+	CheckWritable() error
 }
 
 // previewService is wpd.log.v1.PreviewService.
@@ -31,7 +33,6 @@ type previewService struct {
 	logs     *logService
 	topics   *topicService
 	previews previewer
-	requests adminservice.Previews // of previews
 }
 
 // PreviewChange checks that the caller may know of the log or topic. The previewer checks the permission for the change.
@@ -75,7 +76,7 @@ func (s *previewService) previewPermission(ctx context.Context, need *logv1.Need
 	if err := auth.From(ctx).WouldAllowNamed(need.GetPermission(), need.GetOn()); err != nil {
 		return err
 	}
-	return s.requests.CheckWritable()
+	return s.previews.CheckWritable()
 }
 
 // changeIn returns the request of the other call; nil if there is none.
@@ -91,9 +92,9 @@ func changeIn(r *logv1.PreviewChangeRequest) any {
 func (s *previewService) previewLog(ctx context.Context, log fragment.LogID, r *logv1.PreviewChangeRequest) (*logv1.PreviewChangeResponse, error) {
 	switch {
 	case r.GetTrimLog() != nil:
-		return s.requests.TrimLog(ctx, trimFrom(r.GetTrimLog()))
+		return s.previews.Trim(ctx, trimFrom(r.GetTrimLog()))
 	case r.GetTrimLogByTime() != nil:
-		return s.requests.TrimLogByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
+		return s.previews.TrimByTime(ctx, trimByTimeFrom(r.GetTrimLogByTime()))
 	case r.GetDeleteLog() != nil:
 		return s.previews.DeleteLog(ctx, log, r.GetDeleteLog().GetErase())
 	}

@@ -4,7 +4,6 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -22,10 +21,10 @@ func (s *Server) register() {
 		s.registerAdmin(r)
 	}
 	if c.Tokens != nil {
-		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: logservice.AdaptTokens(c.Tokens)})
+		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: c.Tokens})
 	}
 	if c.Keys != nil {
-		adminv1.RegisterKeyServiceServer(r, &keyService{keys: c.Keys, admin: adaptKeys(c.Keys)})
+		adminv1.RegisterKeyServiceServer(r, &keyService{keys: c.Keys})
 	}
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})
@@ -87,7 +86,7 @@ func (s *Server) registerTopics(r registrar) {
 	logv1.RegisterTopicServiceServer(r, topics)
 	logv1.RegisterTopicDefaultsServiceServer(r, &topicDefaultsService{admin: c.Topics})
 	if c.Previews != nil {
-		previews := &previewService{logs: &logService{s: s}, topics: topics, previews: c.Previews, requests: adaptPreviews(c.Previews)}
+		previews := &previewService{logs: &logService{s: s}, topics: topics, previews: c.Previews}
 		logv1.RegisterPreviewServiceServer(r, previews)
 	}
 	if c.TopicForks != nil {
@@ -100,11 +99,8 @@ func (s *Server) registerAdmin(r registrar) {
 	admin := newAdminService(s)
 	adminv1.RegisterAdminServiceServer(r, admin)
 	if c.Cluster != nil {
-		cluster := newClusterService(admin, c.Cluster)
-		adminv1.RegisterClusterServiceServer(r, cluster)
-		if !cluster.lacks.Backups {
-			adminv1.RegisterBackupServiceServer(r, &backupService{admin: cluster.more})
-		}
+		adminv1.RegisterClusterServiceServer(r, &clusterService{admin: admin, cluster: c.Cluster})
+		adminv1.RegisterBackupServiceServer(r, &backupService{cluster: c.Cluster})
 	}
 	if c.Collector != nil {
 		adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})

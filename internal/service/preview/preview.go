@@ -12,7 +12,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/adminservice"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
@@ -157,20 +156,8 @@ func nothing() *logv1.PreviewChangeResponse {
 	return &logv1.PreviewChangeResponse{Entries: new(uint64(0)), Bytes: new(uint64(0))}
 }
 
-// Trim previews api.Service.Trim.
-func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) (*logv1.PreviewChangeResponse, error) {
-	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
-}
-
-// TrimByTime previews api.Retention.TrimBefore.
-func (s *Service) TrimByTime(ctx context.Context, log fragment.LogID, before fragment.Micros) (*logv1.PreviewChangeResponse, error) {
-	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, before))
-}
-
-var _ adminservice.Previews = (*Service)(nil)
-
-// TrimLog implements adminservice.Previews.
-func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
+// Trim previews logservice.Retention.Trim.
+func (s *Service) Trim(ctx context.Context, r logservice.Trim) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
@@ -178,8 +165,8 @@ func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) (*logv1.Previe
 	return s.trim(ctx, t, r.Before, r.Keep)
 }
 
-// TrimLogByTime implements adminservice.Previews.
-func (s *Service) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
+// TrimByTime previews logservice.Retention.TrimByTime.
+func (s *Service) TrimByTime(ctx context.Context, r logservice.TrimByTime) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Trim, r.Log)
 	if err != nil {
 		return nil, err
