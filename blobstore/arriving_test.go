@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -35,7 +36,7 @@ func arrives(t *testing.T, url string) {
 		{0, math.MaxInt64, 3<<20 + 5}, {1 << 20, 1 << 20, 1 << 20}, {3 << 20, 64, 5},
 	} {
 		var shown [][]byte
-		data, size, err := b.ReadArriving(t.Context(), "k", c.offset, c.length, func(data []byte) { shown = append(shown, data) })
+		data, size, err := b.Read(t.Context(), storecall.Read{Key: "k", Offset: c.offset, Length: c.length, Seen: func(data []byte) { shown = append(shown, data) }})
 		require.NoError(t, err)
 		require.EqualValues(t, len(object), size)
 		require.Equal(t, object[c.offset:c.offset+c.want], data)
@@ -48,6 +49,6 @@ func arrives(t *testing.T, url string) {
 		}
 		require.Len(t, data, before, "not all of it was shown")
 	}
-	_, _, err = b.ReadArriving(context.Background(), "nothing", 0, 64, func([]byte) { t.Error("shown what is not there") })
+	_, _, err = b.Read(context.Background(), storecall.Read{Key: "nothing", Length: 64, Seen: func([]byte) { t.Error("shown what is not there") }})
 	require.Error(t, err)
 }

@@ -35,7 +35,7 @@ type azureStore struct {
 // blocks of a buffer.
 func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	ctx, sending := withBodies(ctx)
-	defer sending.wait()
+	defer sending.Wait()
 	body := streaming.NopCloser(newPartsReader(parts))
 	var res *http.Response
 	_, err := s.client.NewBlockBlobClient(key).Upload(policy.WithCaptureResponse(ctx, &res), body, &blockblob.UploadOptions{

@@ -6,11 +6,9 @@ import (
 	"context"
 	"iter"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
 
@@ -23,14 +21,13 @@ import (
 func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		options := &container.ListBlobsFlatOptions{Prefix: &prefix, Include: container.ListBlobsInclude{Metadata: true}}
-		startFrom := ""
 		if after > prefix && strings.HasPrefix(after, prefix) { // it must lie within the prefix
-			startFrom = after
+			options.StartFrom = &after
 		}
 		for more := true; more; {
-			page, err := s.client.NewListBlobsFlatPager(options).NextPage(context.WithValue(ctx, startFromKey{}, startFrom))
-			if a, ok := blobcore.AnswerOf(err); ok && a.Status == http.StatusBadRequest && startFrom != "" {
-				startFrom = ""
+			page, err := s.client.NewListBlobsFlatPager(options).NextPage(ctx)
+			if a, ok := blobcore.AnswerOf(err); ok && a.Status == http.StatusBadRequest && options.StartFrom != nil {
+				options.StartFrom = nil
 				continue
 			}
 			if err == nil && page.Segment == nil && page.ContainerName == nil {
@@ -96,17 +93,4 @@ func azureDirectory(item *container.BlobItem) bool {
 func azureListedDirectory(obj *blob.ListObject) bool {
 	item := new(container.BlobItem)
 	return obj.As(item) && azureDirectory(item)
-}
-
-type startFromKey struct{}
-
-// startFromPolicy adds the context's startFrom to a request before it is signed. The
-// SDK has ListBlobsFlatOptions.StartFrom, but its pager does not send it (azblob v1.8.0).
-type startFromPolicy struct{}
-
-func (startFromPolicy) Do(req *policy.Request) (*http.Response, error) {
-	if from, _ := req.Raw().Context().Value(startFromKey{}).(string); from != "" && req.Raw().URL.Query().Get("comp") == "list" {
-		req.Raw().URL.RawQuery += "&startFrom=" + strings.ReplaceAll(url.QueryEscape(from), "+", "%20")
-	}
-	return req.Next()
 }

@@ -133,10 +133,9 @@ func sameOrigin(fromEnv *azureblob.ServiceURLOptions, at *url.URL) error {
 
 func (s *azureStore) clientOptions() *container.ClientOptions {
 	return &container.ClientOptions{ClientOptions: policy.ClientOptions{
-		Transport:       s.transport,
-		Retry:           policy.RetryOptions{MaxRetries: -1}, // only Bucket retries
-		Telemetry:       policy.TelemetryOptions{ApplicationID: agent},
-		PerCallPolicies: []policy.Policy{startFromPolicy{}},
+		Transport: s.transport,
+		Retry:     policy.RetryOptions{MaxRetries: -1}, // only Bucket retries
+		Telemetry: policy.TelemetryOptions{ApplicationID: agent},
 	}}
 }
 

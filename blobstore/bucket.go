@@ -1,10 +1,6 @@
 package blobstore
 
-import (
-	"context"
-
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-)
+import "github.com/wpd-io/wpd/internal/storage/blobcore"
 
 // Bucket adds retries, limits and known outcomes to an object store; see the package comment. Its methods may be called
 // concurrently.
@@ -12,7 +8,6 @@ import (
 // Its definition:
 //
 //	type Bucket struct {
-//		linkHolder
 //	}
 //
 //	// Background returns a view of the bucket for work that no client waits for. It has its own limits of requests in
@@ -104,10 +99,8 @@ import (
 //	// with [ErrShort].
 //	func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
 //
-//	// ReadArriving is ReadRange, and calls seen with all data received so far whenever more arrives. The caller can then
-//	// check it while it is in the CPU's caches. seen runs on the caller's goroutine. A retried request starts over in a new
-//	// buffer. Some stores never call seen, nor does a hedged request or a read in pieces, so data may be a buffer that seen never got.
-//	func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error)
+//	// Read is [Bucket.ReadRange] with options.
+//	func (b *Bucket) Read(ctx context.Context, r storecall.Read) (data []byte, size int64, err error)
 //
 //	// List yields all keys that start with prefix and are greater than after, in byte order. It reads at most a page ahead
 //	// of its consumer. A failed step is retried from the last key: see [Options.RetryFor]. The last error is
@@ -118,6 +111,9 @@ import (
 //	// HashesPayloads reports whether the SDK hashed the body of the last large create to sign it. That of S3 does so without TLS,
 //	// unless the bucket's URL has unsigned_payload=true and the store confirms checksums.
 //	func (b *Bucket) HashesPayloads() bool
+//
+//	// Link returns the limits of the link to the store. They are nil for a store that is on this machine.
+//	func (b *Bucket) Link() link.Link
 //
 //	// KeepsDeleted says in which way the store keeps the content of deleted objects, for example
 //	// "versioning is enabled", or returns "" if it does not. It knows S3, GCS and Azure, and fails with
@@ -145,7 +141,7 @@ func New(raw Raw, opts Options) *Bucket { return blobcore.New(raw, opts) }
 //		// are tried until their context ends.
 //		RetryFor time.Duration
 //
-//		// MaxAttempts, if not zero, replaces RetryFor with a number of attempts; but see [Patient].
+//		// MaxAttempts, if not zero, replaces RetryFor with a number of attempts.
 //		MaxAttempts int
 //
 //		// BackoffMin is the longest wait before the first retry; it doubles with
@@ -226,7 +222,3 @@ type Requests = blobcore.Requests
 // 16 MiB on S3 takes several requests, and the condition of the create guards
 // only the last of them.
 const ObjectBytesMax = blobcore.ObjectBytesMax
-
-// Patient returns a context in which Options.MaxAttempts does not end a call that the store throttles: it is tried
-// for Options.RetryFor. That is the default for every call, so Patient matters only where MaxAttempts is set.
-func Patient(ctx context.Context) context.Context { return blobcore.Patient(ctx) }

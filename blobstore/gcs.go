@@ -40,7 +40,7 @@ type gcsStore struct {
 // through a pipe and buffers in order to prepend metadata, which wpd does not use.
 func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	ctx, sending := withBodies(ctx)
-	defer sending.wait()
+	defer sending.Wait()
 	at := googleapi.ResolveRelative(s.service.BasePath, "/upload/storage/v1/b/"+url.PathEscape(s.bucket)+"/o")
 	q := url.Values{"uploadType": {"media"}, "ifGenerationMatch": {"0"}, "name": {key}, "fields": {"generation"}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at+"?"+q.Encode(), newPartsReader(parts))

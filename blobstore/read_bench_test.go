@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -73,9 +74,9 @@ func (l looker) readAll(ctx context.Context, bucket *blobstore.Bucket, objects, 
 		g.Go(func() error {
 			defer close(done)
 			seen, good := 0, true
-			data, _, err := bucket.ReadArriving(ctx, fmt.Sprint(i), 0, math.MaxInt64, func(data []byte) {
+			data, _, err := bucket.Read(ctx, storecall.Read{Key: fmt.Sprint(i), Length: math.MaxInt64, Seen: func(data []byte) {
 				good, seen = good && look(data[seen:], l.arriving), len(data)
-			})
+			}})
 			if err != nil || l.inOrder == 0 {
 				return err
 			}

@@ -89,7 +89,7 @@ func mayNeedChecksum(err error) bool {
 
 func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) (receipt, error) {
 	ctx, sending := withBodies(ctx)
-	defer sending.wait()
+	defer sending.Wait()
 	in := &s3.PutObjectInput{
 		Bucket:               &s.bucket,
 		Key:                  &key,

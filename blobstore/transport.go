@@ -66,22 +66,22 @@ func (t *transport) close() { t.http.CloseIdleConnections() }
 
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	if storecall.NeedsNewConnection(req.Context()) {
+	progress := storecall.ProgressOf(req.Context())
+	if progress.NewConnection {
 		t.http.CloseIdleConnections()
 	}
 	sent := time.Now()
-	res, err := t.send(req)
+	res, err := t.send(req, progress)
 	if err != nil {
 		return nil, err
 	}
 	t.time.Saw(res.Header, sent, time.Now())
-	res.Body = reportingProgress(req.Context(), res.Body)
+	res.Body = reportingProgress(res.Body, progress.Moved)
 	return res, nil
 }
 
-// reportingProgress returns a body that reports what is read from it: see [storecall.WithProgress].
-func reportingProgress(ctx context.Context, body io.ReadCloser) io.ReadCloser {
-	moved := storecall.ProgressOf(ctx)
+// reportingProgress returns a body that reports what is read from it to moved, which may be nil.
+func reportingProgress(body io.ReadCloser, moved func(bytes int)) io.ReadCloser {
 	if moved == nil || body == http.NoBody {
 		return body
 	}
@@ -101,37 +101,25 @@ func (b *progressBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// send sends a request and its body. See [bodies].
-func (t *transport) send(req *http.Request) (*http.Response, error) {
-	sent, ok := req.Context().Value(bodiesKey{}).(*bodies)
-	if !ok || req.Body == nil || req.Body == http.NoBody {
+// send sends a request and its body. See [withBodies].
+func (t *transport) send(req *http.Request, progress storecall.Progress) (*http.Response, error) {
+	if progress.Sending == nil || req.Body == nil || req.Body == http.NoBody {
 		return t.http.RoundTrip(req)
 	}
 	req = req.WithContext(req.Context()) // a copy: a RoundTripper changes no request
-	req.Body = sent.add(reportingProgress(req.Context(), req.Body))
+	progress.Sending.Add(1)
+	req.Body = &sentBody{ReadCloser: reportingProgress(req.Body, progress.Moved), done: sync.OnceFunc(progress.Sending.Done)}
 	req.GetBody = nil // it would create a body that is not tracked
 	return t.http.RoundTrip(req)
 }
 
-// bodies tracks the request bodies that are being sent under a context. A store may respond before it has read a whole
-// body. net/http then keeps sending it, while the caller may already reuse the bytes.
-type bodies struct{ wg sync.WaitGroup }
-
-type bodiesKey struct{}
-
-// withBodies makes the requests under the returned context count their bodies.
-func withBodies(ctx context.Context) (context.Context, *bodies) {
-	b := new(bodies)
-	return context.WithValue(ctx, bodiesKey{}, b), b
-}
-
-// wait blocks until no body is being read any more. net/http closes each when it
-// is sent, or when its connection ends: with the answer, or with the context.
-func (b *bodies) wait() { b.wg.Wait() }
-
-func (b *bodies) add(body io.ReadCloser) io.ReadCloser {
-	b.wg.Add(1)
-	return &sentBody{ReadCloser: body, done: sync.OnceFunc(b.wg.Done)}
+// withBodies makes the requests under the returned context count their bodies in sending. A store may respond before it
+// has read a whole body. net/http then keeps sending it, so the caller must wait before it reuses the bytes. net/http
+// closes each body when it is sent, or when its connection ends: with the answer, or with the context.
+func withBodies(ctx context.Context) (_ context.Context, sending *sync.WaitGroup) {
+	p := storecall.ProgressOf(ctx)
+	p.Sending = new(sync.WaitGroup)
+	return storecall.WithProgress(ctx, p), p.Sending
 }
 
 type sentBody struct {

@@ -66,7 +66,7 @@ func (s *freeStore) serve(ctx context.Context, bytes int64) error {
 	for bytes > 0 {
 		step := min(bytes, 128<<10)
 		bytes -= step
-		if moved := storecall.ProgressOf(ctx); moved != nil {
+		if moved := storecall.ProgressOf(ctx).Moved; moved != nil {
 			moved(int(step))
 		}
 		if err := retry.Sleep(ctx, time.Duration(step*int64(time.Second)/speed.Rate)); err != nil {

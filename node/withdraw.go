@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/storesensor"
 )
 
@@ -39,23 +40,15 @@ var errReadGivenUp = fmt.Errorf("%w: %w", blobstore.ErrUnavailable, health.ErrNo
 
 // ReadRange is [blobstore.Bucket.ReadRange].
 func (b withdrawingBucket) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	return b.limit(ctx, func(ctx context.Context) ([]byte, int64, error) {
-		return b.Watched.ReadRange(ctx, key, offset, length)
-	})
+	return b.Read(ctx, storecall.Read{Key: key, Offset: offset, Length: length})
 }
 
-// ReadArriving is [blobstore.Bucket.ReadArriving].
-func (b withdrawingBucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) ([]byte, int64, error) {
-	return b.limit(ctx, func(ctx context.Context) ([]byte, int64, error) {
-		return b.Watched.ReadArriving(ctx, key, offset, length, seen)
-	})
-}
-
-func (b withdrawingBucket) limit(ctx context.Context, read func(context.Context) ([]byte, int64, error)) ([]byte, int64, error) {
+// Read is [blobstore.Bucket.Read].
+func (b withdrawingBucket) Read(ctx context.Context, r storecall.Read) ([]byte, int64, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer b.signals.LimitRead(ctx, health.ReadGrace, func(error) { cancel(errReadGivenUp) })()
-	data, size, err := read(ctx)
+	data, size, err := b.Watched.Read(ctx, r)
 	if err != nil && errors.Is(context.Cause(ctx), errReadGivenUp) {
 		return nil, 0, errReadGivenUp
 	}

@@ -11,13 +11,19 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Reader locates and reads the slices of chains. It is safe for concurrent use. Its results are shared and must not be
 // changed.
 type Reader struct {
-	store  Store
+	store Store
+	*readerState
+}
+
+// readerState is what a Reader shares with its views.
+type readerState struct {
 	cache  *Cache
 	disk   DiskCache          // nil: none
 	flight singleflight.Group // one read serves all that wait for it
@@ -40,7 +46,16 @@ func NewReader(store Store, cache *Cache, disk DiskCache) *Reader {
 		cache = NewCache(0)
 	}
 	life, end := context.WithCancel(context.Background())
-	return &Reader{store: store, cache: cache, disk: disk, life: life, end: end, busy: make(map[string]int)}
+	return &Reader{store: store, readerState: &readerState{cache: cache, disk: disk, life: life, end: end, busy: make(map[string]int)}}
+}
+
+// InFlow returns a view of r whose requests belong to a flow: see [storecall.Read.Flow]. It shares the caches and the
+// requests in progress with r, and is closed with it.
+func (r *Reader) InFlow(flow uint64) *Reader {
+	if flow == 0 {
+		return r
+	}
+	return &Reader{store: flowStore{r.store, flow}, readerState: r.readerState}
 }
 
 // Close waits for reads under way. It cancels those whose callers have all given up, because they would go on through
@@ -259,7 +274,7 @@ func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay
 		return x.slices, nil
 	}
 	a := fragment.NewArrival()
-	b, err := readArriving(ctx, r.store, key, 0, most, a.See)
+	b, _, err := read(ctx, r.store, storecall.Read{Key: key, Length: most, Seen: a.See})
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
@@ -23,20 +24,34 @@ type Store interface {
 	List(ctx context.Context, prefix, after string) iter.Seq2[string, error]
 }
 
-// arriving is a Store that reports the bytes of a read as they arrive. seen gets all bytes received so far. A retried
-// request starts over in a new buffer.
-type arriving interface {
-	ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error)
+// remote is a Store whose reads take the options that matter across a network. A view of a Store need not be one.
+type remote interface {
+	Read(ctx context.Context, r storecall.Read) (data []byte, size int64, err error)
 }
 
-// readArriving is ReadRange, and calls seen with partial data if the store supports that.
-func readArriving(ctx context.Context, s Store, key string, offset, length int64, seen func(data []byte)) (data []byte, err error) {
-	if shows, ok := s.(arriving); ok {
-		data, _, err = shows.ReadArriving(ctx, key, offset, length, seen)
-	} else {
-		data, _, err = s.ReadRange(ctx, key, offset, length)
+// read is ReadRange, and passes the options of r on if the store takes them.
+func read(ctx context.Context, s Store, r storecall.Read) (data []byte, size int64, err error) {
+	if s, ok := s.(remote); ok {
+		return s.Read(ctx, r)
 	}
-	return data, err
+	return s.ReadRange(ctx, r.Key, r.Offset, r.Length)
+}
+
+// flowStore is a view of a Store whose reads belong to one flow.
+type flowStore struct {
+	Store
+	flow uint64
+}
+
+// ReadRange implements Store.
+func (s flowStore) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
+	return s.Read(ctx, storecall.Read{Key: key, Offset: offset, Length: length})
+}
+
+// Read implements remote.
+func (s flowStore) Read(ctx context.Context, r storecall.Read) (data []byte, size int64, err error) {
+	r.Flow = s.flow
+	return read(ctx, s.Store, r)
 }
 
 // widenBytesMin is the slice length, in bytes, from which reading another PeekBytes is negligible.
@@ -55,6 +70,7 @@ func readSlice(ctx context.Context, s Store, key string, row fragment.Row, a *fr
 		return data[:min(int64(row.Length), int64(len(data)))]
 	}
 	offset, length := int64(row.Offset)-int64(before), int64(row.Length)+int64(before+behind)
-	data, err := readArriving(ctx, s, key, offset, length, func(data []byte) { a.See(slice(data)) })
+	seen := func(data []byte) { a.See(slice(data)) }
+	data, _, err := read(ctx, s, storecall.Read{Key: key, Offset: offset, Length: length, Seen: seen})
 	return slice(data), err
 }

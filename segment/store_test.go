@@ -3,12 +3,14 @@ package segment
 import (
 	"bytes"
 	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
@@ -19,11 +21,11 @@ type trickling struct {
 	gave []byte
 }
 
-func (s *trickling) ReadArriving(ctx context.Context, key string, offset, length int64, seen func([]byte)) ([]byte, int64, error) {
-	data, size, err := s.ReadRange(ctx, key, offset, length)
+func (s *trickling) Read(ctx context.Context, r storecall.Read) ([]byte, int64, error) {
+	data, size, err := s.ReadRange(ctx, r.Key, r.Offset, r.Length)
 	for n := 0; n < len(data); {
 		n = min(n+fragment.HeadLen-1, len(data))
-		seen(data[:n])
+		r.Seen(data[:n])
 	}
 	s.gave = data
 	return data, size, err
@@ -56,6 +58,33 @@ func TestFirstSliceIsReadWithItsMargins(t *testing.T) {
 		require.Equal(t, whole, bytes.Equal(s.gave, b.object(1)))
 		require.LessOrEqual(t, int64(len(s.gave)), fragment.HeadLen+batchBytes(got)+checked.PeekBytes)
 	}
+}
+
+// flows is a store that records the flow of each read.
+type flows struct {
+	*store
+	asked []uint64
+}
+
+func (s *flows) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+	return s.Read(ctx, storecall.Read{Key: key, Offset: offset, Length: length})
+}
+
+func (s *flows) Read(ctx context.Context, r storecall.Read) ([]byte, int64, error) {
+	s.asked = append(s.asked, r.Flow)
+	return s.store.ReadRange(ctx, r.Key, r.Offset, r.Length)
+}
+
+func TestViewReadsInItsFlow(t *testing.T) {
+	b, v := twoSlices(t, 50)
+	s := &flows{store: b.store}
+	r := NewReader(s, nil, nil)
+	readAll(t, r.InFlow(7), v, stayOf(1), 1)
+	require.Equal(t, []uint64{7}, slices.Compact(s.asked), "the index and the slice")
+
+	s.asked = nil
+	readAll(t, r, v, stayOf(1), 1)
+	require.Equal(t, []uint64{0}, slices.Compact(s.asked))
 }
 
 // What is read beside a slice is no part of it: damage there loses nothing.

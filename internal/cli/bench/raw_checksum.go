@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // The checksum loop is the reference for cold reads. Raw reads discard their
@@ -68,9 +69,9 @@ func checksumLoop(ctx context.Context, bucket *blobstore.Bucket, keys []string, 
 					sums = append(sums, checksum(piece))
 				}
 			}
-			data, _, err := bucket.ReadArriving(ctx, key, 0, rawlimit.ObjectBytesMax, func(data []byte) {
+			data, _, err := bucket.Read(ctx, storecall.Read{Key: key, Length: rawlimit.ObjectBytesMax, Seen: func(data []byte) {
 				sumNewPieces(data[:len(data)-len(data)%checksumPiece])
-			})
+			}})
 			if err != nil {
 				return err
 			}

@@ -27,7 +27,7 @@ type Bucket struct {
 	writes, reads *limiter
 	hedges        *hedges // nil: none
 
-	linkHolder
+	link      link.Link
 	readSizes *readSizes
 }
 
@@ -48,7 +48,7 @@ func New(raw Raw, opts Options) *Bucket {
 	b.hedges = newHedges(opts.HedgePercent)
 	b.readSizes = newReadSizes()
 	if !opts.local {
-		b.linkHolder = link.Hold(link.New(m.link("up"), m.link("down")))
+		b.link = link.New(m.link("up"), m.link("down"))
 	}
 	return b
 }

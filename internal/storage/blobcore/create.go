@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // Create stores the concatenation of parts under key, if nothing is there.
@@ -186,7 +187,7 @@ func (b *Bucket) readExisting(ctx context.Context, create *attempts, key string,
 	a := attempts{b: b, op: opRead}
 	for {
 		err = a.try(ctx, link.Request{Bytes: length}, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
-			data, size, err = b.readChecked(ctx, t, key, offset, length)
+			data, size, err = b.readChecked(ctx, t, storecall.Read{Key: key, Offset: offset, Length: length})
 			return int64(len(data)), err
 		})
 		if err == nil || notSent(err) || !temporary(err) {

@@ -158,7 +158,7 @@ func (h *hedgedAttempt) hedgeLocked(ctx context.Context, keep float64) bool {
 	h.running.Go(func() {
 		s := h.b.limiter(h.op).force()
 		start := time.Now()
-		r := h.send(storecall.WithoutArrival(ctx))
+		r := h.send(withArrival(ctx, nil))
 		s.release(verdictOf(r.err, false))
 		h.b.metrics.done(h.op, r.err, time.Since(start))
 		if stuck && r.err == nil {

@@ -42,7 +42,7 @@ func (s *unsteadyStore) Create(ctx context.Context, _ string, parts [][]byte) er
 		s.stalled.Add(1)
 		takes += stallTo - age
 	}
-	storecall.ProgressOf(ctx)(int(size))
+	storecall.ProgressOf(ctx).Moved(int(size))
 	return retry.Sleep(ctx, takes)
 }
 

@@ -402,7 +402,7 @@ func (c *badConnection) ReadRange(ctx context.Context, key string, offset, lengt
 		return c.sink.ReadRange(ctx, key, offset, length)
 	}
 	for retry.Sleep(ctx, 100*time.Millisecond) == nil {
-		storecall.ProgressOf(ctx)(10_000)
+		storecall.ProgressOf(ctx).Moved(10_000)
 	}
 	return nil, 0, ctx.Err()
 }

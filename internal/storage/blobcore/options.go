@@ -21,7 +21,7 @@ type Options struct {
 	// are tried until their context ends.
 	RetryFor time.Duration
 
-	// MaxAttempts, if not zero, replaces RetryFor with a number of attempts; but see [Patient].
+	// MaxAttempts, if not zero, replaces RetryFor with a number of attempts.
 	MaxAttempts int
 
 	// BackoffMin is the longest wait before the first retry; it doubles with

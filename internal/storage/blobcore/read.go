@@ -24,61 +24,69 @@ import (
 // [Options.RetryFor]. A store that returns fewer bytes than the object has fails
 // with [ErrShort].
 func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
-	if err := filebucket.CheckKey(key); err != nil {
+	return b.Read(ctx, storecall.Read{Key: key, Offset: offset, Length: length})
+}
+
+// Read is [Bucket.ReadRange] with options.
+func (b *Bucket) Read(ctx context.Context, r storecall.Read) (data []byte, size int64, err error) {
+	if err := filebucket.CheckKey(r.Key); err != nil {
 		return nil, 0, err
 	}
-	if offset < 0 || length < 0 {
-		return nil, 0, fmt.Errorf("read %s: negative range: offset %d, length %d", key, offset, length)
+	if r.Offset < 0 || r.Length < 0 {
+		return nil, 0, fmt.Errorf("read %s: negative range: offset %d, length %d", r.Key, r.Offset, r.Length)
 	}
-	return b.read(ctx, key, offset, length)
+	return b.read(ctx, r)
 }
 
 // readWhole reads a range in one request, which it retries.
-func (b *Bucket) readWhole(ctx context.Context, key string, offset, length int64, divisible bool) (data []byte, size int64, err error) {
-	r := link.Request{Bytes: b.readSizes.expect(offset, length), Divisible: divisible}
-	err = b.bounded(ctx, opRead, key, r, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
-		data, size, err = b.readChecked(ctx, t, key, offset, length)
+func (b *Bucket) readWhole(ctx context.Context, r storecall.Read, divisible bool) (data []byte, size int64, err error) {
+	transfer := link.Request{Bytes: b.readSizes.expect(r.Offset, r.Length), Divisible: divisible, Flow: r.Flow}
+	err = b.bounded(ctx, opRead, r.Key, transfer, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
+		data, size, err = b.readChecked(ctx, t, r)
 		return int64(len(data)), err
 	})
 	if err != nil {
 		return nil, 0, err
 	}
-	b.readSizes.record(offset, length, int64(len(data)))
+	b.readSizes.record(r.Offset, r.Length, int64(len(data)))
 	return data, size, nil
-}
-
-// ReadArriving is ReadRange, and calls seen with all data received so far whenever more arrives. The caller can then
-// check it while it is in the CPU's caches. seen runs on the caller's goroutine. A retried request starts over in a new
-// buffer. Some stores never call seen, nor does a hedged request or a read in pieces, so data may be a buffer that seen never got.
-func (b *Bucket) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error) {
-	return b.ReadRange(storecall.WithArrival(ctx, seen), key, offset, length)
 }
 
 // readOnce is one attempt, for reading back.
 func (b *Bucket) readOnce(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
 	a := attempts{b: b, op: opRead}
 	err = a.try(ctx, link.Request{Bytes: length}, func(ctx context.Context, t *link.Transfer) (_ int64, err error) {
-		data, size, err = b.readChecked(ctx, t, key, offset, length)
+		data, size, err = b.readChecked(ctx, t, storecall.Read{Key: key, Offset: offset, Length: length})
 		return int64(len(data)), err
 	})
 	return data, size, err
 }
 
 // readChecked is one attempt of a read. It checks that nothing is missing.
-func (b *Bucket) readChecked(ctx context.Context, t *link.Transfer, key string, offset, length int64) ([]byte, int64, error) {
-	r := b.hedged(ctx, t, opRead, length, func(ctx context.Context) reply {
-		data, size, err := b.raw.ReadRange(ctx, key, offset, length)
+func (b *Bucket) readChecked(ctx context.Context, t *link.Transfer, r storecall.Read) ([]byte, int64, error) {
+	if r.Seen != nil {
+		ctx = withArrival(ctx, r.Seen)
+	}
+	result := b.hedged(ctx, t, opRead, r.Length, func(ctx context.Context) reply {
+		data, size, err := b.raw.ReadRange(ctx, r.Key, r.Offset, r.Length)
 		if err != nil {
 			return reply{err: err}
 		}
-		want := min(length, max(size-offset, 0))
+		want := min(r.Length, max(size-r.Offset, 0))
 		if int64(len(data)) != want {
-			return reply{err: fmt.Errorf("%d bytes of %d at %d of %d: %w", len(data), want, offset, size, ErrShort)}
+			return reply{err: fmt.Errorf("%d bytes of %d at %d of %d: %w", len(data), want, r.Offset, size, ErrShort)}
 		}
 		b.metrics.bytes.WithLabelValues(string(opRead)).Add(float64(len(data)))
 		return reply{data: data, size: size}
 	})
-	return r.data, r.size, r.err
+	return result.data, result.size, result.err
+}
+
+// withArrival sets [storecall.Progress.Arrived].
+func withArrival(ctx context.Context, arrived func(data []byte)) context.Context {
+	p := storecall.ProgressOf(ctx)
+	p.Arrived = arrived
+	return storecall.WithProgress(ctx, p)
 }
 
 // ErrOrder ends a listing without a retry. A retry from the last key would omit the keys that came out of order, and
@@ -110,7 +118,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 				a = attempts{b: b, op: opList} // the step after last is a call of its own
 				a.begin()
 			}
-			if final(err) || errors.Is(err, ErrOrder) || a.spent(ctx, err) {
+			if final(err) || errors.Is(err, ErrOrder) || a.spent(err) {
 				yield("", fmt.Errorf("list %s: %d attempts after key %q: %w", prefix, a.made, last, eof.Hide(markUnavailable(err))))
 				return
 			}

@@ -111,12 +111,11 @@ func (a *attempts) begin() {
 //
 // A temporary failure is retried by time, because the number of attempts says nothing about how long an outage lasts.
 // A store that has never answered is more likely a wrong address than an outage, and the user should hear that at once.
-func (a *attempts) spent(ctx context.Context, err error) bool {
-	inTime := time.Since(a.began) < a.b.opts.RetryFor
+func (a *attempts) spent(err error) bool {
 	if most := a.b.opts.MaxAttempts; most > 0 {
-		patient := isPatient(ctx) && throttled(err) && inTime
-		return a.made >= most && !patient
+		return a.made >= most
 	}
+	inTime := time.Since(a.began) < a.b.opts.RetryFor
 	mayPass := temporary(err) && a.b.contact.answered.Load()
 	return a.made >= attemptsMin && !(mayPass && inTime)
 }
@@ -199,7 +198,7 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, r link.Request,
 			return fmt.Errorf("%s %s: %w; last error: %w", op, key, context.Cause(ctx), last)
 		case notSent(err), final(err):
 			return withKey(op, key, err)
-		case a.spent(ctx, err):
+		case a.spent(err):
 			return fmt.Errorf("%s %s: %d attempts: %w", op, key, a.made, markUnavailable(err))
 		}
 		if cause := a.wait(ctx, key, err); cause != nil {

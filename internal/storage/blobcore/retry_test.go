@@ -45,20 +45,17 @@ func TestRetryPolicy(t *testing.T) {
 	for name, c := range map[string]struct {
 		err      error
 		opts     blobcore.Options
-		answered bool // the store has answered before
-		patient  bool
+		answered bool          // the store has answered before
 		lasts    time.Duration // 0: four attempts
 	}{
-		"throttled":             {err: errSlowDown, lasts: time.Minute},
-		"throttled, RetryFor":   {err: errSlowDown, opts: blobcore.Options{RetryFor: 10 * time.Second}, lasts: 10 * time.Second},
-		"refused":               {err: refused, answered: true, lasts: time.Minute},
-		"connection closed":     {err: fmt.Errorf("send: %w", io.EOF), answered: true, lasts: time.Minute},
-		"wrong address":         {err: refused},
-		"denied":                {err: fs.ErrPermission, answered: true},
-		"failing disk":          {err: &fs.PathError{Op: "read", Err: syscall.EIO}, answered: true},
-		"MaxAttempts":           {err: errSlowDown, opts: blobcore.Options{MaxAttempts: 4}},
-		"MaxAttempts, Patient":  {err: errSlowDown, opts: blobcore.Options{MaxAttempts: 4}, patient: true, lasts: time.Minute},
-		"Patient, but no right": {err: fs.ErrPermission, opts: blobcore.Options{MaxAttempts: 4}, patient: true},
+		"throttled":           {err: errSlowDown, lasts: time.Minute},
+		"throttled, RetryFor": {err: errSlowDown, opts: blobcore.Options{RetryFor: 10 * time.Second}, lasts: 10 * time.Second},
+		"refused":             {err: refused, answered: true, lasts: time.Minute},
+		"connection closed":   {err: fmt.Errorf("send: %w", io.EOF), answered: true, lasts: time.Minute},
+		"wrong address":       {err: refused},
+		"denied":              {err: fs.ErrPermission, answered: true},
+		"failing disk":        {err: &fs.PathError{Op: "read", Err: syscall.EIO}, answered: true},
+		"MaxAttempts":         {err: errSlowDown, opts: blobcore.Options{MaxAttempts: 4}},
 	} {
 		for kind, call := range retriedCalls {
 			t.Run(name+"/"+string(kind), func(t *testing.T) {
@@ -66,9 +63,6 @@ func TestRetryPolicy(t *testing.T) {
 					w, ctx := newWorld(c.opts), t.Context()
 					if c.answered {
 						require.NoError(t, w.Create(ctx, "k", []byte("x")))
-					}
-					if c.patient {
-						ctx = blobcore.Patient(ctx)
 					}
 					fault := w.faults.Add(blobtest.Fault{Kind: kind, Before: c.err})
 					start := time.Now()

@@ -9,16 +9,16 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
-// linkHolder lets [link.Of] find a bucket's link, without an exported field.
-type linkHolder = link.Holder
+// Link returns the limits of the link to the store. They are nil for a store that is on this machine.
+func (b *Bucket) Link() link.Link { return b.link }
 
 // direction returns the limit that an operation's bytes count against; nil if it has none.
 func (b *Bucket) direction(o op) *link.Limit {
 	switch o {
 	case opCreate:
-		return link.Of(b).Up
+		return b.link.Up
 	case opRead:
-		return link.Of(b).Down
+		return b.link.Down
 	}
 	return nil
 }
@@ -32,14 +32,20 @@ func withSilenceTimeout(ctx context.Context, limit time.Duration, t *link.Transf
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(&timeoutError{limit}) })
 	var moved atomic.Int64
-	watched := storecall.WithProgress(ctx, func(bytes int) {
+	progress := storecall.ProgressOf(ctx)
+	outer := progress.Moved // of a bucket whose store reads this one
+	progress.Arrived = nil  // see readChecked
+	progress.Moved = func(bytes int) {
 		t.Moved(bytes)
+		if outer != nil {
+			outer(bytes)
+		}
 		total := moved.Add(int64(bytes))
 		if total/progressStep > (total-int64(bytes))/progressStep && ctx.Err() == nil {
 			timer.Reset(limit)
 		}
-	})
-	return watched, func() {
+	}
+	return storecall.WithProgress(ctx, progress), func() {
 		cancel(nil)
 		timer.Stop()
 	}

@@ -129,7 +129,7 @@ func (l *Link) exchange(ctx context.Context, upload int64, serve func(context.Co
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	moved := storecall.ProgressOf(ctx)
+	moved := storecall.ProgressOf(ctx).Moved
 	p := &passage{began: time.Now()}
 	if err := l.up.carry(ctx, upload, moved, nil); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (l *Link) connect(ctx context.Context, upload int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case storecall.NeedsNewConnection(ctx):
+	case storecall.ProgressOf(ctx).NewConnection:
 		l.idle = 0
 		l.forgotten = 0
 	case l.idle > 0:

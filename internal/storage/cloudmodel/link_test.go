@@ -28,7 +28,7 @@ func TestLinkSharesItsRateAndQueue(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		link := cloudmodel.NewLink(blobtest.NewMem(), cloudmodel.LinkShape{Up: 1e6, Down: 2e6, Queue: time.Second}, 1)
 		var moved atomic.Int64
-		ctx := storecall.WithProgress(t.Context(), func(n int) { moved.Add(int64(n)) })
+		ctx := storecall.WithProgress(t.Context(), storecall.Progress{Moved: func(n int) { moved.Add(int64(n)) }})
 		start := time.Now()
 		var wg sync.WaitGroup
 		for i := range 4 {

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // remembered is how long a call counts after it has ended. It spans several renewals of a lease.
@@ -97,17 +97,13 @@ func (w *Watched) Create(ctx context.Context, key string, parts ...[]byte) (err 
 
 // ReadRange is [blobcore.Bucket.ReadRange].
 func (w *Watched) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
-	op := w.reads.running.Begin()
-	data, size, err := w.Bucket.ReadRange(ctx, key, offset, length)
-	w.end(&w.reads, op, err)
-	w.read.Add(int64(len(data)))
-	return data, size, err
+	return w.Read(ctx, storecall.Read{Key: key, Offset: offset, Length: length})
 }
 
-// ReadArriving is [blobcore.Bucket.ReadArriving].
-func (w *Watched) ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) ([]byte, int64, error) {
+// Read is [blobcore.Bucket.Read].
+func (w *Watched) Read(ctx context.Context, r storecall.Read) ([]byte, int64, error) {
 	op := w.reads.running.Begin()
-	data, size, err := w.Bucket.ReadArriving(ctx, key, offset, length, seen)
+	data, size, err := w.Bucket.Read(ctx, r)
 	w.end(&w.reads, op, err)
 	w.read.Add(int64(len(data)))
 	return data, size, err
@@ -160,7 +156,7 @@ func (w *Watched) DelayWithoutLoad() (delay time.Duration) {
 	if !w.creates.load.observe(w.stored.Load(), now) {
 		delay = w.creates.delayLocked()
 	}
-	arrived := cmp.Or(link.Of(w.Bucket).Down.State().Moved, w.read.Load())
+	arrived := cmp.Or(w.Link().Down.State().Moved, w.read.Load())
 	if !w.reads.load.observe(arrived, now) {
 		delay = max(delay, w.reads.delayLocked())
 	}
@@ -178,7 +174,7 @@ func (w *Watched) Stalled() time.Duration {
 // Traffic returns the bytes of the node's work so far. Moved includes the other views of the bucket, such as that of
 // compaction. If the driver reports no progress, it has only the calls of this view that have ended.
 func (w *Watched) Traffic() health.Traffic {
-	directions := link.Of(w.Bucket)
+	directions := w.Link()
 	up := directions.Up.State()
 	reported := up.Moved + directions.Down.State().Moved
 	stored := w.stored.Load()

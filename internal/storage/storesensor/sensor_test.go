@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -47,7 +48,7 @@ func TestDelay(t *testing.T) {
 				return err
 			},
 			"read in parts": func() error {
-				_, _, err := w.ReadArriving(t.Context(), bootKey, 0, 1, func([]byte) {})
+				_, _, err := w.Read(t.Context(), storecall.Read{Key: bootKey, Length: 1, Seen: func([]byte) {}})
 				return err
 			},
 		} {

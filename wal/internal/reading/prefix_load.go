@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -163,7 +162,7 @@ func (l *loader) pop() {
 
 func (l *loader) start(g *group) {
 	if l.ctx == nil {
-		l.ctx, l.cancel = context.WithCancel(link.WithFlow(l.s.tasks.Context(), l.flow))
+		l.ctx, l.cancel = context.WithCancel(l.s.tasks.Context())
 	}
 	l.groups = append(l.groups, g)
 	l.count(g.bytes)
@@ -176,9 +175,10 @@ func (l *loader) start(g *group) {
 		if l.s.usesTransactions() {
 			loads.Go(func() { l.s.loadEnds(ctx, g.parts) })
 		}
-		read := l.s.reader.ReadSlices
+		reader := l.s.reader.InFlow(l.flow)
+		read := reader.ReadSlices
 		if g.wide {
-			read = l.s.reader.ScanSlices
+			read = reader.ScanSlices
 		}
 		for _, r := range requestsFor(g.parts) {
 			if l.requests.Acquire(ctx, 1) != nil {

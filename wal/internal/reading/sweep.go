@@ -417,14 +417,14 @@ func (sw *sweep) start(w *want, r request) {
 	sw.loading += r.bytes
 	sw.reclaim()
 	go func() {
-		ctx := link.WithFlow(sw.tasks.Context(), w.p.flow)
+		ctx, reader := sw.tasks.Context(), sw.reader.InFlow(w.p.flow)
 		switch x := reads[0]; {
 		case alone:
-			x.Slice, x.Err = sw.reader.SliceIn(ctx, at.view.View, x.Stay, x.Row)
+			x.Slice, x.Err = reader.SliceIn(ctx, at.view.View, x.Stay, x.Row)
 		case exclusive:
-			loads[0].private = sw.reader.ReadPrivate(ctx, at.view.Chain.Epoch, x)
+			loads[0].private = reader.ReadPrivate(ctx, at.view.Chain.Epoch, x)
 		default:
-			sw.reader.ReadSlices(ctx, at.view.Chain.Epoch, reads)
+			reader.ReadSlices(ctx, at.view.Chain.Epoch, reads)
 		}
 		sw.mu.Lock()
 		defer sw.mu.Unlock()

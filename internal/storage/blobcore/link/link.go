@@ -31,18 +31,10 @@ const (
 // Link has the limits of both directions. They are nil for a store that is on this machine.
 type Link struct{ Up, Down *Limit }
 
-// Holder is embedded by a store that has a link. It adds no exported method.
-type Holder struct{ link Link }
-
-// Hold returns a holder of l.
-func Hold(l Link) Holder { return Holder{l} }
-
-func (h Holder) heldLink() Link { return h.link }
-
 // Of returns the link of a bucket, or of a type that embeds one. Any other store has none.
 func Of(store any) Link {
-	if h, ok := store.(interface{ heldLink() Link }); ok {
-		return h.heldLink()
+	if h, ok := store.(interface{ Link() Link }); ok {
+		return h.Link()
 	}
 	return Link{}
 }
@@ -148,7 +140,7 @@ func (l *Limit) BytesIn(d time.Duration) int64 {
 // State is what is known of one direction.
 type State struct {
 	InFlight, Waiting int64   // bytes
-	Moved             int64   // bytes so far, as drivers have reported them: see storecall.WithProgress
+	Moved             int64   // bytes so far, as drivers have reported them: see storecall.Progress
 	Advanced          int64   // the part of Moved that was not sent before
 	JustSent          int64   // the part of Moved that uploads have sent in the last second
 	Rate              float64 // bytes a second that were delivered in the last round of transfers; 0: there was none
@@ -178,9 +170,7 @@ func (l *Limit) State() State {
 	}
 }
 
-type flowKey struct{}
-
-// NewFlow returns an id for [WithFlow].
+// NewFlow returns an id for [Request.Flow].
 func (l *Limit) NewFlow() uint64 {
 	if l == nil {
 		return 0
@@ -188,21 +178,12 @@ func (l *Limit) NewFlow() uint64 {
 	return l.flows.Add(1)
 }
 
-// WithFlow returns a context whose transfers are admitted in order, and together get the share that a single one
-// would. If ctx has a flow, it keeps that.
-func WithFlow(ctx context.Context, id uint64) context.Context {
-	if id == 0 || ctx.Value(flowKey{}) != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, flowKey{}, id)
-}
-
-func (l *Limit) flowOf(ctx context.Context, background bool) fairqueue.Flow {
-	id, ok := ctx.Value(flowKey{}).(uint64)
-	if !ok {
+func (l *Limit) flowOf(r Request) fairqueue.Flow {
+	id := r.Flow
+	if id == 0 {
 		id = l.NewFlow()
 	}
-	if background {
+	if r.Background {
 		return fairqueue.Flow{Tenant: "background", ID: id, Yield: backgroundYield}
 	}
 	return fairqueue.Flow{ID: id}

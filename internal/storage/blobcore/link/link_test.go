@@ -105,13 +105,11 @@ func newBacklog(t *testing.T) *backlog {
 	return &backlog{t: t, up: up, current: begin(t, up, mib), names: make(map[*call]string)}
 }
 
-func (b *backlog) add(ctx context.Context, r Request, names ...string) {
+func (b *backlog) add(r Request, names ...string) {
 	for _, name := range names {
-		b.names[start(ctx, b.up, r)] = name
+		b.names[start(b.t.Context(), b.up, r)] = name
 	}
 }
-
-func (b *backlog) flow() context.Context { return WithFlow(b.t.Context(), b.up.NewFlow()) }
 
 // drain ends one transfer after the other, and returns the order in which they were admitted.
 func (b *backlog) drain() (order []string) {
@@ -130,6 +128,10 @@ func (b *backlog) drain() (order []string) {
 	}
 	return order
 }
+
+type remoteStore struct{ link Link }
+
+func (s remoteStore) Link() Link { return s.link }
 
 func TestWithoutALinkNothingWaits(t *testing.T) {
 	l := Of("a local store")
@@ -154,7 +156,7 @@ func TestWithoutALinkNothingWaits(t *testing.T) {
 
 func TestNewLinkHasNoLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		l := Of(struct{ Holder }{Hold(newLink())})
+		l := Of(remoteStore{newLink()})
 		for _, direction := range []*Limit{l.Up, l.Down} {
 			for range 100 {
 				begin(t, direction, 8*mib)
@@ -198,8 +200,8 @@ func TestSmallTransferPassesTheBacklog(t *testing.T) {
 func TestFlowsTakeTurnsByBytes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBacklog(t)
-		b.add(b.flow(), Request{Bytes: 2 * mib}, "A1", "A2", "A3")
-		b.add(b.flow(), Request{Bytes: mib}, "b1", "b2", "b3", "b4")
+		b.add(Request{Bytes: 2 * mib, Flow: b.up.NewFlow()}, "A1", "A2", "A3")
+		b.add(Request{Bytes: mib, Flow: b.up.NewFlow()}, "b1", "b2", "b3", "b4")
 		require.Equal(t, "b1 A1 b2 b3 A2 b4 A3", strings.Join(b.drain(), " "))
 	})
 }
@@ -207,18 +209,18 @@ func TestFlowsTakeTurnsByBytes(t *testing.T) {
 func TestEachCallWithoutAFlowHasItsOwn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBacklog(t)
-		b.add(b.flow(), Request{Bytes: mib}, "r1", "r2", "r3")
-		b.add(WithFlow(t.Context(), 0), Request{Bytes: mib}, "x", "y")
+		b.add(Request{Bytes: mib, Flow: b.up.NewFlow()}, "r1", "r2", "r3")
+		b.add(Request{Bytes: mib}, "x", "y")
 		require.Equal(t, "r1 x y r2 r3", strings.Join(b.drain(), " "))
 	})
 }
 
-func TestOuterFlowKeepsItsOrder(t *testing.T) {
+func TestFlowKeepsItsOrder(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBacklog(t)
-		reader := b.flow()
-		b.add(reader, Request{Bytes: 8 * mib}, "large")
-		b.add(WithFlow(reader, b.up.NewFlow()), Request{Bytes: mib}, "small")
+		reader := b.up.NewFlow()
+		b.add(Request{Bytes: 8 * mib, Flow: reader}, "large")
+		b.add(Request{Bytes: mib, Flow: reader}, "small")
 		require.Equal(t, []string{"large", "small"}, b.drain())
 	})
 }
@@ -226,8 +228,8 @@ func TestOuterFlowKeepsItsOrder(t *testing.T) {
 func TestBackgroundGetsASixteenth(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBacklog(t)
-		b.add(t.Context(), Request{Bytes: mib, Background: true}, slices.Repeat([]string{"b"}, 10)...)
-		b.add(t.Context(), Request{Bytes: mib}, slices.Repeat([]string{"c"}, 70)...)
+		b.add(Request{Bytes: mib, Background: true}, slices.Repeat([]string{"b"}, 10)...)
+		b.add(Request{Bytes: mib}, slices.Repeat([]string{"c"}, 70)...)
 		order := strings.Join(b.drain(), "")
 		require.Equal(t, 4, strings.Count(order[:64], "b"), order)
 	})
@@ -237,10 +239,10 @@ func TestCancelledTransferMakesWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		up := limitedLink(2 * mib).Up
 		begin(t, up, mib)
-		flow := WithFlow(t.Context(), up.NewFlow())
-		ctx, cancel := context.WithCancelCause(flow)
-		large := start(ctx, up, Request{Bytes: 2 * mib})
-		next := start(flow, up, Request{Bytes: mib})
+		flow := up.NewFlow()
+		ctx, cancel := context.WithCancelCause(t.Context())
+		large := start(ctx, up, Request{Bytes: 2 * mib, Flow: flow})
+		next := start(t.Context(), up, Request{Bytes: mib, Flow: flow})
 		require.True(t, next.waits(), "it fits, but may not pass")
 
 		cancel(errGone)

@@ -31,6 +31,10 @@ type Request struct {
 	Background bool  // no client waits for it
 	Repeat     bool  // an earlier attempt has failed
 	Divisible  bool  // its caller can make smaller transfers instead
+
+	// Flow is an id from [Limit.NewFlow]. The transfers of one flow are admitted in order, and together get the share
+	// that a single one would. 0: the transfer has a flow of its own.
+	Flow uint64
 }
 
 // ErrDivide is returned for a divisible transfer if the link has turned out to be too slow for it while it waited.
@@ -80,7 +84,7 @@ func (l *Limit) admit(ctx context.Context, r Request) error {
 		return nil
 	}
 	start := time.Now()
-	err := l.queue.Acquire(ctx, l.flowOf(ctx, r.Background), r.Bytes)
+	err := l.queue.Acquire(ctx, l.flowOf(r), r.Bytes)
 	l.metrics.WaitSeconds.Add(time.Since(start).Seconds())
 	if err == nil && r.Divisible && l.Divides(r.Bytes) {
 		l.queue.Release(r.Bytes)
