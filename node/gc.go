@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
@@ -56,9 +57,13 @@ func (n *Node) openGC() error {
 		Meta: n.member, Logs: n.logs, Grown: n.logs.WatchGrowth(), Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve, Alone: n.cfg.Stateless,
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, TopicSettings: n.logs.Topics().Settings, Logger: n.cfg.Logger,
 	})
+	var store collect.Store = n.store.Background()
+	if !n.cfg.ReadOnly {
+		store = n.reserve.FailFast()
+	}
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: trash, Gaps: trash.Gaps(), ClockSkew: n.member.ClockSkew, Unsaved: n.saver.Err,
-		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
+		Store: store, Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: repack.Config{
 			Delay: c.CompactionDelay, StrictDelay: n.cfg.GC.CompactionDelay != 0,
 			BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, Cached: n.logs.CachedSlice,

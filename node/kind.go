@@ -58,7 +58,7 @@ func (k writerKind) checkStore(ctx context.Context, store *blobstore.Bucket) fun
 // prepareWrites is the common part of prepareLogs.
 func (k writerKind) prepareWrites(logs *wal.Config) {
 	n := k.n
-	n.saver = &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: n.cfg.Logger}
+	n.saver = &save.Saver{Store: n.reserve.FailFast(), Meta: n.member, Full: n.reserve.Full, Logger: n.cfg.Logger}
 	logs.EncryptByDefault = logs.EncryptByDefault || n.cfg.Encryption.NewLogs
 	if n.peers != nil {
 		logs.Peers = n.peers

@@ -25,6 +25,7 @@ type Space interface {
 	Spare() int64
 	Headroom() int64
 	Shortfall() int64
+	LendToPacks() (stop func())
 }
 
 const (
@@ -254,7 +255,8 @@ func adviseQuota(err error) error {
 // freeSparingly frees what is dead in the bucket, and writes as little as it can for that. Each round copies
 // only what fits into half of the spare space, and deletes the originals before the next.
 func (s *Service) freeSparingly(ctx context.Context, r *Report) error {
-	ctx = reserve.ForPacks(ctx)
+	stopLending := s.cfg.Space.LendToPacks()
+	defer stopLending()
 	errs := []error{s.cutOpenChains(ctx, fullPatience)}
 	var err error
 	for first := true; ctx.Err() == nil; first = false {

@@ -57,6 +57,7 @@ type Meta interface {
 
 // Config is what a Service works with.
 type Config struct {
+	// Store must not repeat a create for ever: see reserve.Store.FailFast.
 	Store collect.Store
 	Meta  Meta
 	// Space is the disk under Store; nil: it is never full.
@@ -143,7 +144,7 @@ type Service struct {
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Gaps = cmp.Or(c.Gaps, timegap.NewWatch())
-	store := &countingStore{Store: reserve.FailFast(c.Store)}
+	store := &countingStore{Store: c.Store}
 	c.Store = store
 	c.Meta = failFastMeta{c.Meta, c.Space}
 	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger

@@ -131,6 +131,8 @@ func (*diskOfFragments) Headroom() int64  { return math.MaxInt32 }
 
 func (d *diskOfFragments) Shortfall() int64 { return d.shortfall.Load() }
 
+func (*diskOfFragments) LendToPacks() func() { return func() {} }
+
 func TestFullDiskPurgesTheOldestItems(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disk := &diskOfFragments{most: 2}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // createPatience is how long a collector's create is repeated, for example while access is denied.
@@ -19,43 +20,48 @@ var errNotCreated = fmt.Errorf("the store has not taken it within %v", createPat
 // may take space between its release and its use, so one attempt is too few.
 const refusalsMax = 3
 
-type (
-	callKey  struct{}
-	packsKey struct{}
-)
+// FailFast returns the view of the bucket for collectors. It is a background view whose creates end: with ErrFull if
+// there is no space, and after createPatience in any case. The bucket would repeat them for ever. The collector that
+// should make room would wait with it, and report no failure.
+func (s *Store) FailFast() collect.Store { return failFast{s.bucket.Background(), s} }
 
-// call is one create of a collector.
-type call struct {
-	packs    bool
-	refusals atomic.Int32
-	giveUp   context.CancelCauseFunc
+// LendToPacks lets compaction use the reserve too, through [Store.FailFast], until stop is called. The caller must
+// copy less than [Store.Spare], or no space is left for the checkpoints that free it again.
+func (s *Store) LendToPacks() (stop func()) {
+	s.lendsToPacks.Store(true)
+	return func() { s.lendsToPacks.Store(false) }
 }
 
-func (c *call) refuse(err error) {
-	if c.refusals.Add(1) >= refusalsMax {
-		c.giveUp(err)
-	}
+type failFast struct {
+	*blobcore.Bucket
+	store *Store
 }
 
-// ForPacks returns a context in which [FailFast] lets compaction use the reserve too. The caller
-// must copy less than [Store.Spare], or no space is left for the checkpoints that free it again.
-func ForPacks(ctx context.Context) context.Context { return context.WithValue(ctx, packsKey{}, true) }
-
-// FailFast returns a view of a wrapped bucket whose creates end: with ErrFull if there is no space, and
-// after createPatience in any case. The bucket would repeat them for ever. The collector that should make
-// room would wait with it, and report no failure.
-func FailFast(s collect.Store) collect.Store { return failFast{s} }
-
-type failFast struct{ collect.Store }
-
-func (s failFast) Create(ctx context.Context, key string, parts ...[]byte) error {
+func (f failFast) Create(ctx context.Context, key string, parts ...[]byte) error {
 	ctx, stop := context.WithTimeoutCause(ctx, createPatience, errNotCreated)
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	err := s.Store.Create(context.WithValue(ctx, callKey{}, &call{packs: ctx.Value(packsKey{}) != nil, giveUp: cancel}), key, parts...)
+	c := &call{Store: f.store, giveUp: cancel}
+	err := f.Through(func(blobcore.Raw) blobcore.Raw { return c }).Create(ctx, key, parts...)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrFull) {
 		return cause
+	}
+	return err
+}
+
+// call takes the place of the Store for the attempts of one create of a collector.
+type call struct {
+	*Store
+	refusals atomic.Int32
+	giveUp   context.CancelCauseFunc
+}
+
+// Create implements blobcore.Raw.
+func (c *call) Create(ctx context.Context, key string, parts [][]byte) error {
+	err := c.create(ctx, key, parts, c.lendsToPacks.Load())
+	if noSpace(err) && c.refusals.Add(1) >= refusalsMax {
+		c.giveUp(c.explain(err))
 	}
 	return err
 }

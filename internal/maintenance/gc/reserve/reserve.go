@@ -49,12 +49,14 @@ type Config struct {
 // Store is a bucket's store with a reserve. Safe for concurrent use.
 type Store struct {
 	blobcore.Raw
+	bucket  *blobcore.Bucket // the view that Wrap has returned
 	cfg     Config
 	ballast *ballast // nil: the bucket is no directory
 	backlog backlog
 
-	outlasts bool
-	headroom atomic.Int64 // after the last create
+	outlasts     bool
+	headroom     atomic.Int64 // after the last create
+	lendsToPacks atomic.Bool  // see LendToPacks
 
 	mu      sync.Mutex
 	refused map[string]refusal // by key: the creates that are being repeated
@@ -74,10 +76,11 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 			s.ballast.shared = c.Shared
 		}
 	}
-	return b.Through(func(raw blobcore.Raw) blobcore.Raw {
+	s.bucket = b.Through(func(raw blobcore.Raw) blobcore.Raw {
 		s.Raw = raw
 		return s
-	}), s
+	})
+	return s.bucket, s
 }
 
 // Outlasts reports whether the reserve outlasts the process while the disk is short of space. It does not beside the data
@@ -93,23 +96,20 @@ func (s *Store) Release() error {
 }
 
 // Create implements blobcore.Raw.
-func (s *Store) Create(ctx context.Context, key string, parts [][]byte) (err error) {
-	create := func() error { return s.Raw.Create(ctx, key, parts) }
-	c, _ := ctx.Value(callKey{}).(*call)
-	if s.ballast == nil {
-		err = create()
-	} else {
-		err = s.createOnDisk(c, objectOf(key, parts), create)
-		s.noteHeadroom()
-	}
-	if c != nil {
-		if noSpace(err) {
-			c.refuse(s.explain(err))
-		}
-		return err
-	}
+func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
+	err := s.create(ctx, key, parts, false)
 	s.noteCreate(key, err)
 	return err
+}
+
+// create makes one attempt. With lendToPacks, a pack may use the reserve.
+func (s *Store) create(ctx context.Context, key string, parts [][]byte, lendToPacks bool) error {
+	create := func() error { return s.Raw.Create(ctx, key, parts) }
+	if s.ballast == nil {
+		return create()
+	}
+	defer s.noteHeadroom()
+	return s.createOnDisk(objectOf(key, parts), lendToPacks, create)
 }
 
 // object is what a create stores.
@@ -135,7 +135,7 @@ func objectOf(key string, parts [][]byte) object {
 }
 
 // createOnDisk runs create on the space beside the reserve, or else on that of the reserve.
-func (s *Store) createOnDisk(c *call, o object, create func() error) error {
+func (s *Store) createOnDisk(o object, lendToPacks bool, create func() error) error {
 	var earlier int64
 	if o.entries {
 		earlier = s.backlog.add(o.head, o.size)
@@ -154,7 +154,7 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 		err = create()
 	}
 	if noSpace(err) {
-		err = s.borrow(c, o, create, err)
+		err = s.borrow(o, lendToPacks, create, err)
 	}
 	if o.entries && (err == nil || errors.Is(err, fs.ErrExist)) {
 		s.backlog.stored(o.head)
@@ -179,12 +179,12 @@ func (s *Store) crowdsDataDir(e fragment.Epoch, bytes int64) bool {
 }
 
 // borrow repeats a create on space of the reserve, if the object may use it. Otherwise it returns refused.
-func (s *Store) borrow(c *call, o object, create func() error, refused error) error {
+func (s *Store) borrow(o object, lendToPacks bool, create func() error, refused error) error {
 	if strings.HasPrefix(o.key, rawlimit.ScratchPrefix) {
 		return refused
 	}
 	isPack := strings.HasPrefix(o.key, fragment.PacksPrefix())
-	if isPack && (c == nil || !c.packs) {
+	if isPack && !lendToPacks {
 		return refused
 	}
 	if strings.HasPrefix(o.key, checkpoint.InterimPrefix) { // it lets nothing be deleted

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -77,8 +76,7 @@ func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection
 		return fmt.Errorf("wait for another checkpoint: %w", ctx.Err())
 	}
 
-	store := reserve.FailFast(s.Store)
-	ordinary, err := checkpoint.List(ctx, store)
+	ordinary, err := checkpoint.List(ctx, s.Store)
 	if err != nil || reaches(ordinary, want) {
 		return err
 	}
@@ -86,12 +84,12 @@ func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection
 		if !limits.ordinary.Allow() {
 			return ErrDeferred
 		}
-		return s.write(ctx, store)
+		return s.write(ctx, s.Store)
 	}
 	if sinceCollection(ordinary, cluster, collection) < ordinaryBurst {
-		return s.write(ctx, store)
+		return s.write(ctx, s.Store)
 	}
-	interim, err := checkpoint.List(ctx, checkpoint.Interim(store))
+	interim, err := checkpoint.List(ctx, checkpoint.Interim(s.Store))
 	if err != nil || reaches(interim, want) {
 		return err
 	}

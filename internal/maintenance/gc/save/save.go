@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -49,7 +48,7 @@ type Meta interface {
 
 // Saver writes the checkpoints of one node. Safe for concurrent use.
 type Saver struct {
-	Store  collect.Store
+	Store  collect.Store // see reserve.Store.FailFast
 	Meta   Meta
 	Full   func() error // see reserve.Store
 	Logger *slog.Logger
@@ -159,7 +158,7 @@ func (s *Saver) current() (cluster fsm.Cluster, collection fsm.Collection) {
 
 // save makes sure that the bucket has a checkpoint that is at least as new as want.
 func (s *Saver) save(ctx context.Context, want checkpoint.ID, interim bool) error {
-	var store checkpoint.Store = reserve.FailFast(s.Store)
+	var store checkpoint.Store = s.Store
 	all, err := checkpoint.List(ctx, store)
 	if err != nil || reaches(all, want) {
 		return err
