@@ -14,7 +14,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // ErrURL is wrapped by errors of [Open] for URLs that can't be used.
@@ -48,7 +47,8 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts.Logger = cmp.Or(opts.Logger, storecall.LoggerOf(ctx), slog.New(slog.DiscardHandler))
+	defaults := blobcore.OpenDefaultsOf(ctx)
+	opts.Logger = cmp.Or(opts.Logger, defaults.Logger, slog.New(slog.DiscardHandler))
 	raw, err := openRaw(ctx, u, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, withQueryAdvice(err, rawURL))
@@ -57,7 +57,10 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 		opts.Logger.Warn(advice, "bucket", shown)
 	}
 	place := blobcore.Place{URL: shown, Prefix: prefix, Local: u.Scheme == "file" || u.Scheme == "mem", Unsorted: isDirectoryBucket(u)}
-	return blobcore.NewAt(storecall.Wrap(ctx, raw), place, opts), nil
+	if defaults.Wrap != nil {
+		raw = defaults.Wrap(raw)
+	}
+	return blobcore.NewAt(raw, place, opts), nil
 }
 
 // takePrefix removes the parameter prefix from the URL and returns it.

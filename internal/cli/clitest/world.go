@@ -60,7 +60,7 @@ func (w *World) run(ctx context.Context, args []string, stdin io.Reader, stdout,
 	if w.host == nil {
 		return program(ctx, args, stdin, stdout, stderr)
 	}
-	ctx, interrupt := context.WithCancel(connect.WithNetwork(ctx, w.host))
+	ctx, interrupt := context.WithCancel(connect.WithWiring(ctx, connect.Wiring{Network: w.host}))
 	defer interrupt()
 	defer time.AfterFunc(commandTimeMax, interrupt).Stop()
 	time.Sleep(commandPause)

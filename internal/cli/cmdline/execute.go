@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // InitRoot gives a root command the flags and the error handling that all
@@ -54,7 +54,8 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 		started = true
 		return nil
 	}
-	cmd, err := root.ExecuteContextC(storecall.WithLogger(exit.WithSettings(ctx), output.Warnings(root.ErrOrStderr())))
+	buckets := blobcore.OpenDefaults{Logger: output.Warnings(root.ErrOrStderr())}
+	cmd, err := root.ExecuteContextC(blobcore.WithOpenDefaults(exit.WithSettings(ctx), buckets))
 	if err == nil {
 		return exit.Done
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/certs"
-	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -228,7 +227,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
 	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
 	cfg.RequireExisting = t.requireExisting
-	cfg.TracerProvider = tracing.ProviderOf(ctx)
+	cfg.TracerProvider = WiringOf(ctx).TracerProvider
 	cfg.Migrated = func(summary string) { fmt.Fprintln(t.stderr, "warning: "+summary) }
 	memory.PrepareWithin(&cfg.Log, cfg.MemoryLimit)
 	n, err := node.Open(ctx, cfg)
@@ -259,7 +258,7 @@ func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ erro
 		return nil, "", t.unreachable(err)
 	}
 	c := wpd.NewClient(s, s.Close)
-	c.SetTracerProvider(tracing.ProviderOf(ctx))
+	c.SetTracerProvider(WiringOf(ctx).TracerProvider)
 	return c, s.ClusterID(), nil
 }
 

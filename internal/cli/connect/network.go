@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -13,22 +15,29 @@ type Network interface {
 	Listen(addr string) (net.Listener, error)
 }
 
-type networkKey struct{}
-
-// WithNetwork returns the context of a command that uses n.
-func WithNetwork(ctx context.Context, n Network) context.Context {
-	return context.WithValue(ctx, networkKey{}, n)
+// Wiring is what the nodes and clients of a command use in place of the defaults. cobra passes nothing but a context
+// on to a command, so it travels there.
+type Wiring struct {
+	Network        Network              // nil: the system's
+	TracerProvider trace.TracerProvider // nil: no traces
 }
 
-// networkOf returns nil for the system's network.
-func networkOf(ctx context.Context) Network {
-	n, _ := ctx.Value(networkKey{}).(Network)
-	return n
+type wiringKey struct{}
+
+// WithWiring returns the context of a command that uses w.
+func WithWiring(ctx context.Context, w Wiring) context.Context {
+	return context.WithValue(ctx, wiringKey{}, w)
+}
+
+// WiringOf returns what WithWiring was given, or the zero value.
+func WiringOf(ctx context.Context) Wiring {
+	w, _ := ctx.Value(wiringKey{}).(Wiring)
+	return w
 }
 
 // dialerOf returns nil for the system's network.
 func dialerOf(ctx context.Context) func(context.Context, string) (net.Conn, error) {
-	if network := networkOf(ctx); network != nil {
+	if network := WiringOf(ctx).Network; network != nil {
 		return network.Dial
 	}
 	return nil
@@ -37,7 +46,7 @@ func dialerOf(ctx context.Context) func(context.Context, string) (net.Conn, erro
 // listenOnLoopback makes an embedded node serve gRPC on a free port.
 func listenOnLoopback(ctx context.Context, cfg node.Config) (_ node.Config, err error) {
 	const addr = "127.0.0.1:0"
-	network := networkOf(ctx)
+	network := WiringOf(ctx).Network
 	if network == nil {
 		cfg.Listen = addr
 		return cfg, nil

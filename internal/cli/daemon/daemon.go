@@ -19,9 +19,9 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/child"
 	"github.com/wpd-io/wpd/internal/cli/config"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -89,7 +89,7 @@ func (s *Service) Run(ctx context.Context) error {
 	for _, w := range s.Warnings {
 		log.Warn(w)
 	}
-	c.TracerProvider = tracing.ProviderOf(ctx)
+	c.TracerProvider = connect.WiringOf(ctx).TracerProvider
 	if exporter, ok := c.TracerProvider.(interface{ LogTo(*slog.Logger) }); ok {
 		exporter.LogTo(log)
 	}

@@ -13,20 +13,22 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // recording returns a context in which all buckets tell r of their requests. With model, they behave like S3, and
 // journal buckets like zonal ones.
 func recording(ctx context.Context, r recorder, model bool) context.Context {
-	return storecall.WithWrapper(ctx, func(raw blobstore.Raw) blobstore.Raw {
+	defaults := blobcore.OpenDefaultsOf(ctx)
+	defaults.Wrap = func(raw blobstore.Raw) blobstore.Raw {
 		if !model {
 			return recorded{raw, raw, r}
 		}
 		zonal := cloudmodel.New(unowned{raw}, cloudmodel.Zonal(false), rand.Uint64())
 		return modelStore{recorded{cloudmodel.New(raw, cloudmodel.S3(), rand.Uint64()), zonal, r}}
-	})
+	}
+	return blobcore.WithOpenDefaults(ctx, defaults)
 }
 
 // recorded is a store whose requests pass a recorder.

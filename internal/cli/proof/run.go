@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/url"
 	"os"
@@ -19,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
@@ -59,7 +58,7 @@ func Run(ctx context.Context, o Options) (store, model *Result) {
 		store.conclude(err)
 		return store, nil
 	}
-	modelCtx, cancel := context.WithCancel(storecall.WithLogger(ctx, slog.New(slog.DiscardHandler)))
+	modelCtx, cancel := context.WithCancel(blobcore.WithOpenDefaults(ctx, blobcore.OpenDefaults{})) // without the command's logger
 	defer cancel()
 	done := make(chan struct{})
 	go func() {

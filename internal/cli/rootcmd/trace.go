@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/traceexport"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 )
@@ -24,7 +25,9 @@ func traced(cmd *cobra.Command) *cobra.Command {
 		if provider != nil {
 			defer provider.Close()
 			ctx := trace.ContextWithSpanContext(cmd.Context(), tracing.Parse(os.Getenv("TRACEPARENT")))
-			cmd.SetContext(tracing.WithProvider(ctx, provider))
+			wiring := connect.WiringOf(ctx)
+			wiring.TracerProvider = provider
+			cmd.SetContext(connect.WithWiring(ctx, wiring))
 		}
 		return run(cmd, args)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/node"
@@ -88,7 +88,7 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 // withChangesInMemory returns a bucket that only reads below. Closing it leaves below open.
 func withChangesInMemory(ctx context.Context, below *blobstore.Bucket, o overlay.Options) *blobstore.Bucket {
 	raw := overlay.Raw{Store: overlay.New(below.Raw(), o)}
-	return blobstore.New(raw, blobstore.Options{Logger: storecall.LoggerOf(ctx)})
+	return blobstore.New(raw, blobstore.Options{Logger: blobcore.OpenDefaultsOf(ctx).Logger})
 }
 
 // lock keeps a node from starting on a directory, and fails if one runs there.

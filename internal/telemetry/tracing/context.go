@@ -46,16 +46,3 @@ func (s *Span) Traceparent() string {
 	propagation.TraceContext{}.Inject(trace.ContextWithSpanContext(context.Background(), s.Context()), carrier)
 	return carrier[Header]
 }
-
-type providerKey struct{}
-
-// WithProvider passes the provider of a command to the code that opens its node or client.
-func WithProvider(ctx context.Context, p trace.TracerProvider) context.Context {
-	return context.WithValue(ctx, providerKey{}, p)
-}
-
-// ProviderOf returns what WithProvider was given, or nil.
-func ProviderOf(ctx context.Context) trace.TracerProvider {
-	p, _ := ctx.Value(providerKey{}).(trace.TracerProvider)
-	return p
-}
