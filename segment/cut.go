@@ -87,7 +87,7 @@ func (w *Writer) CutNow(ctx context.Context) error {
 // unknown outcome may have succeeded, so every retry proposes the same cut.
 func (w *Writer) cut(ctx context.Context, t *tally) error {
 	defer w.segment.release()
-	p := w.segment.plan(w.opts.SplitIndexes())
+	p := w.segment.plan()
 	for {
 		w.mu.Lock()
 		over := w.err
@@ -131,28 +131,22 @@ func (w *Writer) CutErr() error {
 // plannedCut is a cut from its first attempt until its commit.
 type plannedCut struct {
 	index  *fragment.Index
-	split  bool              // fixed, so that every attempt has the same index
 	before []indexstore.Part // the state parts of the last cut
 
-	ref        Ref // zero until the index is stored
-	stored     indexstore.Index
-	stateBytes int // see stateSize; 0 with split
+	ref    Ref // zero until the index is stored
+	stored indexstore.Index
 }
 
 func (w *Writer) tryCut(ctx context.Context, p *plannedCut) (err error) {
 	x := p.index
 	if p.ref == (Ref{}) {
-		if p.ref, p.stored, err = writeIndex(ctx, w.store, w.chain, p.split, x, p.before); err != nil {
+		if p.ref, p.stored, err = writeIndex(ctx, w.store, w.chain, x, p.before); err != nil {
 			return err
 		}
 	}
 	c := Cut{From: x.From, To: x.To, Index: p.ref}
 	if err := w.opts.Commit(ctx, c); err != nil {
 		return err
-	}
-	if !p.split && p.stored.Root != nil {
-		w.opts.Logger.Warn("an index is too large for one object, and was split; releases before feature level 6 cannot read it: run wpd cluster upgrade",
-			"chain", w.chain.Epoch, "index", p.ref.Key)
 	}
 	w.opts.Metrics.cuts.Inc()
 	if w.opts.Cache != nil {

@@ -290,7 +290,7 @@ func TestCommittedCuts(t *testing.T) {
 		require.NoError(t, err)
 		all = append(all, loadedIndex{Index: x})
 	}
-	ref, _, err := writeIndex(t.Context(), b.store, testChain, false, joined(all), nil)
+	ref, _, err := writeIndex(t.Context(), b.store, testChain, joined(all), nil)
 	require.NoError(t, err)
 	fewer := Cut{From: 1, To: 101, Index: ref}
 	f.Committed([]Cut{fewer})

@@ -115,8 +115,8 @@ func withoutOverlap(x *fragment.Index, cut Cut) *fragment.Index {
 
 // writeIndex stores an index. before are the state parts of the cut before it. Equal input gives equal
 // keys and bytes, so a retry or a second sealer finds its own objects and succeeds.
-func writeIndex(ctx context.Context, store Store, c Chain, split bool, x *fragment.Index, before []indexstore.Part) (Ref, indexstore.Index, error) {
-	stored, o, err := indexWriter(store, c, split).Write(ctx, x, before)
+func writeIndex(ctx context.Context, store Store, c Chain, x *fragment.Index, before []indexstore.Part) (Ref, indexstore.Index, error) {
+	stored, o, err := indexWriter(store, c).Write(ctx, x, before)
 	if err != nil {
 		return Ref{}, stored, err
 	}
@@ -124,8 +124,8 @@ func writeIndex(ctx context.Context, store Store, c Chain, split bool, x *fragme
 	return ref, stored, err
 }
 
-func indexWriter(store Store, c Chain, split bool) indexstore.Writer {
-	return indexstore.Writer{Cluster: c.Cluster, Epoch: c.Epoch, Split: split, Create: store.Create}
+func indexWriter(store Store, c Chain) indexstore.Writer {
+	return indexstore.Writer{Cluster: c.Cluster, Epoch: c.Epoch, Create: store.Create}
 }
 
 // createIndex stores o, which is x as a whole or its root.

@@ -79,7 +79,7 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 			continue
 		}
 		states := all[len(all)-1].root.StateParts()
-		_, o, err := indexWriter(w.store, w.chain, w.opts.SplitIndexes()).WriteRows(ctx, x, states)
+		_, o, err := indexWriter(w.store, w.chain).WriteRows(ctx, x, states)
 		if err != nil {
 			return err
 		}

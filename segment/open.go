@@ -50,8 +50,7 @@ type openSegment struct {
 	lastSlices int               // how many slices the last cut holds
 	lastBytes  int               // of its index, with the parts
 	lastStates []indexstore.Part // its state parts
-	stateSize  stateSize
-	cutErr     error // of the last attempt to cut cutting
+	cutErr     error             // of the last attempt to cut cutting
 
 	opened time.Time          // when the chain was opened
 	feeds  map[*feed]struct{} // get what changes from now on
@@ -83,7 +82,7 @@ func (s *openSegment) due(o *Options) bool {
 	t := s.fresh
 	fragments := t.to - t.from
 	age := time.Since(s.begun)
-	full := t.bytes >= o.CutBytes || fragments >= o.CutFragments || t.slices >= o.CutSlices || s.stateSize.fills(t.slices)
+	full := t.bytes >= o.CutBytes || fragments >= o.CutFragments || t.slices >= o.CutSlices
 	return fragments > 0 && (full || age >= o.CutAge || o.cutsEarly(fragments, age, len(s.base)))
 }
 
@@ -116,7 +115,6 @@ func (s *openSegment) rotate() (t *tally, busy <-chan struct{}) {
 			return nil, nil
 		}
 		s.cutting, s.fresh, s.begun = s.fresh, newTally(s.fresh.to), time.Now()
-		s.stateSize.cutting, s.stateSize.fresh = s.stateSize.fresh, 0
 	}
 	s.working = make(chan struct{})
 	return s.cutting, nil
@@ -130,17 +128,14 @@ func (s *openSegment) release() {
 }
 
 // plan returns the cut that rotate began. Only the caller of rotate may call it. It does not block readers.
-func (s *openSegment) plan(split bool) *plannedCut {
+func (s *openSegment) plan() *plannedCut {
 	if s.planned != nil {
 		return s.planned
 	}
-	p := &plannedCut{index: s.cutting.index(), split: split, before: s.lastStates}
+	p := &plannedCut{index: s.cutting.index(), before: s.lastStates}
 	p.index.States = mergeStates(s.base, p.index.States)
 	expire(p.index.States)
 	addRecordTimes(p.index)
-	if !split {
-		p.stateBytes = encodedStates(p.index.States...)
-	}
 	s.planned = p
 	return p
 }
@@ -173,7 +168,6 @@ func (s *openSegment) committed(c Cut, p *plannedCut) {
 	s.lastSlices = s.cutting.slices
 	s.lastBytes = int(c.Index.Size) + indexstore.Size(p.stored.Root.Parts())
 	s.lastStates = p.stored.Root.StateParts()
-	s.stateSize.measured, s.stateSize.cutting = p.stateBytes, 0
 	s.base = p.index.States
 	s.cutting = nil
 	s.planned = nil

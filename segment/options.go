@@ -67,12 +67,11 @@ type Options struct {
 	// most 256 MiB, so that it holds fewer entries than a sealer skips for lost journals.
 	Journal func(committed func(record uint64)) Journal
 	// JournalCopies is recorded in the opening, for a recovery whose metadata lack the chain. It must be 0 without a
-	// Journal, and below feature level 6.
+	// Journal.
 	JournalCopies int
-	// JournalBuckets are recorded with it, if the journals are in buckets. That needs feature level 8.
+	// JournalBuckets are recorded with it, if the journals are in buckets.
 	JournalBuckets []fragment.JournalBucket
-	// Level is the cluster's feature level. It is recorded in the opening, for a recovery without metadata, and must be
-	// 0 below level 7.
+	// Level is the cluster's feature level. It is recorded in the opening, for a recovery without metadata.
 	Level uint64
 	// A segment is cut at the first of these: default 1 GiB, 10 minutes,
 	// 4,096 fragments, 262,144 slices (which bounds its index object).
@@ -92,9 +91,6 @@ type Options struct {
 	Merge func(ctx context.Context, c Cut) error
 	// MergeBytes bounds the index of a merged cut, apart from its state parts; default 2 MiB.
 	MergeBytes int
-	// SplitIndexes reports whether large indexes may be stored in parts, which needs feature level 6. It must not
-	// block or call the Writer. While it is false, only an index that no object can hold is split. nil: always false.
-	SplitIndexes func() bool
 	// Applied is the raft index that this node has applied. nil: 0.
 	Applied func() uint64
 	// Over is called once, from a goroutine of its own, when the chain ends
@@ -133,9 +129,6 @@ func (o Options) withDefaults(c Chain) Options {
 	}
 	if o.Lease == nil {
 		o.Lease = func() bool { return true }
-	}
-	if o.SplitIndexes == nil {
-		o.SplitIndexes = func() bool { return false }
 	}
 	if o.Applied == nil {
 		o.Applied = func() uint64 { return 0 }

@@ -33,8 +33,6 @@ type SealRequest struct {
 	Fresh func(ctx context.Context) error
 	// Tail is required for a chain that was written with a Journal, and nil for others.
 	Tail *Tail
-	// SplitIndex is what Options.SplitIndexes returns.
-	SplitIndex bool
 	// List has the sealer expect the end within a window after Durable, as FindEnd leaves it, and search
 	// with a listing if the chain is longer. On a cloud's store that saves several rounds of reads. A
 	// directory must be read whole for a listing.
@@ -382,7 +380,7 @@ func (s *sealer) wasDurable(n uint64) string {
 func (s *sealer) finish(ctx context.Context, at uint64) (Sealed, error) {
 	s.found.skipUnaccounted()
 	x := s.found.index(at)
-	ref, stored, err := writeIndex(ctx, s.store, s.Chain, s.SplitIndex, x, s.states)
+	ref, stored, err := writeIndex(ctx, s.store, s.Chain, x, s.states)
 	if err != nil {
 		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(s.Chain.Epoch), err)
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// A release admits producers until no index can hold them. Its chain is sealed without an upgrade.
 func TestSealOfStatesThatExceedAnObject(t *testing.T) {
 	const logs, producers = 150, 450
 	s := newStore()
@@ -51,17 +50,16 @@ func TestSealOfStatesThatExceedAnObject(t *testing.T) {
 	}
 }
 
-// The commit's answer is lost, and the cluster is upgraded before the writer tries again.
+// The commit's answer is lost, so the writer tries again.
 func TestRetriedCutKeepsItsIndex(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		upgraded := false
 		made := &commits{fail: func(n int) error {
-			if upgraded = true; n == 0 {
+			if n == 0 {
 				return errors.New("no answer")
 			}
 			return nil
 		}}
-		w := create(t, newStore(), Options{Commit: made.commit, SplitIndexes: func() bool { return upgraded }})
+		w := create(t, newStore(), Options{Commit: made.commit})
 		for log := fragment.LogID(1); log <= 300; log++ {
 			p := fragment.ProducerState{ID: 1, Name: strings.Repeat("n", 250), Epoch: 1}
 			_, err := w.Note(nil, fragment.LogState{Log: log, Attachment: 1, End: 1, Producers: []fragment.ProducerState{p}})

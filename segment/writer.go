@@ -199,9 +199,6 @@ func (w *Writer) Note(a *fragment.Attached, s fragment.LogState) (uint64, error)
 		}
 	}
 	f.note(s)
-	if a != nil && !w.opts.SplitIndexes() {
-		w.AddStateBytes(encodedStates(s))
-	}
 	if w.journal != nil {
 		w.recordLocked(f, noteRecord(f.n, a, s), nil)
 		w.flushLocked()

@@ -27,7 +27,7 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	r, err := s.meta.ProposeAtLevel(ctx, create)
+	r, err := s.meta.Propose(ctx, create)
 	if err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}

@@ -24,9 +24,6 @@ func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.App
 		if err := checkBatch(r.Batch); err != nil {
 			return err
 		}
-		if err := confirmPipeline(ctx, s.meta, r.Batch); err != nil {
-			return err
-		}
 		if w.log, err = s.logs.acquire(ctx, r.Log); err != nil {
 			return err
 		}
@@ -43,9 +40,6 @@ func (s *Service) AppendNow(ctx context.Context, r api.AppendRequest, done func(
 	err := s.submit(ctx, w, func() error {
 		if err := checkBatch(r.Batch); err != nil {
 			return err
-		}
-		if r.Batch.DeepPipeline() && checkDeepPipelines(s.meta) != nil {
-			return errWouldWait // leave the refusal to Append
 		}
 		return s.offerNow(ctx, r.Log, w)
 	})

@@ -111,7 +111,7 @@ func (s *Service) attach(ctx context.Context, l *log, st chains.Location) error 
 	switch {
 	case err == nil:
 		s.cfg.Logger.Debug("log attached", "log", l.name, "chain", c.Epoch, "attachment", r.Attachment, "first", first)
-		l.enter(c, r, s.mayDeleteProducers() == nil)
+		l.enter(c, r)
 		s.noteFallback(l)
 		return nil
 	case errs.Has[*fsm.ChainStateError](err):
@@ -159,15 +159,14 @@ func (s *Service) adopt(ctx context.Context, l *log, st chains.Location) error {
 		return err
 	}
 	s.cfg.Logger.Debug("log was attached", "log", l.name, "chain", st.Mine.Epoch, "attachment", st.Last.Attachment, "first", st.Last.First)
-	l.enter(st.Mine, fsm.Result{Log: st.Log, Attachment: st.Last.Attachment}, s.mayDeleteProducers() == nil)
+	l.enter(st.Mine, fsm.Result{Log: st.Log, Attachment: st.Last.Attachment})
 	s.noteFallback(l)
 	return nil
 }
 
 // enter begins a log's attachment to a chain. It first writes the attach record and the state of the log's producers. If
-// the chain has already ended, its seal ends the attachment, which stays empty. withDeleted says that the feature level
-// allows the record to name deleted producers.
-func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
+// the chain has already ended, its seal ends the attachment, which stays empty.
+func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
@@ -181,13 +180,9 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	if t := r.Log.Config.Topic; t.ID != 0 {
 		topic = &t
 	}
-	var deleted []fragment.ProducerID
-	if withDeleted {
-		deleted = l.deletedSince(c)
-	}
 	state := fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
-		Dropped: l.producers.Dropped(), Producers: l.producers.States(), Deleted: deleted, RecordTimes: l.recordTimes,
+		Dropped: l.producers.Dropped(), Producers: l.producers.States(), Deleted: l.deletedSince(c), RecordTimes: l.recordTimes,
 	}
 	l.protocols.Store(&state)
 	n, err := c.Writer.Note(&fragment.Attached{

@@ -17,7 +17,7 @@ import (
 // TestRequestedCuts: a cycle frees every fragment that holds an entry, though the chain stays
 // open. A node with nothing new to cut writes nothing.
 func TestRequestedCuts(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a, b := g.start("a", uncached), g.start("b", uncached)
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
@@ -40,7 +40,7 @@ func TestRequestedCuts(t *testing.T) {
 // TestCollectionUnderLoad: cycles end while appends, cuts and merges go on. Each compacts all
 // that was durable when it began, and the writer has nothing to warn of.
 func TestCollectionUnderLoad(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a := g.start("a", func(c *wal.Config) { c.CutFragments, c.CacheBytes = 1, -1 })
 		a.faults.Add(blobtest.Fault{Kind: blobtest.Create, Delay: 10 * time.Millisecond})
 		id := g.create("x", api.LogConfig{})
@@ -63,20 +63,18 @@ func TestCollectionUnderLoad(t *testing.T) {
 }
 
 // TestIdleCuts: a node without traffic cuts what it has after CutAge, makes that compactable
-// after another, and then writes nothing. Below the feature level it never cuts by the clock.
+// after another, and then writes nothing.
 func TestIdleCuts(t *testing.T) {
 	inGroup(t, func(g *group) {
 		a := g.start("a", func(c *wal.Config) { c.CutAge = 8 * time.Minute })
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
 		w.puts(3)
-		time.Sleep(30*time.Minute + time.Second)
+		time.Sleep(7 * time.Minute)
 		require.Empty(g, g.chain(1).Cuts)
-
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelCollection))
-		time.Sleep(8 * time.Minute)
+		time.Sleep(2*time.Minute + time.Second)
 		require.Len(g, g.chain(1).Cuts, 1)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(8 * time.Minute)
 		require.Len(g, g.chain(1).Compactable(), 1)
 		before := a.requests()
 		time.Sleep(time.Hour)
@@ -94,7 +92,7 @@ func TestIdleCuts(t *testing.T) {
 func TestChainReplacement(t *testing.T) {
 	const limit = 2 << 10
 	wal.SetStateBytesMax(t, limit)
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a := g.start("a", nil)
 		lastIndexBytes := func() uint64 {
 			time.Sleep(time.Second)

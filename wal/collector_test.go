@@ -23,15 +23,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// inCollectedGroup is inScrubbedGroup at the feature level of garbage collection.
-func inCollectedGroup(t *testing.T, f func(g *group)) {
-	t.Helper()
-	inScrubbedGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelCollection))
-		f(g)
-	})
-}
-
 // uncached makes every read of a node go to the bucket.
 func uncached(c *wal.Config) { c.CacheBytes = -1 }
 

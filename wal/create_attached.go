@@ -28,7 +28,7 @@ func (w streamWriter) CreateAttached(ctx context.Context, name string, c api.Log
 		return 0, err
 	}
 	create.GetCreateLog().AttachTo = uint64(epoch)
-	r, err := s.meta.ProposeAtLevel(ctx, create)
+	r, err := s.meta.Propose(ctx, create)
 	if err != nil {
 		return 0, metadata.Refusal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -20,7 +19,6 @@ func pipelinedBatch(o api.Opened, seq uint64) fragment.Batch {
 
 func TestDeepPipelineIsAnsweredAfterTakeovers(t *testing.T) {
 	inGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelDeepPipelines))
 		id := g.create("x", api.LogConfig{})
 		o := g.node("a").producer(id, "")
 		require.True(g, o.DeepPipeline)
@@ -50,24 +48,4 @@ func (g *group) awaitSeals(name string) {
 		return false
 	}
 	require.Eventually(g, func() bool { return !unsealed() }, time.Minute, time.Millisecond)
-}
-
-func TestDeepPipelineNeedsItsLevel(t *testing.T) {
-	inLevel6(t, func(g *group) {
-		a := g.node("a")
-		id := g.create("x", api.LogConfig{})
-		o := a.producer(id, "")
-		require.False(g, o.DeepPipeline)
-		for seq := uint64(1); seq <= fragment.InFlightMax; seq++ {
-			a.send(id, pipelinedBatch(o, seq)).at(fragment.LSN(seq))
-		}
-		const next = fragment.InFlightMax + 1
-		tried, err := a.AppendNow(g.Context(), api.AppendRequest{Log: id, Batch: pipelinedBatch(o, next)}, nil)
-		require.NoError(g, err)
-		require.False(g, tried)
-		require.EqualValues(g, fsm.LevelDeepPipelines, failsAs[*api.LevelError](a.send(id, pipelinedBatch(o, next))).Need)
-
-		g.meta.must(g, fsm.NewSetFeature(fsm.LevelDeleteProducers, fsm.LevelDeepPipelines))
-		a.send(id, pipelinedBatch(o, next)).at(next)
-	}, "a")
 }

@@ -161,7 +161,6 @@ func TestDrainReleasesEvictedLogs(t *testing.T) {
 func TestEvictionDoesNotRenewATimeToLive(t *testing.T) {
 	evicting(t, math.MaxInt, func(g *group) {
 		a := g.node("a")
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.FeatureLevel))
 		calls := a.Service.Streams()
 		id, err := calls.Create(g.Context(), streams.Creation{Name: "log", EntryBytesMax: 1 << 20, Attributes: streams.Attributes{TTL: new(int64(20))}})
 		require.NoError(g, err)

@@ -28,14 +28,6 @@ func SetStateBytesMax(t *testing.T, n int) {
 	t.Cleanup(func() { chains.StateBytesMax = old })
 }
 
-// SetUnsplitStateBytesMax lowers the size at which logs take no new producers below feature level 6, for
-// one test that is not parallel.
-func SetUnsplitStateBytesMax(t *testing.T, n int) {
-	old := chains.UnsplitStateBytesMax
-	chains.UnsplitStateBytesMax = n
-	t.Cleanup(func() { chains.UnsplitStateBytesMax = old })
-}
-
 // Resident reports whether a log is in the table.
 func (s *Service) Resident(id fragment.LogID) bool { return s.logs.known(id) != nil }
 

@@ -50,10 +50,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	}
 	config.Attributes = streams.Inherited(source.Config.Attributes)
 	if r.Config != nil {
-		var retyped bool
-		if config.Attributes, retyped, err = streams.Retype(config.Attributes, r.Config.ContentType); retyped && err == nil {
-			s.meta.View(func(st *fsm.State) { err = metadata.Refusal(st.Require(fsm.LevelRetype)) })
-		}
+		config.Attributes, _, err = streams.Retype(config.Attributes, r.Config.ContentType)
 		if err != nil {
 			return api.LogInfo{}, err
 		}
@@ -66,7 +63,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	if _, err := s.keys.Assign(ctx, command, encrypt || !source.Config.Key.IsZero(), false); err != nil {
 		return api.LogInfo{}, err
 	}
-	done, err := s.meta.ProposeAtLevel(ctx, command)
+	done, err := s.meta.Propose(ctx, command)
 	if errs.Has[*fsm.StaleError](err) { // the source was cleaned meanwhile
 		return s.fork(ctx, r, encrypt, edit)
 	}

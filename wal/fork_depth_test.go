@@ -54,7 +54,6 @@ func TestDepthOfRestoresIsLimited(t *testing.T) {
 	const limit = 512
 	inGroup(t, func(g *group) {
 		a, ctx := g.node("a"), g.Context()
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelTrash))
 		require.NoError(g, a.Trash().SetTrashWindow(ctx, time.Hour))
 		id := g.create("a", api.LogConfig{})
 		undo := func() (warnings string) {

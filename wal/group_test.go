@@ -62,7 +62,7 @@ func inGroup(t *testing.T, f func(g *group), names ...string) {
 		}
 		g.wires = newWires(g)
 		defer g.out.show(t)
-		g.meta.must(g, fsm.NewInitCluster(g.cluster, 1))
+		g.meta.must(g, fsm.NewInitCluster(g.cluster, fsm.FeatureLevel))
 		for _, name := range names {
 			g.start(name, nil)
 		}

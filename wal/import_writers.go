@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
@@ -32,10 +31,6 @@ func (i importer) ImportWriters(ctx context.Context, id fragment.LogID, w import
 	c, err := s.confirmWriter(ctx, l, handovers, s.meta.Now())
 	if err != nil {
 		return err
-	}
-	s.meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelExactRestores) })
-	if err != nil {
-		return metadata.Refusal(err)
 	}
 	if len(w.State) > 0 {
 		if err := importProducers(ctx, l, c, w.State); err != nil {

@@ -57,7 +57,7 @@ func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]ap
 	if err := s.chains.CheckJournalsGone(ctx, e); err != nil {
 		return nil, err
 	}
-	_, err := s.meta.ProposeAtLevel(ctx, fsm.NewAcceptJournalLoss(e))
+	_, err := s.meta.Propose(ctx, fsm.NewAcceptJournalLoss(e))
 	if errs.Has[*fsm.ChainStateError](err) {
 		return nil, fmt.Errorf("%w: chain %d does not wait for journals: %w", api.ErrInvalid, uint64(e), err)
 	}
@@ -92,8 +92,7 @@ func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]ap
 		}
 	}
 	for _, c := range fsm.NewAcceptLosses(e, slices.Compact(gaps), skipped) {
-		_, err := s.meta.ProposeAtLevel(ctx, c)
-		if err != nil && !errs.Has[*fsm.LevelError](err) { // a lower level has only Chain.LossAccepted
+		if _, err := s.meta.Propose(ctx, c); err != nil {
 			return nil, metadata.Refusal(err)
 		}
 	}

@@ -23,7 +23,6 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 	t.Cleanup(func() { indexstore.Limits = old })
 	const logs, plain = 80, 10
 	inGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelSplitIndexes))
 		rnd := rand.New(rand.NewPCG(1, 2))
 		var writers []*writer
 		a := g.start("a", func(c *wal.Config) { c.CutFragments = 100 })

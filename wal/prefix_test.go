@@ -33,7 +33,6 @@ func inPrefixGroup(t *testing.T, f func(g *group)) {
 	indexstore.Limits = indexstore.Sizes{Whole: 300, Block: 100, RowPart: 4000, StatePart: 4000}
 	t.Cleanup(func() { indexstore.Limits = old })
 	inScrubbedGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.FeatureLevel))
 		g.meta.must(g, fsm.NewCreateInternalLog(fsm.TransactionLogsPrefix+"0", fsm.LogConfig{EntryBytesMax: 1 << 20}, 1))
 		for _, name := range []string{"a", "b", "c"} {
 			g.start(name, uncached)

@@ -73,15 +73,11 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 	var fencedValues []fsm.ValueSpan
 	if r.Exclusive = r.Exclusive || r.Term64 != 0; r.Exclusive {
 		// Check the request first: one that is refused must not fence the current writer.
-		c, err := s.confirmWriter(ctx, l, handovers, arrived)
-		if err != nil {
+		if _, err := s.confirmWriter(ctx, l, handovers, arrived); err != nil {
 			return api.Opened{}, err
 		}
 		l.mu.Lock()
-		_, err = l.find(r, s.cfg.NamedProducersMax)
-		if err == nil {
-			err = l.checkIndexSpace(c, l.openedBytes(r))
-		}
+		_, err := l.find(r, s.cfg.NamedProducersMax)
 		l.mu.Unlock()
 		if err != nil {
 			return api.Opened{}, err
@@ -102,7 +98,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 		o.Term64 = r.Term64
 	}
 	o.Closable = r.Reuse && r.Name == ""
-	o.DeepPipeline = checkDeepPipelines(s.meta) == nil
+	o.DeepPipeline = true
 	l.mu.Lock()
 	o.Tail = l.read.Durable()
 	l.mu.Unlock()
@@ -210,9 +206,6 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 	if err == nil && isNew && !r.Exclusive {
 		err = l.checkMemory()
 	}
-	if err == nil && old != nil {
-		err = l.admitProducer(c, l.openedBytes(r))
-	}
 	switch {
 	case err != nil:
 		return o, l.last, false, err
@@ -227,11 +220,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 	if next.Epoch++; r.Epoch != 0 {
 		next.Epoch = r.Epoch
 	}
-	// Older versions would show the open of a named producer as its last append. c.Level may lag behind the setting.
-	allNodesKnow := l.producerExpiry != 0 || c.Level() >= fsm.LevelDeleteProducers
-	if next.Name == "" || allNodesKnow {
-		next.Time = max(next.Time, fragment.Micros(time.Now().UnixMicro())) // not idle
-	}
+	next.Time = max(next.Time, fragment.Micros(time.Now().UnixMicro())) // not idle
 	note := next
 	note.Batches = slices.Clone(next.Batches)
 	n, err = c.Writer.Note(nil, fragment.LogState{

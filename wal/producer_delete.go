@@ -8,10 +8,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 var _ api.ProducerDeleter = (*Service)(nil)
@@ -41,13 +39,6 @@ func (s *Service) DeleteProducer(ctx context.Context, id fragment.LogID, name st
 	return err
 }
 
-// mayDeleteProducers returns an *fsm.LevelError below that feature level. It asks the metadata, because Chain.Level
-// may not yet show an upgrade after which another node has deleted a producer.
-func (s *Service) mayDeleteProducers() (err error) {
-	s.meta.View(func(st *fsm.State) { err = st.Require(fsm.LevelDeleteProducers) })
-	return err
-}
-
 // deleteProducers deletes the named producers that pick returns, in ascending order and under the log's lock. It
 // returns once that is durable, or the state in which pick found none. With an error, those that it counts may be deleted.
 func (s *Service) deleteProducers(ctx context.Context, l *log, handovers uint64, pick func() []fragment.ProducerID) (deleted int, _ error) {
@@ -55,9 +46,6 @@ func (s *Service) deleteProducers(ctx context.Context, l *log, handovers uint64,
 		c, err := s.confirmWriter(ctx, l, handovers, s.meta.Now())
 		if err != nil {
 			return 0, err
-		}
-		if err := s.mayDeleteProducers(); err != nil {
-			return 0, metadata.Refusal(err)
 		}
 		deleted, n, again, err := l.deleteProducers(c, pick)
 		if again {

@@ -8,17 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
-
-func inLevel6(t *testing.T, f func(g *group), names ...string) {
-	inGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelDeleteProducers))
-		f(g)
-	}, names...)
-}
 
 func (m *member) createExpiring(expiry time.Duration) fragment.LogID {
 	m.g.Helper()
@@ -54,7 +46,7 @@ func limitUsed(t testing.TB, metrics prometheus.Gatherer, limit string) float64 
 }
 
 func TestDeletedProducerStoresNothingMore(t *testing.T) {
-	inLevel6(t, func(g *group) {
+	inGroup(t, func(g *group) {
 		a, b, ctx := g.node("a"), g.node("b"), g.Context()
 		id := g.create("x", api.LogConfig{})
 		old := a.producer(id, "p")
@@ -85,7 +77,7 @@ func TestDeletedProducerStoresNothingMore(t *testing.T) {
 }
 
 func TestDeletedProducerStaysDeletedOnAnEarlierChain(t *testing.T) {
-	inLevel6(t, func(g *group) {
+	inGroup(t, func(g *group) {
 		a, b, c, ctx := g.node("a"), g.node("b"), g.node("c"), g.Context()
 		id := g.create("x", api.LogConfig{})
 		old := a.producer(id, "gone")
@@ -107,20 +99,8 @@ func TestDeletedProducerStaysDeletedOnAnEarlierChain(t *testing.T) {
 	}, "a", "b", "c")
 }
 
-func TestProducersStayBelowLevel6(t *testing.T) {
-	inGroup(t, func(g *group) {
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelDeleteProducers-1))
-		a := g.node("a")
-		id := g.create("x", api.LogConfig{})
-		a.producer(id, "p")
-		var level *api.LevelError
-		require.ErrorAs(g, a.DeleteProducer(g.Context(), id, "p"), &level)
-		require.Equal(g, []string{"p"}, a.producerNames(id))
-	}, "a")
-}
-
 func TestProducerExpiresWithoutAppendOrOpen(t *testing.T) {
-	inLevel6(t, func(g *group) {
+	inGroup(t, func(g *group) {
 		a, b, ctx := g.node("a"), g.node("b"), g.Context()
 		for _, tooShort := range []time.Duration{-time.Hour, 1, time.Minute - 1} {
 			_, err := a.Create(ctx, "x", api.LogConfig{ProducerExpiry: tooShort})
@@ -158,7 +138,7 @@ func TestProducerExpiresWithoutAppendOrOpen(t *testing.T) {
 
 func TestExpiredProducerMakesRoomForANewName(t *testing.T) {
 	for _, exclusive := range []bool{false, true} {
-		inLevel6(t, func(g *group) {
+		inGroup(t, func(g *group) {
 			metrics := prometheus.NewRegistry()
 			a := g.start("a", func(c *wal.Config) { c.NamedProducersMax, c.Registerer = 2, metrics })
 			const expiry = 90 * time.Second // between two rounds of upkeep

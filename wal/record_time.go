@@ -68,7 +68,7 @@ func (x *timeIndexer) on(meta *metadata.Client) bool {
 	next := &indexerSetting{outdated: meta.Changed()}
 	meta.View(func(s *fsm.State) {
 		for n := range s.Nodes() {
-			if n.Broker != 0 && s.Cluster().Feature >= fsm.LevelKafkaBatches {
+			if n.Broker != 0 {
 				*next = indexerSetting{on: true}
 			}
 		}

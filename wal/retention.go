@@ -19,7 +19,7 @@ func (s *Service) SetHold(ctx context.Context, id fragment.LogID, h api.Hold) (a
 	if err := s.logs.checkExists(ctx, id); err != nil {
 		return api.Hold{}, err
 	}
-	r, err := s.meta.ProposeAtLevel(ctx, fsm.NewSetHold(id, h.Name, h.From))
+	r, err := s.meta.Propose(ctx, fsm.NewSetHold(id, h.Name, h.From))
 	if outside, ok := errors.AsType[*fsm.RangeError](err); ok {
 		if outside.Value < outside.From {
 			return api.Hold{}, &api.TrimmedError{LSN: h.From, First: fragment.LSN(outside.From)}
@@ -40,7 +40,7 @@ func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name strin
 	if err := s.logs.checkExists(ctx, id); err != nil {
 		return err
 	}
-	_, err := s.meta.ProposeAtLevel(ctx, fsm.NewReleaseHold(id, name))
+	_, err := s.meta.Propose(ctx, fsm.NewReleaseHold(id, name))
 	return metadata.Refusal(err)
 }
 

@@ -16,7 +16,7 @@ import (
 // TestScrubCompacted: the scrub reads the packs, kept fragments and both index copies of
 // compacted cuts, and nothing of a retired chain. It names each of them that is lost or damaged.
 func TestScrubCompacted(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		id, gone := g.create("x", api.LogConfig{}), g.create("gone", api.LogConfig{})
 		old := g.start("old", nil)
 		old.writer(gone).puts(10)
@@ -71,7 +71,7 @@ func TestScrubCompacted(t *testing.T) {
 func TestScrubAcrossCollection(t *testing.T) {
 	for _, retired := range []bool{false, true} {
 		t.Run(fmt.Sprintf("retired=%v", retired), func(t *testing.T) {
-			inCollectedGroup(t, func(g *group) {
+			inScrubbedGroup(t, func(g *group) {
 				id := g.create("x", api.LogConfig{})
 				old := g.start("old", nil)
 				old.writer(id).puts(30)

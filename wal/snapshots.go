@@ -26,7 +26,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 	}
 	trim := fsm.NewTrim(id, before, before)
 	trim.GetTrim().Generation = uint64(g)
-	if _, err := s.meta.ProposeAtLevel(ctx, trim); err != nil {
+	if _, err := s.meta.Propose(ctx, trim); err != nil {
 		return snapshots.Refusal(err)
 	}
 	if l := s.logs.known(id); l != nil {

@@ -25,7 +25,7 @@ func TestSlowReaderAcrossCollection(t *testing.T) {
 	for _, where := range []string{"writer", "follower", "cut off", "sealed", "sealed and cut off"} {
 		for _, change := range []string{"none", "trim", "delete"} {
 			t.Run(where+"/"+change, func(t *testing.T) {
-				inCollectedGroup(t, func(g *group) {
+				inScrubbedGroup(t, func(g *group) {
 					a, m := g.start("a", uncached), g.start("b", uncached)
 					id := g.create("x", api.LogConfig{})
 					w := a.writer(id)
@@ -82,7 +82,7 @@ func TestSlowReaderAcrossCollection(t *testing.T) {
 // TestTrimKnownOnlyToTheWriter: a feed names a compacted cut that lacks trimmed rows. The
 // follower has not heard of the trim, and must not take the missing rows for a loss.
 func TestTrimKnownOnlyToTheWriter(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a, b := g.start("a", nil), g.start("b", nil)
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
@@ -107,7 +107,7 @@ func TestTrimKnownOnlyToTheWriter(t *testing.T) {
 func TestRealLossAfterCollection(t *testing.T) {
 	for _, what := range []string{"pack", "index"} {
 		t.Run(what, func(t *testing.T) {
-			inCollectedGroup(t, func(g *group) {
+			inScrubbedGroup(t, func(g *group) {
 				a := g.start("a", nil)
 				id := g.create("x", api.LogConfig{})
 				w := a.writer(id)
@@ -145,7 +145,7 @@ func TestRealLossAfterCollection(t *testing.T) {
 // TestIncompleteIndexIsNotCached: an index is rebuilt while one of its fragments is missing
 // too. Once the fragment is back, the next read gets its entry.
 func TestIncompleteIndexIsNotCached(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a := g.start("a", nil)
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
@@ -197,7 +197,7 @@ func TestSlowSecondSealer(t *testing.T) {
 		"false seal, cut off, retired": {falseSeal: true, cutOff: true, retired: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCollectedGroup(t, func(g *group) {
+			inScrubbedGroup(t, func(g *group) {
 				cutFragments, firstUncut := uint64(8), uint64(17)
 				if x.falseSeal {
 					cutFragments, firstUncut = 1000, 1
@@ -250,7 +250,7 @@ func TestSlowSecondSealer(t *testing.T) {
 // TestSealerFindsChainSealed: a sealer pauses before it reads its cuts, and the chain is sealed
 // and collected meanwhile. It does not touch the chain.
 func TestSealerFindsChainSealed(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a, b := g.start("a", nil), g.start("b", nil)
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
@@ -276,7 +276,7 @@ func TestSealerFindsChainSealed(t *testing.T) {
 // TestSealersAgreeBehindCompactedCut: the index of the last cut is lost, and the cut before it
 // is compacted. Two sealers rebuild it from the compacted states, and propose the same seal.
 func TestSealersAgreeBehindCompactedCut(t *testing.T) {
-	inCollectedGroup(t, func(g *group) {
+	inScrubbedGroup(t, func(g *group) {
 		a, b, c := g.start("a", nil), g.start("b", nil), g.start("c", nil)
 		id, quiet := g.create("x", api.LogConfig{}), g.create("quiet", api.LogConfig{})
 		w, q := a.writer(id), a.writer(quiet)
@@ -310,7 +310,7 @@ func TestSealersAgreeBehindCompactedCut(t *testing.T) {
 func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 	for _, retired := range []bool{false, true} {
 		t.Run(fmt.Sprintf("retired=%v", retired), func(t *testing.T) {
-			inCollectedGroup(t, func(g *group) {
+			inScrubbedGroup(t, func(g *group) {
 				a := g.start("a", func(c *wal.Config) { c.CutFragments = 1000 })
 				b, c := g.start("b", nil), g.start("c", nil)
 				id := g.create("x", api.LogConfig{})
@@ -357,7 +357,7 @@ func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 func TestWalkAcrossCollectionKeepsProducers(t *testing.T) {
 	for _, cutOff := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off=%v", cutOff), func(t *testing.T) {
-			inCollectedGroup(t, func(g *group) {
+			inScrubbedGroup(t, func(g *group) {
 				a, b := g.start("a", func(c *wal.Config) { c.CutFragments = 1000 }), g.start("b", nil)
 				id := g.create("x", api.LogConfig{})
 				w := a.writer(id)

@@ -35,7 +35,7 @@ func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.
 	if _, err := w.s.keys.Assign(ctx, create, c.Encrypt, false); err != nil {
 		return 0, err
 	}
-	r, err := w.s.meta.ProposeAtLevel(ctx, create)
+	r, err := w.s.meta.Propose(ctx, create)
 	if err != nil {
 		return 0, metadata.Refusal(err)
 	}

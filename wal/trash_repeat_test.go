@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -15,7 +14,6 @@ func TestRepeatedRestoreFinishesAnAttemptThatCommitsLate(t *testing.T) {
 	isRestore := func(c *fsmpb.Command) bool { return c.GetRestoreTrash() != nil }
 	inGroup(t, func(g *group) {
 		a, ctx := g.node("a"), g.Context()
-		g.meta.must(g, fsm.NewSetFeature(1, fsm.LevelTrash))
 		require.NoError(g, a.Trash().SetTrashWindow(ctx, time.Hour))
 		id := g.create("a", api.LogConfig{})
 		a.send(id, batch(a.producer(id, ""), 1, "kept")).at(1)

@@ -203,7 +203,7 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	w.ack, w.err = api.Ack{}, nil
 	v := w.admit()
 	if v == verdictStore {
-		if err := w.admitProducer(c); err != nil {
+		if err := w.admitProducer(); err != nil {
 			v, w.err = verdictRefuse, err
 		}
 	}

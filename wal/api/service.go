@@ -220,7 +220,8 @@ type Opened struct {
 	Codec fragment.Codec
 	// Term64 is the term of Generation, with all its bits.
 	Term64 uint64
-	// DeepPipeline says that the log takes batches with fragment.BatchMeta.DeepPipeline.
+	// DeepPipeline says that the log takes batches with fragment.BatchMeta.DeepPipeline. A node of an
+	// earlier release may leave it false.
 	DeepPipeline bool
 }
 

@@ -203,7 +203,7 @@ func (p *pass) encodeAgain(ctx context.Context, e fragment.Epoch, cuts []segment
 		}
 	}
 	discard := func(context.Context, string, ...[]byte) error { return nil } // the source still has the parts
-	writer := indexstore.Writer{Cluster: cluster, Epoch: e, Split: true, Create: discard}
+	writer := indexstore.Writer{Cluster: cluster, Epoch: e, Create: discard}
 	_, o, err := writer.Write(ctx, x, before.Root.StateParts())
 	return o, err
 }

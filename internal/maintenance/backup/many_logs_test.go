@@ -72,7 +72,6 @@ func (c *watchedCopy) List(ctx context.Context, prefix, after string) iter.Seq2[
 
 func newIdleLogs(t *testing.T, logs int) *idleLogs {
 	w := &idleLogs{World: chaintest.New(t), t: t, copy: &watchedCopy{Mem: blobtest.NewMem()}, logs: logs}
-	w.Split.Store(true)
 	w.Mem.Put(fragment.ClusterKey, fmt.Appendf(nil, `{"version":1,"cluster":%q}`, fragment.ClusterID{1}))
 	for i := range logs {
 		w.Append(w.Log(fsm.LogConfig{}), 1, 10)

@@ -11,9 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/node"
 )
 
 func (w *indexWorld) requireProducers(log string, want ...string) {
@@ -184,24 +182,5 @@ func TestWriterOfADeletedProducerEnds(t *testing.T) {
 			}
 		}
 		w.requireWhole()
-	})
-}
-
-func TestRemovingProducersNeedsTheUpgrade(t *testing.T) {
-	level5 := func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelDeleteProducers - 1 }
-	inIndexWorld(t, 1, tiny, level5, func(w *indexWorld) {
-		w.round(1)
-		log := w.log("log0")
-		expire := func(c *wpd.LogConfig) { c.ProducerExpiry = time.Minute }
-		require.ErrorContains(w, log.DeleteProducer(w.Context(), "a"), "wpd cluster upgrade")
-		require.ErrorContains(w, log.Configure(w.Context(), expire), "wpd cluster upgrade")
-
-		_, _, err := w.Node(0).Node().UpgradeCluster(w.Context())
-		require.NoError(w, err)
-		w.deleteProducer(0, "log0", "a")
-		w.configure("log0", expire)
-		time.Sleep(3 * time.Minute)
-		w.restart()
-		w.requireProducers("log0")
 	})
 }

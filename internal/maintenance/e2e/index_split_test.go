@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/second"
@@ -157,12 +156,11 @@ func TestLostRootAndPartsAreRebuilt(t *testing.T) {
 	})
 }
 
-func TestNothingIsSplitBeforeTheUpgrade(t *testing.T) {
-	level5 := func(c *node.Config) {
-		cutOften(c)
-		c.Cluster.FoundingLevel = fsm.LevelSplitIndexes - 1
-	}
-	inIndexWorld(t, 1, tiny, level5, func(w *indexWorld) {
+// Releases before 0.5.0 stored every index as one object, however large.
+func TestWholeIndexesAreFollowedBySplitOnes(t *testing.T) {
+	whole := tiny
+	whole.Whole = fragment.ObjectBytesMax
+	inIndexWorld(t, 1, whole, cutOften, func(w *indexWorld) {
 		w.round(4)
 		w.gc()
 		w.restart()
@@ -170,8 +168,10 @@ func TestNothingIsSplitBeforeTheUpgrade(t *testing.T) {
 		require.Empty(w, w.roots())
 		require.Empty(w, parts(w.mem))
 
-		_, _, err := w.Node(0).Node().UpgradeCluster(w.Context())
-		require.NoError(w, err)
+		w.Stop(0)
+		indexstore.Limits = tiny
+		w.Start(0)
+		w.AwaitReady()
 		w.round(4)
 		w.gc()
 		compacted := false

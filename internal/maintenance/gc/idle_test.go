@@ -25,7 +25,6 @@ var plainLog = fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}
 // idleLogs returns a sealed chain of logs with one small entry each.
 func idleLogs(t *testing.T, n int) (w *chaintest.World, logs []fragment.LogID) {
 	w = chaintest.New(t)
-	w.Split.Store(true)
 	logs = w.Logs(n)
 	for some := range slices.Chunk(logs, 1000) {
 		w.Fragments(1, 10, some...)

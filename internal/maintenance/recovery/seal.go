@@ -220,5 +220,4 @@ func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain
 	q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
 	q.Applied = r.Applied()
 	q.Logger = r.cfg.Logger
-	q.SplitIndex = r.State().Require(fsm.LevelSplitIndexes) == nil
 }

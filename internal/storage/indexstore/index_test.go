@@ -31,7 +31,7 @@ type bucket struct {
 func newBucket() *bucket {
 	b := &bucket{mem: blobtest.NewMem()}
 	b.Bucket = blobcore.New(b.mem, blobcore.Options{})
-	b.writer = Writer{Cluster: cluster, Epoch: epoch, Split: true, Create: b.Create}
+	b.writer = Writer{Cluster: cluster, Epoch: epoch, Create: b.Create}
 	return b
 }
 
@@ -246,12 +246,8 @@ func TestSharedPartsFollowEveryChange(t *testing.T) {
 	require.Greater(t, shared, 200)
 }
 
-func TestOnlyAnOversizeIndexIsSplitBelowLevel6(t *testing.T) {
+func TestIndexLargerThanAnObject(t *testing.T) {
 	b := newBucket()
-	b.writer.Split = false
-	require.NotNil(t, b.write(t, crowded(2, 50, 1000), nil).Whole)
-	require.Empty(t, b.mem.Keys(""))
-
 	x := crowded(2, 210, fragment.KafkaProducersMax)
 	require.Greater(t, Encode(cluster, epoch, x).Size, fragment.ObjectBytesMax)
 	got, err := b.write(t, x, nil).Read(t.Context(), b)

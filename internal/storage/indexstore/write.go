@@ -20,8 +20,6 @@ type Writer struct {
 	Cluster fragment.ClusterID
 	Epoch   fragment.Epoch
 	Job     fragment.Job // of a compaction; zero otherwise
-	// Split says that all nodes can read a root. Without it, only an index that no single object can hold is split.
-	Split bool
 	// Create stores an object. Several calls run at once, unless Serial is set.
 	Create func(ctx context.Context, key string, data ...[]byte) error
 	Serial bool
@@ -30,12 +28,8 @@ type Writer struct {
 // Write stores x. before are the state parts of the chain's last cut, if it has any. Those whose
 // logs have the same states in x are not stored again.
 func (w Writer) Write(ctx context.Context, x *fragment.Index, before []Part) (Index, fragment.Object, error) {
-	limit := fragment.ObjectBytesMax
-	if w.Split {
-		limit = Limits.Whole
-	}
-	if !exceeds(x, limit) {
-		if o := w.encode(x); o.Size <= limit {
+	if !exceeds(x, Limits.Whole) {
+		if o := w.encode(x); o.Size <= Limits.Whole {
 			return Index{Whole: x}, o, nil
 		}
 	}

@@ -31,7 +31,7 @@ type Catalog struct {
 	// ConfigOf and InfoOf convert a log's configuration, as for any other log.
 	ConfigOf func(api.LogConfig) (fsm.LogConfig, error)
 	InfoOf   func(*fsm.Log) api.LogInfo
-	// Propose is Meta.ProposeAtLevel, but has the trash keep what a command releases.
+	// Propose is Meta.Propose, but has the trash keep what a command releases.
 	Propose func(context.Context, *fsmpb.Command) (fsm.Result, error)
 	// Stateless says that the node has no journals.
 	Stateless bool

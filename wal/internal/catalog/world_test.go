@@ -55,7 +55,7 @@ func (w *world) node(name string) *node {
 	n := &node{w: w, state: fsm.New()}
 	n.catchUp()
 	meta := &metadata.Client{Source: n, Self: metadata.Identity{Node: name}, Logger: slog.New(slog.DiscardHandler)}
-	n.Catalog = &catalog.Catalog{Meta: meta, Keys: &encryption.Keys{Store: &w.keys, Meta: meta}, ConfigOf: configOf, InfoOf: infoOf, Propose: meta.ProposeAtLevel}
+	n.Catalog = &catalog.Catalog{Meta: meta, Keys: &encryption.Keys{Store: &w.keys, Meta: meta}, ConfigOf: configOf, InfoOf: infoOf, Propose: meta.Propose}
 	return n
 }
 

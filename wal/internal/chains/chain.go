@@ -30,8 +30,7 @@ type Chain struct {
 	settled chan struct{} // closed once its seal is committed and its waiters are answered
 	retired bool          // it was ended because no log needs it; guarded by Set.mu
 	idle    idleness
-	level   *atomic.Uint64 // Set.level
-	listed  atomic.Bool    // it has been added to Set.chains, which precedes its first batch
+	listed  atomic.Bool // it has been added to Set.chains, which precedes its first batch
 
 	cutsChanged chan struct{} // wakes tendCuts
 	watched     *fsm.Chain    // what lookAtChains saw last; only it uses this

@@ -22,10 +22,6 @@ var StateBytesMax = 4 << 20 // tests lower it
 // however small they are. A chain with more attached logs than that keeps as many as it has of those.
 const goneLogsMax = 4096
 
-// UnsplitStateBytesMax is the size of a chain's states from which on its logs take no new producers, while an index
-// must be one object. The rest of that object is for the rows, and for the producers that exist to grow.
-var UnsplitStateBytesMax = 12 << 20 // tests lower it
-
 // tendCuts makes the cuts that the metadata requests or that are due by age, as long as the chain accepts batches.
 // lookAtChains wakes it when the chain's metadata changes.
 func (s *Set) tendCuts(c *Chain) {
@@ -40,7 +36,6 @@ func (s *Set) tendCuts(c *Chain) {
 			m, _ = st.Chain(c.Epoch)
 			misplaced = c.Evicted.applyChanges(st, c.Journaled())
 			request = st.Collection().CutsRequested
-			idle = idle && st.Require(fsm.LevelCollection) == nil
 		})
 		for _, id := range misplaced {
 			s.cfg.Misplaced(id)

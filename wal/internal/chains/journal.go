@@ -164,7 +164,7 @@ func (s *Set) chooseMembers() ([]members.Node, error) {
 		return nil, failed
 	}
 	if s.usesBuckets() {
-		return s.chooseBuckets()
+		return members.ChooseBuckets(s.cfg.Journals.Buckets.Status())
 	}
 	return members.Choose(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
 }
@@ -199,11 +199,7 @@ func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
 	s.journals.inUse()
 	o.FlushInterval, o.Room = s.cfg.UploadInterval, s.journals.room
 	o.Backlog = s.journals.backlog
-	s.meta.View(func(st *fsm.State) {
-		if st.Require(fsm.LevelJournalCount) == nil {
-			o.JournalCopies = len(c.journal.members)
-		}
-	})
+	o.JournalCopies = len(c.journal.members)
 	publish := o.Durable
 	o.Durable = func(f *fragment.Frozen) {
 		c.journal.uploaded(time.UnixMicro(int64(f.Head.Time)))

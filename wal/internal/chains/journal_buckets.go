@@ -8,20 +8,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/wal/internal/members"
 )
 
 // usesBuckets reports whether this node's journal chains have buckets as their members.
 func (s *Set) usesBuckets() bool { return s.cfg.Journals != nil && s.cfg.Journals.Buckets != nil }
-
-// chooseBuckets is chooseMembers for a node with journal buckets.
-func (s *Set) chooseBuckets() (chosen []members.Node, err error) {
-	s.meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelJournalBuckets) })
-	if err != nil {
-		return nil, fmt.Errorf("journal_buckets: %v", err)
-	}
-	return members.ChooseBuckets(s.cfg.Journals.Buckets.Status())
-}
 
 // buckets returns the members of a chain whose journals are in buckets; otherwise nil.
 func (r *replication) buckets() (all []fragment.JournalBucket) {

@@ -134,8 +134,7 @@ func isPermanent(err error) bool {
 func (s *Set) open(ctx context.Context, b *chainSlot) error {
 	s.granting.Add(1) // until the chain is in s.chains; see the orphans in lookAtChains
 	defer s.granting.Add(-1)
-	s.meta.View(s.noteLevel)
-	c := &Chain{Log: b.Log, level: &s.level, over: make(chan struct{}), settled: make(chan struct{}), cutsChanged: make(chan struct{}, 1)}
+	c := &Chain{Log: b.Log, over: make(chan struct{}), settled: make(chan struct{}), cutsChanged: make(chan struct{}, 1)}
 	err := s.grant(ctx, c, b.Slot)
 	if err != nil {
 		return fmt.Errorf("get a chain epoch: %w", err)
@@ -185,20 +184,8 @@ func (s *Set) leaveIfSealed(c *Chain) {
 	}
 }
 
-// noteLevel is called while the metadata are viewed, so an older level cannot overwrite a newer one.
-func (s *Set) noteLevel(m *fsm.State) { s.level.Store(m.Cluster().Feature) }
-
-// Level returns the cluster's feature level. It may lag behind the metadata for a moment.
-func (c *Chain) Level() uint64 { return c.level.Load() }
-
-// recordedLevel is the first feature level that an opening records.
-const recordedLevel = 7
-
 func (s *Set) segmentOptions(c *Chain) segment.Options {
 	o := s.cfg.Options
-	if level := c.Level(); level >= recordedLevel {
-		o.Level = level
-	}
 	o.Durable = func(f *fragment.Frozen) {
 		s.cfg.Durable(f)
 		c.published.Store(f.Head.N)
@@ -206,9 +193,9 @@ func (s *Set) segmentOptions(c *Chain) segment.Options {
 	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) && !s.pauser.stops(c) }
 	o.Commit = func(ctx context.Context, cut segment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
 	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }
-	o.SplitIndexes = func() bool { return c.Level() >= fsm.LevelSplitIndexes }
 	o.Over = func(err error) { s.Over(c, err) }
 	s.meta.View(func(m *fsm.State) {
+		o.Level = m.Cluster().Feature
 		// On a full disk, waiting appends fill the shared buffer. The cleaner that is to make room for them has one
 		// batch in flight, and gets a buffer of its own.
 		if l, ok := m.Log(c.Log); ok && fsm.IsBase(l.Name) {

@@ -27,7 +27,6 @@ func TestLogsShareTheChainThatOpenCreates(t *testing.T) {
 		n := w.start("n1")
 		c := n.Shared()
 		require.Equal(t, []string{fragment.ChainKey(c.Epoch, 0)}, w.mem.Keys(""))
-		require.Equal(t, fsm.FeatureLevel, c.Level())
 
 		a, b := n.newLog("a", fsm.LogConfig{}), n.newLog("b", fsm.LogConfig{})
 		require.Same(t, c, a.Chain)

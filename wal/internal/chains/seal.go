@@ -46,7 +46,6 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 	s.meta.View(func(m *fsm.State) {
 		c = metadata.NoteIn(m, e)
 		request.Attached = chainmeta.Attachments(m, e)
-		request.SplitIndex = m.Require(fsm.LevelSplitIndexes) == nil
 	})
 	if c.State == fsm.ChainSealed {
 		return nil, nil

@@ -61,7 +61,6 @@ type Set struct {
 	tasks     *tasks.Group  // closed under mu
 	granting  atomic.Int64  // chains that are being opened
 	fragments atomic.Uint64 // number of fragments that have become durable
-	level     atomic.Uint64 // of the cluster, for callers that hold a lock and cannot view the metadata
 	uploads   *link.Limit   // may be nil
 	journals  journals
 	pauser    Pauser

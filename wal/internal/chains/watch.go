@@ -37,7 +37,6 @@ func (s *Set) lookAtChains() {
 	var ending []*Chain
 	unsealed := make(map[fragment.Epoch]bool)
 	s.meta.View(func(m *fsm.State) {
-		s.noteLevel(m)
 		for c := range m.Unsealed() {
 			unsealed[c.Epoch] = true
 			switch {

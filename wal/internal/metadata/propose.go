@@ -40,18 +40,6 @@ func (s *Client) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, err
 	return r, err
 }
 
-// ProposeAtLevel proposes a command that may need a higher feature level. This node may
-// not have applied an upgrade yet that another node has confirmed, so it catches up before
-// it refuses.
-func (s *Client) ProposeAtLevel(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
-	r, err := s.Propose(ctx, c)
-	if !errs.Has[*fsm.LevelError](err) {
-		return r, err
-	}
-	s.CatchUp(ctx)
-	return s.Propose(ctx, c)
-}
-
 // ProposeTimeout bounds one try of a proposal whose outcome must be known.
 const ProposeTimeout = 10 * time.Second
 

@@ -68,27 +68,16 @@ func (s *State) CheckKafka(p topics.Producer, count int) (api.Ack, error) {
 	return s.kafka.Check(p, count)
 }
 
-// kafkaProducerBytes is about what a new Kafka producer adds to an index.
-const kafkaProducerBytes = 32
-
-// NewProducerBytes returns about how much an index grows by the producer of a change; 0 if the log knows that producer.
-// hasProducer is false if the change names none.
-func (s *State) NewProducerBytes(c *Change) (bytes int, hasProducer bool) {
+// AddsProducer reports whether a change names a producer that the log does not know.
+func (s *State) AddsProducer(c *Change) bool {
 	switch {
 	case c.Kafka != nil:
-		if s.kafka.Has(c.Kafka.ID) {
-			return 0, true
-		}
-		return kafkaProducerBytes, true
+		return !s.kafka.Has(c.Kafka.ID)
 	case c.Stream != nil && len(c.Stream.Producers) > 0:
-		p := c.Stream.Producers[0]
-		same := func(q fragment.StreamProducer) bool { return q.Name == p.Name }
-		if s.stream != nil && slices.ContainsFunc(s.stream.Producers, same) {
-			return 0, true
-		}
-		return p.EncodedMax(), true
+		same := func(p fragment.StreamProducer) bool { return p.Name == c.Stream.Producers[0].Name }
+		return s.stream == nil || !slices.ContainsFunc(s.stream.Producers, same)
 	}
-	return 0, false
+	return false
 }
 
 // Record puts a change into the record that is stored with the write's batches. at is where those lie.

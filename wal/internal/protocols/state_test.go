@@ -22,8 +22,7 @@ func TestChangeCountsOnceApplied(t *testing.T) {
 	var record fragment.LogState
 	s.Record(&change, at, &record)
 	require.Equal(t, State{}, s, "the chain may still refuse the record")
-	bytes, _ := s.NewProducerBytes(&change)
-	require.Positive(t, bytes)
+	require.True(t, s.AddsProducer(&change))
 
 	require.Equal(t, Effects{Closed: true}, s.Apply(&record))
 
@@ -37,9 +36,7 @@ func TestChangeCountsOnceApplied(t *testing.T) {
 		original, err := s.CheckKafka(producer, 2)
 		require.NoError(t, err)
 		require.Equal(t, at, original, "a retry")
-		bytes, hasProducer := s.NewProducerBytes(&change)
-		require.True(t, hasProducer)
-		require.Zero(t, bytes)
+		require.False(t, s.AddsProducer(&change))
 	}
 }
 

@@ -49,7 +49,7 @@ func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (frag
 	if err := s.checkRoom(ctx, r); err != nil {
 		return 0, err
 	}
-	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewBeginSnapshot(r.Log, r.Generation, r.Snapshot.Next, now()))
+	done, err := s.Meta.Propose(ctx, fsm.NewBeginSnapshot(r.Log, r.Generation, r.Snapshot.Next, now()))
 	if err != nil {
 		return 0, metadata.Harmless(Refusal(err)) // a data log that nobody knows of expires
 	}
@@ -82,7 +82,7 @@ func (s Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api
 		Data: r.Snapshot.ID, Next: r.Snapshot.Next, KeepFrom: keepFrom, Time: now(),
 		Bytes: uint64(r.Snapshot.Size), Chunks: r.Snapshot.Chunks, Checksum: r.Snapshot.Checksum, Metadata: r.Snapshot.Metadata,
 	}
-	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, api.SnapshotsKept(r.Keep, r.Trim), r.Trim))
+	done, err := s.Meta.Propose(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, api.SnapshotsKept(r.Keep, r.Trim), r.Trim))
 	if err != nil {
 		return api.SnapshotInfo{}, Refusal(err)
 	}
@@ -126,28 +126,10 @@ func (s Service) check(ctx context.Context, r api.SnapshotRequest) error {
 		return fmt.Errorf("%w: a snapshot of the entries before LSN 0; LSNs start at 1", api.ErrInvalid)
 	case r.Keep > api.SnapshotsMax:
 		return &api.LimitError{What: "snapshots to keep", Limit: api.SnapshotsMax, Value: uint64(r.Keep)}
-	}
-	if err := s.checkMetadata(ctx, r.Snapshot.Metadata); err != nil {
-		return err
+	case len(r.Snapshot.Metadata) > fsm.SnapshotMetadataBytesMax:
+		return &api.LimitError{What: "snapshot metadata bytes", Limit: fsm.SnapshotMetadataBytesMax, Value: uint64(len(r.Snapshot.Metadata))}
 	}
 	return s.AwaitUploaded(ctx, r.Log, r.Snapshot.Next)
-}
-
-// checkMetadata refuses a program's metadata that no commit could store, so that it does not upload in vain.
-func (s Service) checkMetadata(ctx context.Context, own string) error {
-	if len(own) > fsm.SnapshotMetadataBytesMax {
-		return &api.LimitError{What: "snapshot metadata bytes", Limit: fsm.SnapshotMetadataBytesMax, Value: uint64(len(own))}
-	}
-	if own == "" || s.requireLevel(fsm.LevelSnapshotMetadata) == nil {
-		return nil
-	}
-	s.Meta.CatchUp(ctx) // another node may have confirmed an upgrade
-	return s.requireLevel(fsm.LevelSnapshotMetadata)
-}
-
-func (s Service) requireLevel(level uint64) (err error) {
-	s.Meta.View(func(st *fsm.State) { err = st.Require(level) })
-	return metadata.Refusal(err)
 }
 
 // checkData refuses a snapshot whose data log lacks chunks.
@@ -187,7 +169,7 @@ func (s Service) wasBegun(log, data fragment.LogID) bool {
 
 // AbortSnapshot implements api.Snapshots.
 func (s Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) error {
-	_, err := s.Meta.ProposeAtLevel(ctx, fsm.NewAbortSnapshot(log, data))
+	_, err := s.Meta.Propose(ctx, fsm.NewAbortSnapshot(log, data))
 	return metadata.Refusal(err)
 }
 
@@ -229,7 +211,7 @@ func (s Service) freshLog(ctx context.Context, log fragment.LogID) (*fsm.Log, er
 
 // DeleteSnapshot implements api.Snapshots.
 func (s Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
-	_, err := s.Meta.ProposeAtLevel(ctx, fsm.NewDeleteSnapshot(log, data))
+	_, err := s.Meta.Propose(ctx, fsm.NewDeleteSnapshot(log, data))
 	return metadata.Refusal(err)
 }
 
@@ -248,7 +230,7 @@ func (s Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) erro
 	if until < max(now(), x.PinnedUntil+micros(pinStep)) {
 		return nil
 	}
-	_, err = s.Meta.ProposeAtLevel(ctx, fsm.NewPinSnapshot(log, data, until))
+	_, err = s.Meta.Propose(ctx, fsm.NewPinSnapshot(log, data, until))
 	return metadata.Harmless(metadata.Refusal(err))
 }
 

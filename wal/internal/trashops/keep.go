@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
-// keepTimeout bounds each step with which the trash delays a change. The change must not fail for the trash's sake.
+// keepTimeout bounds how long the trash delays a change. The change must not fail for the trash's sake.
 const keepTimeout = 5 * time.Second
 
 // Options says how the trash treats a change.
@@ -44,57 +44,23 @@ func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, er
 
 // ProposeWith is Propose with options.
 func (s *Service) ProposeWith(ctx context.Context, c *fsmpb.Command, o Options) (fsm.Result, error) {
-	if keep := s.keep(ctx, c, o); keep != nil {
-		fsm.KeepInTrash(c, keep)
+	// The state machine decides whether the trash is on, because another node may just have turned it on.
+	if !o.Routine {
+		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: o.owner(ctx)})
 	}
-	r, err := s.Meta.ProposeAtLevel(ctx, c)
+	r, err := s.Meta.Propose(ctx, c)
 	if err == nil && r.Trash != nil {
 		s.kept(ctx, r.Trash)
 	}
 	return r, err
 }
 
-// keep returns nil unless the command is to keep its logs.
-func (s *Service) keep(ctx context.Context, c *fsmpb.Command, o Options) *fsmpb.KeepInTrash {
-	if o.Routine {
-		return nil
-	}
-	var atLevel bool
-	var staying []*fsm.Log // a deleted log needs no tail, since it grows no more; nor does a copy that follows its log
-	s.Meta.View(func(m *fsm.State) {
-		atLevel = m.Require(fsm.LevelTrash) == nil
-		if m.TrashWindow() != 0 && m.Require(fsm.LevelExactRestores) != nil {
-			staying = m.Releases(c)
-		}
-	})
-	if !atLevel {
-		return nil
-	}
-	// The state machine decides whether the trash is on, because another node may just have turned it on.
-	tails := s.tails(ctx, staying)
-	owner := cmp.Or(auth.From(ctx).Creator(), o.Owner)
+// owner returns whose share of the trash a change takes.
+func (o Options) owner(ctx context.Context) string {
 	if o.Expired {
-		owner = timegap.Owner
+		return timegap.Owner
 	}
-	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: owner, Tails: tails}
-}
-
-// tails returns nil if it cannot find them in time. The item then also keeps some entries from after the change.
-func (s *Service) tails(ctx context.Context, logs []*fsm.Log) (tails []uint64) {
-	if len(logs) == 0 || s.Node.Tails == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
-	defer cancel()
-	found, err := s.Node.Tails(ctx, logs)
-	if err != nil {
-		s.Meta.Logger.Warn("find where a log ends before a change; its item in the trash may have later entries too", "log", logs[0].Name, "err", err)
-		return nil
-	}
-	for _, tail := range found {
-		tails = append(tails, uint64(tail))
-	}
-	return tails
+	return cmp.Or(auth.From(ctx).Creator(), o.Owner)
 }
 
 // kept logs what a command did to the trash, and keeps the positions in the new item.

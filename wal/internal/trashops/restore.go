@@ -109,10 +109,6 @@ func (r *restore) create(ctx context.Context) error {
 			return metadata.Refusal(err)
 		}
 	}
-	groups, err := r.allowedGroups(auth.From(ctx))
-	if err != nil {
-		return err
-	}
 	tails, err := r.tailsBetweenCommits(ctx)
 	if err != nil {
 		return err
@@ -131,7 +127,7 @@ func (r *restore) create(ctx context.Context) error {
 	r.rememberEnds(states, ends)
 	r.warnOfOtherTopic()
 	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, r.forkPoints(states, ends))
-	command.GetRestoreTrash().Groups = groups
+	command.GetRestoreTrash().Groups = r.allowedGroups(auth.From(ctx))
 	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
 		return err
 	}
@@ -143,7 +139,7 @@ func (r *restore) create(ctx context.Context) error {
 		command.GetRestoreTrash().NoJournal = true
 		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless and has no journal_buckets.", r.answer.Name)
 	}
-	done, err := r.Meta.ProposeAtLevel(ctx, command)
+	done, err := r.Meta.Propose(ctx, command)
 	if err != nil {
 		return r.refusal(err)
 	}

@@ -66,7 +66,7 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 	if err != nil {
 		return err
 	}
-	_, err = s.Meta.ProposeAtLevel(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds())))
+	_, err = s.Meta.Propose(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds())))
 	err = metadata.Refusal(err)
 	changelog.TrashWindowSet(ctx, s.Meta.Logger, old, window, err)
 	return err

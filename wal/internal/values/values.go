@@ -44,7 +44,7 @@ func (s Service) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	if x.Open {
 		command = fsm.NewOpenValueSpan(x.Log, x.Value, x.First, fragment.Micros(time.Now().UnixMicro()))
 	}
-	_, err := s.Meta.ProposeAtLevel(ctx, command)
+	_, err := s.Meta.Propose(ctx, command)
 	return metadata.Harmless(metadata.Refusal(err))
 }
 

@@ -106,7 +106,7 @@ func (w *World) Trim(id fragment.LogID, before fragment.LSN) {
 func (w *World) Seal() {
 	require.NoError(w.t, w.writer.Close(w.t.Context()))
 	w.Must(fsm.NewBeginSeal(Epoch, 0, node))
-	sealed, err := segment.Seal(w.t.Context(), w.Store, segment.SealRequest{Chain: w.chain, Cuts: w.view().Cuts, Sealer: w.chain, SplitIndex: w.Split.Load()})
+	sealed, err := segment.Seal(w.t.Context(), w.Store, segment.SealRequest{Chain: w.chain, Cuts: w.view().Cuts, Sealer: w.chain})
 	require.NoError(w.t, err)
 	w.Must(fsm.NewSeal(Epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
 }

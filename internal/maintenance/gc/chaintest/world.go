@@ -34,8 +34,6 @@ type World struct {
 	Store  *blobcore.Bucket
 	// BeforePropose, if set, sees each command first; its error refuses the command.
 	BeforePropose func(*fsmpb.Command) error
-	// Split lets the writer and the sealer store large indexes in parts.
-	Split atomic.Bool
 
 	t       testing.TB
 	chain   segment.Chain
@@ -59,7 +57,7 @@ func New(t testing.TB) *World {
 	w.Must(fsm.NewGrantChain(node, 1, 4, fsm.KindObjects, 0))
 	var err error
 	w.writer, err = segment.Create(t.Context(), w.Store, w.chain, segment.Options{
-		Lease: w.flowing.Load, SplitIndexes: w.Split.Load, CutAge: 1000 * time.Hour,
+		Lease: w.flowing.Load, CutAge: 1000 * time.Hour,
 		Commit: func(ctx context.Context, c segment.Cut) error {
 			_, err := w.Propose(ctx, fsm.NewAddCut(Epoch, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
 			return err

@@ -60,17 +60,17 @@ func (r *run) superseded() bool {
 
 // dropsStateParts reports whether a job on the run would free the parts that hold its producers.
 func (j *job) dropsStateParts() bool {
-	return j.split && len(j.run.stateParts) > 0 && j.run.superseded()
+	return len(j.run.stateParts) > 0 && j.run.superseded()
 }
 
 // writeIndex stores both copies of the index, after it has made sure that they decode: the
 // fragments that the index replaces will be deleted.
 func (j *job) writeIndex(ctx context.Context, x *fragment.Index) (fsm.Ref, error) {
 	states := j.run.stateParts
-	if j.split && j.run.superseded() {
+	if j.run.superseded() {
 		x.States, states = indexstore.Ends(x.States), nil
 	}
-	w := indexstore.Writer{Cluster: j.run.cluster, Epoch: j.epoch, Job: j.id, Split: j.split, Create: j.createPart, Serial: true}
+	w := indexstore.Writer{Cluster: j.run.cluster, Epoch: j.epoch, Job: j.id, Create: j.createPart, Serial: true}
 	_, o, err := w.WriteRows(ctx, x, states)
 	if err != nil {
 		return fsm.Ref{}, err

@@ -27,7 +27,6 @@ type job struct {
 	chosen  []*object // to be copied
 	merges  bool      // some packs are merged
 	scratch scratch
-	split   bool // large indexes are stored in parts
 }
 
 // compact does what the policy asks for on a run. more says that it committed a job and left
@@ -36,7 +35,6 @@ type job struct {
 // The inputs are read before the job begins, so a run that gains nothing writes nothing.
 func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 	j := &job{pass: p, run: r, policy: policy{eager: p.eager, merged: r.merged}}
-	p.cfg.Meta.View(func(s *fsm.State) { j.split = s.Require(fsm.LevelSplitIndexes) == nil })
 	dir, budget := p.scratchSpace()
 	dropped, left := j.choose(budget)
 	size := j.layOut()

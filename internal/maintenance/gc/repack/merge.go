@@ -24,9 +24,7 @@ func (p *pass) mergePacks(ctx context.Context) error {
 			p.stopped = true
 			return nil
 		}
-		var rule mergeRule
-		p.cfg.Meta.View(func(s *fsm.State) { rule = mergeRuleOf(s, p.eager || chain.State == fsm.ChainSealed) })
-		m, due := planMerge(p.outlinesOf(chain), rule)
+		m, due := planMerge(p.outlinesOf(chain), p.eager || chain.State == fsm.ChainSealed)
 		if !due {
 			return nil
 		}

@@ -378,7 +378,6 @@ func BenchmarkMergeMemory(b *testing.B) {
 		b.Run(fmt.Sprintf("%d logs, %d bytes", c.logs, c.entryBytes), func(b *testing.B) {
 			for b.Loop() {
 				w := chaintest.New(b)
-				w.Split.Store(true)
 				logs := w.Logs(c.logs)
 				compactor := repack.New(repack.Config{Store: w.Store, Meta: w, Scratch: func() (string, int64) { return b.TempDir(), 1 << 30 }})
 				runs := repack.Limits.Runs

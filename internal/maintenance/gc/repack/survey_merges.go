@@ -90,7 +90,7 @@ func (c *chainSurvey) forecastMerges() map[fragment.Job]bool {
 	merged := make(map[fragment.Job]bool)
 	cuts := c.outlines()
 	for {
-		m, due := planMerge(cuts, mergeRuleOf(c.State, true))
+		m, due := planMerge(cuts, true)
 		if !due {
 			return merged
 		}

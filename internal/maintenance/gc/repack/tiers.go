@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 )
 
 // The packs of one job have each log's entries in one place: an LSM tree calls that a sorted run. A reader visits
@@ -91,24 +90,6 @@ type merge struct {
 	bytes    uint64
 }
 
-// mergeRule says which sorted runs are worth a merge now.
-type mergeRule struct {
-	growth  uint64
-	rowsMax int
-}
-
-// mergeRuleOf returns the rule for a chain of a cluster. final says that no later sorted run is waited for.
-func mergeRuleOf(s *fsm.State, final bool) mergeRule {
-	rule := mergeRule{growth: Limits.Growth, rowsMax: Limits.MergeRows}
-	if final {
-		rule.growth = finalGrowth
-	}
-	if s.Require(fsm.LevelSplitIndexes) != nil { // the index must fit into one object
-		rule.rowsMax = min(rule.rowsMax, runRowsMax)
-	}
-	return rule
-}
-
 // placedRun is a sorted run, and the position of its cut.
 type placedRun struct {
 	sortedRun
@@ -116,7 +97,12 @@ type placedRun struct {
 }
 
 // planMerge returns the merge that is due and begins at the oldest sorted run. cuts are in order, and may have gaps.
-func planMerge(cuts []outline, rule mergeRule) (merge, bool) {
+// final says that no later sorted run is waited for.
+func planMerge(cuts []outline, final bool) (merge, bool) {
+	growth := Limits.Growth
+	if final {
+		growth = finalGrowth
+	}
 	var runs []placedRun
 	for i, c := range cuts {
 		for _, s := range c.runs {
@@ -124,7 +110,7 @@ func planMerge(cuts []outline, rule mergeRule) (merge, bool) {
 		}
 	}
 	for ; len(runs) >= Limits.Runs; runs = runs[1:] {
-		n := mergeLength(cuts, runs, rule)
+		n := mergeLength(cuts, runs, growth)
 		if n < Limits.Runs {
 			continue
 		}
@@ -140,7 +126,7 @@ func planMerge(cuts []outline, rule mergeRule) (merge, bool) {
 
 // mergeLength returns how many sorted runs from the first on are worth a merge; 0 if none are. If the next one does not
 // fit, waiting gains nothing, and half the growth is enough.
-func mergeLength(cuts []outline, runs []placedRun, rule mergeRule) (length int) {
+func mergeLength(cuts []outline, runs []placedRun, growth uint64) (length int) {
 	var total, largest uint64
 	cut := runs[0].cut
 	rows := cuts[cut].rows
@@ -154,15 +140,15 @@ func mergeLength(cuts []outline, runs []placedRun, rule mergeRule) (length int) 
 		if s.bytes >= finalBytes {
 			return length
 		}
-		if total+s.bytes > mergeBytesMax || rows > rule.rowsMax {
-			if total >= max(rule.growth/2, finalGrowth)*largest {
+		if total+s.bytes > mergeBytesMax || rows > Limits.MergeRows {
+			if total >= max(growth/2, finalGrowth)*largest {
 				return i
 			}
 			return length
 		}
 		total += s.bytes
 		largest = max(largest, s.bytes)
-		if total >= rule.growth*largest {
+		if total >= growth*largest {
 			length = i + 1
 		}
 	}

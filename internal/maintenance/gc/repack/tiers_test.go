@@ -24,9 +24,9 @@ func (m *tierModel) add(bytes uint64) {
 }
 
 // mergeAll returns the most copies of an entry in what it has merged.
-func (m *tierModel) mergeAll(growth uint64) (most int) {
+func (m *tierModel) mergeAll(final bool) (most int) {
 	for {
-		plan, due := planMerge(m.cut, mergeRule{growth: growth, rowsMax: Limits.MergeRows})
+		plan, due := planMerge(m.cut, final)
 		if !due {
 			return most
 		}
@@ -51,11 +51,11 @@ func TestEntriesAreCopiedAtMostFiveTimes(t *testing.T) {
 			bytes := size + r.Uint64N(size/2)
 			total += bytes
 			m.add(bytes)
-			require.LessOrEqual(t, m.mergeAll(Limits.Growth), 5, "jobs of %d bytes", size)
+			require.LessOrEqual(t, m.mergeAll(false), 5, "jobs of %d bytes", size)
 			require.LessOrEqual(t, len(m.cut[0].runs), 40+int(total/finalBytes), "jobs of %d bytes", size)
 			if jobs%997 == 0 {
 				sealed := &tierModel{cut: slices.Clone(m.cut), copies: maps.Clone(m.copies)}
-				require.LessOrEqual(t, sealed.mergeAll(finalGrowth), 5, "sealed after %d jobs of %d bytes", jobs, size)
+				require.LessOrEqual(t, sealed.mergeAll(true), 5, "sealed after %d jobs of %d bytes", jobs, size)
 			}
 		}
 	}
@@ -68,10 +68,9 @@ func TestMergesDoNotCrossAGap(t *testing.T) {
 			{job: fragment.Job{Index: from + 1}, bytes: 100},
 		}}
 	}
-	rule := mergeRule{growth: finalGrowth, rowsMax: 100}
-	_, due := planMerge([]outline{pair(1, 10), pair(20, 30)}, rule)
+	_, due := planMerge([]outline{pair(1, 10), pair(20, 30)}, true)
 	require.False(t, due)
-	m, due := planMerge([]outline{pair(1, 10), pair(20, 30), pair(30, 40)}, rule)
+	m, due := planMerge([]outline{pair(1, 10), pair(20, 30), pair(30, 40)}, true)
 	require.True(t, due)
 	require.Equal(t, []uint64{20, 40, 400}, []uint64{m.from, m.to, m.bytes})
 }

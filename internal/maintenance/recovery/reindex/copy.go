@@ -37,10 +37,6 @@ type copier struct {
 // copyHoles copies the intact batches of the holes into new packs, and adds those to the good rows.
 // It returns the bytes of each pack's slices.
 func (r *rebuild) copyHoles(ctx context.Context, d *draft, all []*stayRows) (map[fragment.ObjectID]uint32, error) {
-	packsAllowed := r.InMemory || len(r.listed.packs) > 0 || r.State.Require(fsm.LevelCollection) == nil
-	if !packsAllowed {
-		return nil, nil
-	}
 	c := &copier{rebuild: r, draft: d, stays: make(map[stay]*stayRows), packs: make(map[fragment.ObjectID]uint32)}
 	sources := make([][]fragment.Row, len(all))
 	for i, s := range all {

@@ -63,7 +63,6 @@ func ForReading(s *fsm.State, c *fsm.Chain) Request {
 	r.Cuts = chainmeta.Cuts(c.Cuts)
 	r.Durable = c.DurableHint
 	r.Attached = chainmeta.Attachments(s, c.Epoch)
-	r.SplitIndex = s.Require(fsm.LevelSplitIndexes) == nil
 	return r
 }
 

@@ -66,7 +66,6 @@ func modelOf(t testing.TB, w *chaintest.World, state *fsm.State, logs []fragment
 // randomChain has cuts, trims, compactions and collections. Its metadata may lack the seal, or the last compaction.
 func randomChain(t *testing.T, rng *rand.Rand) *model {
 	w := chaintest.New(t)
-	w.Split.Store(true)
 	logs := []fragment.LogID{w.Log(fsm.LogConfig{}), w.Log(fsm.LogConfig{}), w.Log(fsm.LogConfig{})}
 	w.Fragments(1, 20, logs...)
 	for range 2 + rng.IntN(5) {

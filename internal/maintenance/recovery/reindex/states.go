@@ -141,7 +141,7 @@ func lastProducer(a fragment.Attachment) fragment.ProducerID {
 // mayLackProducers reports whether a compaction may have left the producers out of an index, because another
 // compacted cut follows it.
 func (r *rebuild) mayLackProducers(x *fragment.Index, stateParts []indexstore.Part) bool {
-	if !x.Compacted || !r.SplitIndex || len(stateParts) > 0 {
+	if !x.Compacted || len(stateParts) > 0 {
 		return false
 	}
 	hasProducers := slices.ContainsFunc(x.States, func(s fragment.LogState) bool {

@@ -48,7 +48,7 @@ func (r *rebuild) jobOf(d *draft) fragment.Job {
 func (r *rebuild) write(ctx context.Context, d *draft) (segment.Cut, *indexstore.Root, error) {
 	x := d.index
 	e := r.Chain.Epoch
-	w := indexstore.Writer{Cluster: r.Chain.Cluster, Epoch: e, Split: r.SplitIndex, Create: r.putPart}
+	w := indexstore.Writer{Cluster: r.Chain.Cluster, Epoch: e, Create: r.putPart}
 	// By older metadata, such as those of a backup's runs, a part without a job is dead if it ends with a compacted cut.
 	if x.Compacted || x.From == x.To && r.before.Compacted {
 		w.Job = r.jobOf(d)
