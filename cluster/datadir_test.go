@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 func TestDataDirRefused(t *testing.T) {
@@ -307,7 +308,7 @@ func TestBoltFileDamaged(t *testing.T) {
 				failed++
 				continue
 			}
-			_, err = m.Grant(t.Context(), 8, 0)
+			_, err = m.Grant(t.Context(), fsm.Grant{Window: 8})
 			t.Log(at, how, "opened:", err)
 			_ = m.Close()
 		}

@@ -167,7 +167,7 @@ func (u *truth) grant(m *Member, most time.Duration) {
 	u.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(u.t.Context(), most)
 		defer cancel()
-		_, err := m.Propose(ctx, fsm.NewGrantChain(m.me.Identity, 1, 8, fsm.KindObjects, 0))
+		_, err := m.Propose(ctx, fsm.NewGrantChain(m.me.Identity, 1, fsm.Grant{Window: 8}))
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		u.grants[u.sort(err)]++

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 func copyDir(t *testing.T, from string) string {
@@ -74,7 +75,7 @@ func TestRolledBackEpoch(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
 	m := open(t, dir, b)
 	for range 3 {
-		e, err := m.Grant(t.Context(), 8, 0)
+		e, err := m.Grant(t.Context(), fsm.Grant{Window: 8})
 		require.NoError(t, err)
 		b.put(fragment.ChainKey(e, 0), "opened")
 		b.put(fragment.ChainKey(e, 1<<63), "far along")

@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"context"
-
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
@@ -42,11 +39,6 @@ func (r journalRegistry) Save(chains []fragment.Epoch) error {
 		return write(save)
 	}
 	return save()
-}
-
-// GrantInBuckets is Member.Grant for a journal chain whose journals are in buckets. It is for package node.
-func GrantInBuckets(ctx context.Context, m *Member, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error) {
-	return m.grant(ctx, fsm.NewGrantJournalBucketsChain(m.me.Identity, m.boot.Number, window, log, buckets))
 }
 
 // AnswersRaft reports whether the node with an identity completes Raft's handshake with m now.

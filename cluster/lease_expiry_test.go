@@ -48,7 +48,7 @@ func (w *lapseWorld) boot(n string, boot uint64) {
 
 func (w *lapseWorld) grant(n string) fragment.Epoch {
 	node, _ := w.s.Node(n)
-	return w.apply(fsm.NewGrantChain(n, node.Boot, 8, fsm.KindObjects, 0)).Epoch
+	return w.apply(fsm.NewGrantChain(n, node.Boot, fsm.Grant{Window: 8})).Epoch
 }
 
 // renew has nodes renew.

@@ -202,7 +202,7 @@ func (x *mate) chain(e fragment.Epoch) (c fsm.Chain) {
 
 func (x *mate) grant() fragment.Epoch {
 	x.g.t.Helper()
-	e, err := x.Grant(x.g.t.Context(), 8, 0)
+	e, err := x.Grant(x.g.t.Context(), fsm.Grant{Window: 8})
 	require.NoError(x.g.t, err)
 	return e
 }

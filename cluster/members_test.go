@@ -287,7 +287,7 @@ func TestRemove(t *testing.T) {
 			victim = nodes[1]
 		}
 		identity := victim.m().Identity()
-		epoch, err := victim.m().Grant(t.Context(), 8, 0)
+		epoch, err := victim.m().Grant(t.Context(), fsm.Grant{Window: 8})
 		require.NoError(t, err)
 		require.NoError(t, leader.m().Remove(t.Context(), identity))
 		require.NoError(t, leader.m().Remove(t.Context(), identity), "again")

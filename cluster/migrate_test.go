@@ -43,7 +43,7 @@ func TestRemovalBeforeTheMigrationLeavesAMajorityOfJournals(t *testing.T) {
 	for _, name := range names {
 		commands = append(commands, fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: 7}))
 	}
-	commands = append(commands, fsm.NewGrantJournalChain("a", 1, 4, 0, names))
+	commands = append(commands, fsm.NewGrantChain("a", 1, fsm.Grant{Window: 4, Journals: names}))
 	m := newMember(Config{TTL: TTLDefault, Renew: time.Second, Logger: discard()})
 
 	m.machine.replace(stateAtLevel(t, 7, fragment.ClusterID{1}, commands...))

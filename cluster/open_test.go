@@ -65,7 +65,7 @@ func TestOpenAndReopen(t *testing.T) {
 	require.Equal(t, uint64(1), m.Incarnation())
 	require.NotZero(t, m.Nonce())
 	propose(t, m, "a")
-	e, err := m.Grant(t.Context(), 8, 0)
+	e, err := m.Grant(t.Context(), fsm.Grant{Window: 8})
 	require.NoError(t, err)
 	require.Equal(t, fragment.Epoch(1), e)
 	identity, cluster, nonce, applied := m.Identity(), m.ClusterID(), m.Nonce(), m.Applied()

@@ -100,7 +100,7 @@ func TestWhoIsReplacedAtOnce(t *testing.T) {
 				if writer == lead {
 					writer = nodes[1]
 				}
-				epoch, err := writer.m().Grant(t.Context(), 8, 0)
+				epoch, err := writer.m().Grant(t.Context(), fsm.Grant{Window: 8})
 				require.NoError(t, err)
 				time.Sleep(TTLDefault)
 				m := lead.m()

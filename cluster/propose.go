@@ -165,23 +165,11 @@ func (m *Member) ServePropose(ctx context.Context, command []byte) (index uint64
 	return 0, err
 }
 
-// Grant asks for a new chain for this boot of this node, with at most window fragments in
-// flight, and returns its epoch. If log is not 0, the chain is dedicated to that log, which
-// must be configured as dedicated. After ErrUncertain, call Grant again: a chain that was
-// granted but never used is sealed like any other.
-func (m *Member) Grant(ctx context.Context, window uint32, log fragment.LogID) (fragment.Epoch, error) {
-	return m.grant(ctx, fsm.NewGrantChain(m.me.Identity, m.boot.Number, window, fsm.KindObjects, log))
-}
-
-// GrantJournaled is Grant for a journal chain. journals lists the nodes that keep its
-// journals, starting with this one.
-func (m *Member) GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error) {
-	return m.grant(ctx, fsm.NewGrantJournalChain(m.me.Identity, m.boot.Number, window, log, journals))
-}
-
-func (m *Member) grant(ctx context.Context, c *fsmpb.Command) (fragment.Epoch, error) {
+// Grant asks for a new chain for this boot of this node, and returns its epoch. After ErrUncertain, call Grant again:
+// a chain that was granted but never used is sealed like any other.
+func (m *Member) Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error) {
 	proposed := m.leaseHolder.clock.now()
-	r, err := m.Propose(ctx, c)
+	r, err := m.Propose(ctx, fsm.NewGrantChain(m.me.Identity, m.boot.Number, g))
 	if err != nil {
 		return 0, err
 	}

@@ -66,7 +66,7 @@ func TestRecoveryConflictPausesCollection(t *testing.T) {
 	m := open(t, dir, b)
 	config := fsm.LogConfig{EntryBytesMax: 1000, RetentionBytes: 1 << 20}
 	id := mustPropose(t, m, fsm.NewCreateLog("a", config, 0)).Log.ID
-	epoch := mustPropose(t, m, fsm.NewGrantChain(m.Identity(), m.Boot(), 4, fsm.KindObjects, 0)).Epoch
+	epoch := mustPropose(t, m, fsm.NewGrantChain(m.Identity(), m.Boot(), fsm.Grant{Window: 4})).Epoch
 	attachment := mustPropose(t, m, fsm.NewAttach(id, epoch, 1, 0, false)).Attachment
 	mustPropose(t, m, fsm.NewSetHold(id, "audit", 2))
 	mustPropose(t, m, fsm.NewDetach(id, attachment, 5))

@@ -160,7 +160,7 @@ func TestRecoveryOfUncommitted(t *testing.T) {
 		return apply(&r, err).Log.ID
 	}
 	a, x, c := log("a"), log("x"), log("c")
-	r, err := m.Propose(t.Context(), fsm.NewGrantChain(m.Identity(), m.Boot(), 4, fsm.KindObjects, 0))
+	r, err := m.Propose(t.Context(), fsm.NewGrantChain(m.Identity(), m.Boot(), fsm.Grant{Window: 4}))
 	epoch := apply(&r, err).Epoch
 	attach := func(id fragment.LogID) fragment.Attachment {
 		r, err := m.Propose(t.Context(), fsm.NewAttach(id, epoch, 1, 0, false))

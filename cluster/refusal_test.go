@@ -339,7 +339,7 @@ func TestEpochsWhileStarting(t *testing.T) {
 		nodes[2].close()
 		granted := false
 		nodes[2].config.Bucket = &grantingBucket{fakeBucket: w.bucket, grant: func() {
-			e, err := nodes[0].m().Grant(t.Context(), 8, 0)
+			e, err := nodes[0].m().Grant(t.Context(), fsm.Grant{Window: 8})
 			require.NoError(t, err)
 			w.bucket.put(fragment.ChainKey(e, 0), "opened")
 			granted = true

@@ -106,7 +106,7 @@ func newProbedTown(t *testing.T, size int, change ...func(*Config)) *probedTown 
 		w.sensors[n] = &fakeSensors{}
 		SetSensors(m, w.sensors[n])
 		m.SetReport(func() Report { return Report{} })
-		epoch, err := m.Grant(t.Context(), 8, 0)
+		epoch, err := m.Grant(t.Context(), fsm.Grant{Window: 8})
 		require.NoError(t, err)
 		created, err := m.Propose(t.Context(), fsm.NewCreateLog("of-"+n.name, fsm.LogConfig{EntryBytesMax: 1 << 20}, 7))
 		require.NoError(t, err)
@@ -241,7 +241,7 @@ func TestSlowNodeLosesItsChain(t *testing.T) {
 				w.sensors[slow].set(delays)
 				w.within(3500*time.Millisecond, func() bool { return w.sealing(slow, lead) })
 
-				empty, err := slow.m().Grant(t.Context(), 8, 0)
+				empty, err := slow.m().Grant(t.Context(), fsm.Grant{Window: 8})
 				require.NoError(t, err)
 				time.Sleep(30 * time.Second)
 				require.True(t, slow.m().LeaseHeld(empty), "a chain without logs is left alone")

@@ -17,7 +17,7 @@ import (
 // withEntries returns a state whose log 1 has the LSNs [1, 101) on chain 1, under attachment 1.
 func withEntries(t *testing.T, level uint64) *recovering {
 	r := newRecovering(t, level)
-	epoch := r.do(NewGrantChain("n", 1, 1, KindObjects, 0)).Epoch
+	epoch := r.do(NewGrantChain("n", 1, Grant{Window: 1})).Epoch
 	r.do(NewDetach(1, r.do(NewAttach(1, epoch, 1, 0, false)).Attachment, 101))
 	return r
 }

@@ -43,7 +43,7 @@ func TestRecovery(t *testing.T) {
 			compareLogs(t, s, l)
 		}
 		require.Equal(t, lost.Cluster().Incarnation+1, s.Cluster().Incarnation)
-		e := mustApply(t, s, NewGrantChain("z", 1, 8, KindObjects, 0)).Epoch
+		e := mustApply(t, s, NewGrantChain("z", 1, Grant{Window: 8})).Epoch
 		require.Greater(t, e, lost.HighestEpoch())
 		l := mustApply(t, s, NewCreateLog("new", LogConfig{EntryBytesMax: 1}, 0)).Log
 		require.Greater(t, l.ID, lost.HighestLog())

@@ -40,14 +40,28 @@ func NewRemoveNode(identity string) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_RemoveNode{RemoveNode: &fsmpb.RemoveNode{Identity: identity}}}
 }
 
-// NewGrantChain asks for a chain; Result.Epoch is its epoch. It is for one log,
-// which must be there and Dedicated, or for all if log is 0. Refused with
-// *StaleError unless the boot is the node's latest, *RemovedError,
-// *NotFoundError, *DedicatedError. Proposed twice it grants twice: an epoch
-// that stays unused costs one seal.
-func NewGrantChain(identity string, boot uint64, window uint32, kind ChainKind, log fragment.LogID) *fsmpb.Command {
+// Grant describes the chain that a node asks for. With Journals or Buckets it is a KindJournal chain.
+type Grant struct {
+	Window uint32 // how many fragments may be in flight
+	// Log is the one log that the chain is for, which must be Dedicated. 0: it is for all logs.
+	Log fragment.LogID
+	// Journals names the one or three nodes that keep the chain's journals, the writer first.
+	Journals []string
+	// Buckets are the one to three buckets that keep them instead.
+	Buckets []fragment.JournalBucket
+}
+
+// NewGrantChain asks for a chain; Result.Epoch is its epoch. Refused with *StaleError unless the boot is the node's
+// latest, *InvalidError, *DedicatedError, and with *RemovedError or *NotFoundError, also for a node of Journals.
+// Proposed twice it grants twice: an epoch that stays unused costs one seal.
+func NewGrantChain(identity string, boot uint64, g Grant) *fsmpb.Command {
+	kind := KindObjects
+	if len(g.Journals) > 0 || len(g.Buckets) > 0 {
+		kind = KindJournal
+	}
 	return &fsmpb.Command{Command: &fsmpb.Command_GrantChain{GrantChain: &fsmpb.GrantChain{
-		Identity: identity, Boot: boot, Window: window, Kind: uint32(kind), Log: uint64(log),
+		Identity: identity, Boot: boot, Window: g.Window, Kind: uint32(kind), Log: uint64(g.Log),
+		Journals: g.Journals, JournalBuckets: journalBucketsProto(g.Buckets),
 	}}}
 }
 

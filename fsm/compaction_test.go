@@ -14,7 +14,7 @@ func threeCuts(t *testing.T) *State {
 	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelCollection))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: LevelCollection}))
-	mustApply(t, s, NewGrantChain("n1-a", 1, 8, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n1-a", 1, Grant{Window: 8}))
 	mustApply(t, s, NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1))
 	mustApply(t, s, NewAttach(1, 1, 1, 0, false))
 	for from := uint64(1); from < 7; from += 2 {

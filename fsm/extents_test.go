@@ -51,7 +51,7 @@ func (p *pair) move(r *rand.Rand) {
 		p.apply(NewBeginSeal(last.Epoch, 0, "n"))
 		p.apply(NewSeal(last.Epoch, Seal{At: 1, Index: Ref{Key: "i", Size: 1}}))
 	}
-	epoch := p.apply(NewGrantChain("n", 1, 1, KindObjects, 0)).Epoch
+	epoch := p.apply(NewGrantChain("n", 1, Grant{Window: 1})).Epoch
 	p.apply(NewAttach(1, epoch, first, last.Attachment, blank))
 }
 
@@ -130,7 +130,7 @@ func TestFrozenRunsDoNotChange(t *testing.T) {
 	frozen := s.Freeze()
 	l, _ := s.Log(1)
 	last, _ := l.Last()
-	mustApply(t, s, NewAttach(1, mustApply(t, s, NewGrantChain("n", 1, 1, KindObjects, 0)).Epoch, last.First+1, last.Attachment, false))
+	mustApply(t, s, NewAttach(1, mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 1})).Epoch, last.First+1, last.Attachment, false))
 	mustApply(t, s, NewTrim(1, l.AllExtents()[3].First, last.First))
 	require.Equal(t, want, snapshotOf(t, thaw(t, frozen)))
 }

@@ -17,7 +17,7 @@ func withFullLog(t *testing.T) (*State, *Log) {
 	s := NewPacked()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, FeatureLevel))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: FeatureLevel}))
-	mustApply(t, s, NewGrantChain("n", 1, 1, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 1}))
 	mustApply(t, s, NewSetTrashWindow(100))
 	s.highestLog = 10
 	s.highestAttachment = 10

@@ -12,25 +12,8 @@ import (
 // LevelJournalCount is the feature level at which a chain's opening says how many journals it has.
 const LevelJournalCount uint64 = 6
 
-// NewGrantJournalChain is NewGrantChain for a KindJournal chain. journals names one node or
-// three, the writer first. It is also refused with *InvalidError, and with *RemovedError or
-// *NotFoundError for one of those nodes.
-func NewGrantJournalChain(identity string, boot uint64, window uint32, log fragment.LogID, journals []string) *fsmpb.Command {
-	c := NewGrantChain(identity, boot, window, KindJournal, log)
-	c.GetGrantChain().Journals = journals
-	return c
-}
-
 // LevelJournalBuckets is the feature level at which buckets can keep a chain's journals.
 const LevelJournalBuckets uint64 = 8
-
-// NewGrantJournalBucketsChain is NewGrantChain for a KindJournal chain whose journals are in one to
-// three buckets. It is also refused with *InvalidError.
-func NewGrantJournalBucketsChain(identity string, boot uint64, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) *fsmpb.Command {
-	c := NewGrantChain(identity, boot, window, KindJournal, log)
-	c.GetGrantChain().JournalBuckets = journalBucketsProto(buckets)
-	return c
-}
 
 func journalBucketsProto(buckets []fragment.JournalBucket) (all []*fsmpb.JournalBucket) {
 	for _, b := range buckets {

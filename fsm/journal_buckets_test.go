@@ -25,7 +25,7 @@ func withJournalBuckets(t require.TestingT) *State {
 	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelJournalBuckets))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Nonce: fragment.Nonce{7}, Feature: LevelJournalBuckets}))
-	mustApply(t, s, NewGrantJournalBucketsChain("n", 1, 8, 0, journalBucketsNamed("A", "B")))
+	mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 8, Buckets: journalBucketsNamed("A", "B")}))
 	return s
 }
 
@@ -48,7 +48,7 @@ func TestJournalBucketsInASnapshot(t *testing.T) {
 
 func TestGrantInBucketsIsChecked(t *testing.T) {
 	grant := func(change func(*fsmpb.GrantChain)) *fsmpb.Command {
-		c := NewGrantJournalBucketsChain("n", 1, 8, 0, journalBucketsNamed("A"))
+		c := NewGrantChain("n", 1, Grant{Window: 8, Buckets: journalBucketsNamed("A")})
 		change(c.GetGrantChain())
 		return c
 	}

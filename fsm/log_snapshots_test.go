@@ -26,7 +26,7 @@ func newSnapshotted(t *testing.T) snapshotted {
 	s := snapshotted{fsm.New(), t}
 	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelSnapshots))
 	s.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.LevelSnapshots}))
-	s.do(fsm.NewGrantChain("n", 1, 1, fsm.KindObjects, 0))
+	s.do(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}))
 	s.do(fsm.NewCreateLog("l", fsm.LogConfig{EntryBytesMax: 100, RetentionBytes: 1, Key: fragment.KeyID{7}}, 1))
 	s.do(fsm.NewAttach(1, 1, 1, 0, false))
 	s.do(fsm.NewOpenExclusive(1, 1, 1))

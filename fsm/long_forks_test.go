@@ -16,7 +16,7 @@ func TestLongLogIsForkedAndRestoredFromItsLevelOn(t *testing.T) {
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelLongForks-1))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: LevelLongForks}))
 	mustApply(t, s, NewSetTrashWindow(1))
-	mustApply(t, s, NewGrantChain("n", 1, 1, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 1}))
 	config := LogConfig{EntryBytesMax: 1}
 	mustApply(t, s, NewCreateLog("a", config, 1))
 	var last fragment.Attachment

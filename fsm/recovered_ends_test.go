@@ -41,7 +41,7 @@ func (r *recovering) do(c *fsmpb.Command) Result {
 func (r *recovering) write() {
 	l, _ := r.Log(1)
 	last, _ := l.Last()
-	epoch := r.do(NewGrantChain("n", 1, 1, KindObjects, 0)).Epoch
+	epoch := r.do(NewGrantChain("n", 1, Grant{Window: 1})).Epoch
 	attachment := r.do(NewAttach(1, epoch, r.tail, last.Attachment, false)).Attachment
 	r.tail += 10
 	r.do(NewDetach(1, attachment, r.tail))

@@ -22,7 +22,7 @@ func withRuns(t require.TestingT, level uint64) *State {
 	job := fragment.Job{Incarnation: 1, Index: 10}
 	for _, c := range []*fsmpb.Command{
 		NewInitCluster(fragment.ClusterID{1}, level), NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: level}),
-		NewGrantChain("n", 1, 1, KindObjects, 0), NewGrantChain("n", 1, 1, KindObjects, 0),
+		NewGrantChain("n", 1, Grant{Window: 1}), NewGrantChain("n", 1, Grant{Window: 1}),
 		NewAddCut(1, Cut{From: 1, To: 5, Index: indexRef(1, 1, 5)}), NewAddCut(1, Cut{From: 5, To: 300, Index: indexRef(1, 5, 300)}),
 		NewAddCut(1, Cut{From: 300, To: 301, Index: Ref{Key: "other", Size: 1}}), NewAddCut(1, Cut{From: 301, To: 302, Index: indexRef(1, 301, 302)}),
 		NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1),

@@ -123,11 +123,11 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "remove":
 		return NewRemoveNode(str("id"))
 	case "grant":
-		return NewGrantChain(str("id"), num("boot"), uint32(num("window")), KindObjects, log)
+		return NewGrantChain(str("id"), num("boot"), Grant{Window: uint32(num("window")), Log: log})
 	case "grant-journal":
-		return NewGrantJournalChain(str("id"), num("boot"), 8, log, strings.Split(str("journals"), "+"))
+		return NewGrantChain(str("id"), num("boot"), Grant{Window: 8, Log: log, Journals: strings.Split(str("journals"), "+")})
 	case "grant-buckets":
-		return NewGrantJournalBucketsChain(str("id"), num("boot"), 8, log, journalBucketsNamed(list("buckets")...))
+		return NewGrantChain(str("id"), num("boot"), Grant{Window: 8, Log: log, Buckets: journalBucketsNamed(list("buckets")...)})
 	case "accept-loss":
 		return NewAcceptJournalLoss(epoch)
 	case "begin-seal":

@@ -42,7 +42,7 @@ func populated(t require.TestingT, n int) *State {
 		Zone: "z", Version: "v", Feature: 1,
 	}
 	mustApply(t, s, NewRegisterBoot(node))
-	mustApply(t, s, NewGrantChain("n1-a", 1, 8, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n1-a", 1, Grant{Window: 8}))
 	for _, at := range []uint64{1, 2, 3} {
 		mustApply(t, s, NewAddCut(1, Cut{From: at, To: at + 1, Index: Ref{Key: "index/1", Size: 3, Checksum: 4}}))
 	}
@@ -50,10 +50,10 @@ func populated(t require.TestingT, n int) *State {
 	node.Boot = 2
 	mustApply(t, s, NewRegisterBoot(node))
 	mustApply(t, s, NewSeal(1, Seal{At: 7, Index: Ref{Key: "index/s", Size: 3, Checksum: 4}}))
-	mustApply(t, s, NewGrantChain("n1-a", 2, 8, KindObjects, 0))
-	mustApply(t, s, NewGrantChain("n1-a", 2, 8, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n1-a", 2, Grant{Window: 8}))
+	mustApply(t, s, NewGrantChain("n1-a", 2, Grant{Window: 8}))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n2-b", Name: "n2", Boot: 1}))
-	mustApply(t, s, NewGrantChain("n2-b", 1, 8, KindObjects, 0))
+	mustApply(t, s, NewGrantChain("n2-b", 1, Grant{Window: 8}))
 	mustApply(t, s, NewRemoveNode("n2-b"))
 	for i := range n {
 		l := mustApply(t, s, NewCreateLog(fmt.Sprintf("log/%06d", i), LogConfig{EntryBytesMax: 1 << 20, Dedicated: i == 0, Zone: "z"}, 5)).Log
@@ -64,7 +64,7 @@ func populated(t require.TestingT, n int) *State {
 		mustApply(t, s, NewTrim(l.ID, 4, 12))
 	}
 	if n > 0 {
-		mustApply(t, s, NewGrantChain("n1-a", 2, 8, KindObjects, 1))
+		mustApply(t, s, NewGrantChain("n1-a", 2, Grant{Window: 8, Log: 1}))
 	}
 	return s
 }
@@ -258,8 +258,8 @@ func FuzzApply(f *testing.F) {
 		NewSeal(1, Seal{At: 7, Index: Ref{Key: "index/s", Size: 3, Checksum: 4}}),
 		NewBeginSeal(3, 4, "n1-a"), NewRegisterBoot(Node{Identity: "n1-a", Name: "n1", Boot: 3}),
 		NewSetFeature(1, 1), NewInitCluster(fragment.ClusterID{15: 7}, 1), NewOpenExclusive(1, 2, 2),
-		NewRemoveNode("n1-a"), NewGrantChain("n1-a", 2, 8, KindObjects, 1), NewMergeCuts(1, 1, 4, Ref{Key: "index/m", Size: 1}),
-		NewGrantJournalBucketsChain("n1-a", 2, 8, 0, journalBucketsNamed("A", "B")),
+		NewRemoveNode("n1-a"), NewGrantChain("n1-a", 2, Grant{Window: 8, Log: 1}), NewMergeCuts(1, 1, 4, Ref{Key: "index/m", Size: 1}),
+		NewGrantChain("n1-a", 2, Grant{Window: 8, Buckets: journalBucketsNamed("A", "B")}),
 		NewNextIncarnation(1, 9, 9, 9, []string{"n1-a"}, "n1-a"),
 		NewAdoptChain(Chain{Epoch: 4, Node: "n2-b", Boot: 1, Incarnation: 1, Window: 8, Kind: KindObjects, Sealer: "n1-a"}),
 		NewAdoptLog(Log{ID: 1, Name: "a", Config: LogConfig{EntryBytesMax: 1}, First: 1, Extents: []Extent{{Epoch: 1, Attachment: 1, First: 1}}}),

@@ -71,7 +71,7 @@ func TestUnsealedAndOwner(t *testing.T) {
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{15: 7}, 1))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n1-a", Name: "n1", Boot: 1}))
 	for range 3 {
-		mustApply(t, s, NewGrantChain("n1-a", 1, 8, KindObjects, 0))
+		mustApply(t, s, NewGrantChain("n1-a", 1, Grant{Window: 8}))
 	}
 	id := mustApply(t, s, NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 0)).Log.ID
 	unsealed := func() (epochs []fragment.Epoch) {
@@ -161,7 +161,7 @@ func TestUnknownPartOfAnExtent(t *testing.T) {
 // A kind of chain that this code does not know stops the node.
 func TestUnknownKind(t *testing.T) {
 	for _, c := range []*fsmpb.Command{
-		NewGrantChain("n1-a", 1, 8, KindJournal+1, 0),
+		{Command: &fsmpb.Command_GrantChain{GrantChain: &fsmpb.GrantChain{Identity: "n1-a", Boot: 1, Window: 8, Kind: uint32(KindJournal + 1)}}},
 		NewAdoptChain(Chain{Epoch: 1, Node: "n1-a", Boot: 1, Incarnation: 1, Window: 8, Kind: KindJournal + 1, Sealer: "n1-a"}),
 	} {
 		b, err := proto.Marshal(c)

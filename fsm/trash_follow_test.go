@@ -19,7 +19,7 @@ func (s snapshotted) upgrade() {
 	s.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 2, Feature: fsm.LevelExactRestores}))
 	s.do(fsm.NewSetFeature(fsm.LevelTrash, fsm.LevelExactRestores))
 	s.seal(1)
-	s.do(fsm.NewGrantChain("n", 2, 1, fsm.KindObjects, 0))
+	s.do(fsm.NewGrantChain("n", 2, fsm.Grant{Window: 1}))
 }
 
 func (s snapshotted) seal(e fragment.Epoch) {
@@ -51,7 +51,7 @@ func TestItemWithoutATailFollowsItsLog(t *testing.T) {
 		s.do(fsm.NewCloseValueSpan(1, 0, 56, 58))
 		s.do(fsm.NewTrim(1, 60, 60))
 		s.seal(2)
-		s.do(fsm.NewGrantChain("n", 2, 1, fsm.KindObjects, 0))
+		s.do(fsm.NewGrantChain("n", 2, fsm.Grant{Window: 1}))
 		s.do(fsm.NewAttach(1, 3, 60, 7, true))
 
 		item, _ := s.TrashItem(id)

@@ -58,7 +58,7 @@ func newChanging(t *testing.T, level, seed uint64) *changing {
 }
 
 func (c *changing) openChain() {
-	c.chain = c.try(fsm.NewGrantChain("n", 1, 1, fsm.KindObjects, 0)).Epoch
+	c.chain = c.try(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1})).Epoch
 }
 
 func (c *changing) partitions(topic string) (logs []*fsm.Log) {

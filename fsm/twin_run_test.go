@@ -89,9 +89,9 @@ func (w *twin) randomCommand(r *rand.Rand) *fsmpb.Command {
 		}
 		boot = max(boot, 1) - uint64(r.IntN(8)/7)
 		if r.IntN(4) == 0 {
-			return NewGrantJournalBucketsChain(node, boot, 8, only, journalBucketsNamed(twinNodes[:r.IntN(5)]...))
+			return NewGrantChain(node, boot, Grant{Window: 8, Log: only, Buckets: journalBucketsNamed(twinNodes[:r.IntN(5)]...)})
 		}
-		return NewGrantChain(node, boot, 8, KindObjects, only)
+		return NewGrantChain(node, boot, Grant{Window: 8, Log: only})
 	case 4:
 		return NewBeginSeal(held, r.Uint64N(9), node)
 	case 5, 6:

@@ -16,7 +16,7 @@ import (
 
 func newSpanned(t *testing.T) *recovering {
 	r := newRecovering(t, LevelValueSpans)
-	r.do(NewGrantChain("n", 1, 1, KindObjects, 0))
+	r.do(NewGrantChain("n", 1, Grant{Window: 1}))
 	r.do(NewAttach(1, 1, 1, 0, false))
 	return r
 }

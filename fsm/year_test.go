@@ -101,7 +101,7 @@ func (y *year) apply(c *fsmpb.Command) Result { return mustApply(y.t, y.s, c) }
 func (y *year) start(n *yearNode) {
 	n.Boot++
 	y.apply(NewRegisterBoot(n.Node))
-	n.epoch = y.apply(NewGrantChain(n.Identity, n.Boot, 8, KindObjects, 0)).Epoch
+	n.epoch = y.apply(NewGrantChain(n.Identity, n.Boot, Grant{Window: 8})).Epoch
 	n.end, n.fresh = 1, 0
 }
 

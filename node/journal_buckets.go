@@ -290,9 +290,6 @@ func (j *journalBuckets) serve(ctx, running context.Context, m *cluster.Member, 
 		return err
 	}
 	journals.Buckets = j.set
-	journals.GrantInBuckets = func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error) {
-		return cluster.GrantInBuckets(ctx, m, window, log, buckets)
-	}
 	unsealed := chainsInBuckets(m)
 	j.set.StartSweeping(func(e fragment.Epoch) bool { return chainIsOver(m, e) })
 	spawn(func() { j.sweepAfterSeals(running, m, unsealed) })

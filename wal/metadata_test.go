@@ -334,10 +334,14 @@ func (v *view) Confirm(ctx context.Context) error {
 	return v.await(ctx, index)
 }
 
-func (v *view) Grant(ctx context.Context, window uint32, log fragment.LogID) (fragment.Epoch, error) {
-	r, err := v.Propose(ctx, fsm.NewGrantChain(v.identity, v.boot, window, fsm.KindObjects, log))
+func (v *view) Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error) {
+	r, err := v.Propose(ctx, fsm.NewGrantChain(v.identity, v.boot, g))
 	return r.Epoch, err
 }
+
+func (v *view) Renews(string) bool { return false }
+
+func (v *view) FreezeApplied() (*fsm.Frozen, error) { return nil, errors.ErrUnsupported }
 
 func (v *view) LeaseHeld(fragment.Epoch) bool {
 	v.mu.Lock()

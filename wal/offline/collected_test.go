@@ -353,7 +353,7 @@ func TestMetadataKnowMoreThanTheBucket(t *testing.T) {
 		"trim point":   {func(w *managed, a *model) { w.write(2, a); w.trim(a, 7) }, ""},
 		"chain": {func(w *managed, a *model) {
 			w.must(fsm.NewDetach(a.id, a.attachment, a.end()))
-			w.must(fsm.NewGrantChain(node, 1, 4, fsm.KindObjects, 0))
+			w.must(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 4}))
 			w.must(fsm.NewAttach(a.id, 2, a.end(), a.attachment, false))
 		}, "[1, 5) lost [5, 4294967301)"},
 	} {

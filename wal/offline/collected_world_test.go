@@ -62,7 +62,7 @@ func (w *managed) must(c *fsmpb.Command) fsm.Result {
 func (w *managed) open() {
 	c := w.identity(w.state.HighestEpoch() + 1)
 	w.must(fsm.NewRegisterBoot(fsm.Node{Identity: node, Name: "n1", Boot: c.Boot, Nonce: c.Nonce, Feature: fsm.FeatureLevel}))
-	w.must(fsm.NewGrantChain(node, c.Boot, uint32(c.Window), fsm.KindObjects, 0))
+	w.must(fsm.NewGrantChain(node, c.Boot, fsm.Grant{Window: uint32(c.Window)}))
 	w.cw = w.chain(c.Epoch)
 }
 

@@ -30,7 +30,7 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, s: fsm.NewPacked()}
 	w.must(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	w.must(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-0", Name: "n1", Boot: 1, Nonce: fragment.Nonce{1}, Feature: fsm.FeatureLevel}))
-	w.must(fsm.NewGrantChain("n1-0", 1, 8, fsm.KindObjects, 0))
+	w.must(fsm.NewGrantChain("n1-0", 1, fsm.Grant{Window: 8}))
 	w.must(fsm.NewSetTrashWindow(1e9))
 	return w
 }

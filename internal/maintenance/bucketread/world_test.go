@@ -48,7 +48,7 @@ func newWorld(t *testing.T) *world {
 	chain := segment.Chain{Cluster: fragment.ClusterID{1}, Incarnation: 1, Epoch: epoch, Node: "n1-a", Boot: 1, Window: 4}
 	w.apply(fsm.NewInitCluster(chain.Cluster, fsm.FeatureLevel))
 	w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}))
-	w.apply(fsm.NewGrantChain("n1-a", 1, 4, fsm.KindObjects, 0))
+	w.apply(fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 4}))
 	var err error
 	w.writer, err = segment.Create(t.Context(), w.store, chain, segment.Options{
 		FlushInterval: time.Hour, CutAge: time.Hour,

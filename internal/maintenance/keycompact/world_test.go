@@ -56,7 +56,7 @@ func inWorld(t *testing.T, c fragment.Compaction, script func(w *world)) {
 		w.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 		for _, name := range []string{"me", "other"} {
 			w.do(fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.FeatureLevel}))
-			w.do(fsm.NewGrantChain(name, 1, 1, fsm.KindObjects, 0))
+			w.do(fsm.NewGrantChain(name, 1, fsm.Grant{Window: 1}))
 		}
 		c.Enabled = true
 		w.id = w.create("table", c, myChain)

@@ -16,7 +16,7 @@ func TestChainIsNotShortIfCompactionHidesAnEarlierStay(t *testing.T) {
 	for i, c := range []*fsmpb.Command{
 		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection),
 		fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelCollection}),
-		fsm.NewGrantChain("n1-a", 1, 8, fsm.KindObjects, 0),
+		fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}),
 		fsm.NewCreateLog("orders", fsm.LogConfig{EntryBytesMax: 100}, 5),
 		fsm.NewAttach(1, 1, 1, 0, false),
 		fsm.NewDetach(1, 1, 5),

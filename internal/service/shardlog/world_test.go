@@ -125,7 +125,7 @@ func (w *world) detach() (last fragment.Attachment) {
 // move gives the shard's log to a new chain of a node.
 func (w *world) move(node string) {
 	previous := w.detach()
-	w.apply(fsm.NewGrantChain(node, 1, 8, fsm.KindObjects, 0))
+	w.apply(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 8}))
 	w.epoch++
 	w.apply(fsm.NewAttach(shardID, w.epoch, w.tail(), previous, false))
 }

@@ -67,7 +67,7 @@ func inWorld(t *testing.T, partitions int, script func(w *world)) {
 		}
 		w.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 		w.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.FeatureLevel}))
-		w.do(fsm.NewGrantChain("n", 1, 1, fsm.KindObjects, 0))
+		w.do(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}))
 		w.do(newTopic("source", partitions))
 		w.source = w.topic("source")
 		for _, p := range w.source.Partitions {

@@ -259,7 +259,7 @@ func TestTransitions(t *testing.T) {
 	for i, c := range []*fsmpb.Command{
 		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel),
 		fsm.NewRegisterBoot(fsm.Node{Identity: "a", Name: "a", Boot: 1, Feature: fsm.FeatureLevel}),
-		fsm.NewGrantChain("a", 1, 8, fsm.KindObjects, 0),
+		fsm.NewGrantChain("a", 1, fsm.Grant{Window: 8}),
 		fsm.NewCreateInternalLog(fmt.Sprintf("$transactions/%02d", ShardOf(testID)), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax}, 1),
 		fsm.NewAttach(testShardLog, 1, 1, 0, false),
 	} {

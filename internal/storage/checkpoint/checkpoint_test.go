@@ -26,8 +26,8 @@ func history(t *testing.T) *fsm.State {
 	for _, c := range []*fsmpb.Command{
 		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection),
 		fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelCollection}),
-		fsm.NewGrantChain("n1-a", 1, 8, fsm.KindObjects, 0),
-		fsm.NewGrantChain("n1-a", 1, 8, fsm.KindObjects, 0),
+		fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}),
+		fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}),
 		fsm.NewCreateLog("orders", fsm.LogConfig{EntryBytesMax: 100, RetentionAge: 1e9, RetentionBytes: 1 << 30}, 5),
 		fsm.NewAttach(1, 2, 1, 0, false),
 		fsm.NewAddCut(2, fsm.Cut{From: 1, To: 5, Index: ref(fragment.IndexKey(2, 1, 5, 7))}),

@@ -47,7 +47,7 @@ func TestUrgencyThatDependsOnTheCommand(t *testing.T) {
 	do(
 		fsm.NewInitCluster(fragment.ClusterID{1}, 7),
 		fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 7}),
-		fsm.NewGrantChain("n", 1, 1, fsm.KindObjects, 0),
+		fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}),
 		fsm.NewSetTrashWindow(100),
 		fsm.NewCreateLog("log", plain, 1),
 		fsm.NewCreateInternalLog("$internal", plain, 1),

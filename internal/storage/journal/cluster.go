@@ -26,8 +26,6 @@ type Cluster struct {
 	Verdicts func() map[string]health.Verdict
 	// Buckets are the members of new chains, in place of Copies nodes. nil: the node has none.
 	Buckets Buckets
-	// GrantInBuckets gets the epoch of a chain with some of Buckets as its members.
-	GrantInBuckets func(ctx context.Context, window uint32, log fragment.LogID, buckets []fragment.JournalBucket) (fragment.Epoch, error)
 	// Headroom returns how many more bytes the bucket has space for; math.MaxInt64 if it has plenty, and
 	// less than 0 if it has used its reserve. It may be nil.
 	Headroom func() int64

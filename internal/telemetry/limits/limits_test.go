@@ -64,7 +64,7 @@ func TestLimitsOfTheMetadata(t *testing.T) {
 	}
 	apply(fsm.NewRevokeToken("b"))
 	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelTransactions}))
-	apply(fsm.NewGrantChain("n1-a", 1, 8, fsm.KindObjects, 0))
+	apply(fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}))
 	apply(fsm.NewAttach(held.ID, 1, 1, 0, false))
 	require.Equal(t, map[string]float64{"attachments": 1.0 / fsm.AttachmentMax, "tokens": 0.0002, "log_holds": 0.25, "topic_partitions": 0.5, "trash": 0, "token_trash": 0}, scrape(t, r))
 }

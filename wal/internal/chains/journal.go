@@ -39,16 +39,8 @@ const (
 // ErrNoJournals means that a journal chain could not be opened. Its logs go to a bucket chain.
 var ErrNoJournals = errors.New("no journal chain")
 
-// journalMeta is the part of a Meta that journal chains need. wal.Meta is released without it.
-type journalMeta interface {
-	GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error)
-	Renews(identity string) bool
-}
-
 // journals is what a Set knows about journals beyond its chains.
 type journals struct {
-	meta journalMeta // nil if the metadata cannot grant journal chains
-
 	// room is separate from the buffer of bucket chains. Otherwise their waiting batches would stop journal logs during
 	// an outage of the bucket.
 	room     *semaphore.Weighted
@@ -141,7 +133,7 @@ func (s *Set) candidates() (nodes []members.Node) {
 		verdicts = s.cfg.Journals.Verdicts()
 	}
 	for i, n := range nodes {
-		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.journals.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
+		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
 		verdict, sick := verdicts[n.Identity]
 		nodes[i].Slow = sick && members.Slows(verdict.Cause)
 	}
@@ -150,7 +142,7 @@ func (s *Set) candidates() (nodes []members.Node) {
 
 // chooseMembers returns the members that a new journal chain would get, or why there can be none.
 func (s *Set) chooseMembers() ([]members.Node, error) {
-	if s.journals.meta == nil || s.cfg.Journals == nil {
+	if s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
 	if s.cfg.Stateless && !s.usesBuckets() {
@@ -171,8 +163,9 @@ func (s *Set) chooseMembers() ([]members.Node, error) {
 
 // grant gets the epoch of a new chain, and the members of a journal chain.
 func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
+	g := fsm.Grant{Window: s.cfg.Window, Log: k.Log}
 	if !k.journal {
-		c.Epoch, err = s.meta.Grant(ctx, s.cfg.Window, k.Log)
+		c.Epoch, err = s.meta.Grant(ctx, g)
 		return err
 	}
 	c.journal = &replication{}
@@ -181,10 +174,12 @@ func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
 	}
 	if s.usesBuckets() {
 		c.journal.pool = s.cfg.Journals.Buckets
-		c.Epoch, err = s.cfg.Journals.GrantInBuckets(ctx, s.cfg.Window, k.Log, c.journal.buckets())
+		g.Buckets = c.journal.buckets()
+		c.Epoch, err = s.meta.Grant(ctx, g)
 		return err
 	}
-	c.Epoch, err = s.journals.meta.GrantJournaled(ctx, s.cfg.Window, k.Log, c.journal.identities())
+	g.Journals = c.journal.identities()
+	c.Epoch, err = s.meta.Grant(ctx, g)
 	if errs.Has[*fsm.RemovedError](err) || errs.Has[*fsm.NotFoundError](err) {
 		return errors.New(err.Error()) // drop the type: it may concern another node, and must not stop this one
 	}

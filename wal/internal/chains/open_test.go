@@ -252,7 +252,7 @@ func TestOrphanIsSealedOnceAnOpeningHasEnded(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, 1, opening.Waiting())
 
-		orphan, err := n.meta.Grant(t.Context(), 4, 0)
+		orphan, err := n.meta.Grant(t.Context(), fsm.Grant{Window: 4})
 		require.NoError(t, err)
 		synctest.Wait()
 		require.Equal(t, fsm.ChainOpen, w.chain(orphan).State)

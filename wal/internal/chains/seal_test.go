@@ -211,7 +211,7 @@ func TestChainThatItsNodeDoesNotKnowIsSealed(t *testing.T) {
 		n := w.start("n1")
 		n.faults.Add(blobtest.Fault{Kind: blobtest.Create, Delay: time.Second})
 		opened := n.newLog("a", dedicated) // is not known either while its opening is created
-		w.awaitSealed(w.must(fsm.NewGrantChain("n1", 1, 4, fsm.KindObjects, 0)).Epoch)
+		w.awaitSealed(w.must(fsm.NewGrantChain("n1", 1, fsm.Grant{Window: 4})).Epoch)
 		require.Equal(t, fsm.ChainOpen, w.chain(opened.Epoch).State)
 		require.Len(t, n.Live(), 2)
 	})

@@ -93,7 +93,6 @@ func New(meta *metadata.Client, cfg Config) *Set {
 		cfg.Durable(f)
 	}
 	s.journals.init(&cfg)
-	s.journals.meta, _ = meta.Source.(journalMeta)
 	s.pauser.set = s
 	return s
 }

@@ -154,13 +154,8 @@ func (s *source) Confirm(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (s *source) Grant(ctx context.Context, window uint32, log fragment.LogID) (fragment.Epoch, error) {
-	r, err := s.Propose(ctx, fsm.NewGrantChain(s.self.Node, s.self.Boot, window, fsm.KindObjects, log))
-	return r.Epoch, err
-}
-
-func (s *source) GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error) {
-	r, err := s.Propose(ctx, fsm.NewGrantJournalChain(s.self.Node, s.self.Boot, window, log, journals))
+func (s *source) Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error) {
+	r, err := s.Propose(ctx, fsm.NewGrantChain(s.self.Node, s.self.Boot, g))
 	return r.Epoch, err
 }
 
@@ -195,6 +190,8 @@ func (s *source) Renews(identity string) bool {
 	_, down := s.down.Load(identity)
 	return !down
 }
+
+func (*source) FreezeApplied() (*fsm.Frozen, error) { return nil, errors.ErrUnsupported }
 
 func (*source) Ages(string) (time.Duration, bool) { return 0, true }
 func (*source) MayAttach() error                  { return nil }

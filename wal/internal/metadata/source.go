@@ -19,6 +19,8 @@ type Source interface {
 	// View calls f with the state that this node has applied, which never goes backwards. f must not keep or change the
 	// state.
 	View(f func(*fsm.State))
+	// FreezeApplied returns the state that View shows, in a form that the caller may keep.
+	FreezeApplied() (*fsm.Frozen, error)
 	// Changed returns a channel that is closed at the next change of what View
 	// shows.
 	Changed() <-chan struct{}
@@ -26,8 +28,10 @@ type Source interface {
 	Applied() uint64
 	// Confirm returns once View shows everything committed before the call. Concurrent callers share the work.
 	Confirm(ctx context.Context) error
-	// Grant requests a chain epoch for this boot of this node. If log is not 0, the chain is dedicated to that log.
-	Grant(ctx context.Context, window uint32, log fragment.LogID) (fragment.Epoch, error)
+	// Grant requests a chain epoch for this boot of this node.
+	Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error)
+	// Renews reports whether another node is renewing its lease, and has an open chain.
+	Renews(identity string) bool
 	// LeaseHeld says whether this node may start fragments of a chain that was
 	// granted to it.
 	LeaseHeld(e fragment.Epoch) bool

@@ -36,6 +36,11 @@ func (w *world) newFollower() *follower {
 	return f
 }
 
+func (f *follower) FreezeApplied() (frozen *fsm.Frozen, _ error) {
+	f.View(func(s *fsm.State) { frozen = s.Freeze() })
+	return frozen, nil
+}
+
 func (f *follower) View(view func(*fsm.State)) {
 	if old := f.old.Load(); old != nil {
 		view(old)

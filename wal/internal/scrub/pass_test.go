@@ -124,7 +124,7 @@ func TestPassSkipsWhatStaysUnreadable(t *testing.T) {
 
 // addSealedChain adds a chain of a node that has only its seal and that seal's index.
 func (w *world) addSealedChain(node string) {
-	e := w.Must(fsm.NewGrantChain(node, 1, 4, fsm.KindObjects, 0)).Epoch
+	e := w.Must(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 4})).Epoch
 	w.Must(fsm.NewBeginSeal(e, 0, node))
 	var chain segment.Chain
 	w.View(func(s *fsm.State) {
@@ -144,7 +144,7 @@ func TestLiveNodesDivideTheChains(t *testing.T) {
 		for range 12 {
 			w.addSealedChain("gone")
 		}
-		open := w.Must(fsm.NewGrantChain("other", 1, 4, fsm.KindObjects, 0)).Epoch
+		open := w.Must(fsm.NewGrantChain("other", 1, fsm.Grant{Window: 4})).Epoch
 		share := func(node string) []string {
 			x := w.start(func(c *scrub.Config) { c.Node = node })
 			requireHealthy(t, x.nextPass())

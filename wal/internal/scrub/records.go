@@ -32,14 +32,9 @@ func (x *Scrubber) recordsProblem(ctx context.Context) (*offline.Problem, error)
 	return &p, nil
 }
 
-// loadStored reads the metadata from the bucket. They share the records of logs with those in memory if Meta can
-// freeze them, as a cluster.Member can.
+// loadStored reads the metadata from the bucket. They share the records of logs with those in memory.
 func (x *Scrubber) loadStored(ctx context.Context) (*fsm.State, error) {
-	meta, ok := x.cfg.Meta.(interface{ FreezeApplied() (*fsm.Frozen, error) })
-	if !ok {
-		return metalog.Load(ctx, x.cfg.Store)
-	}
-	frozen, err := meta.FreezeApplied()
+	frozen, err := x.cfg.Meta.FreezeApplied()
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,8 @@ var backoff = retry.Backoff{Min: 50 * time.Millisecond, Max: time.Minute}
 type Meta interface {
 	// View shows the state as far as this node has applied it.
 	View(f func(*fsm.State))
+	// FreezeApplied returns the state that View shows, in a form that the caller may keep.
+	FreezeApplied() (*fsm.Frozen, error)
 	// Confirm returns once View shows all that was committed before the call.
 	Confirm(ctx context.Context) error
 }

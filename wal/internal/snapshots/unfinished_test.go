@@ -20,7 +20,7 @@ func TestUnfinishedForgetsCommittedAndDeletedSnapshots(t *testing.T) {
 	}
 	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelSnapshots))
 	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.LevelSnapshots}))
-	apply(fsm.NewGrantChain("n", 1, 1, fsm.KindObjects, 0))
+	apply(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}))
 	l := apply(fsm.NewCreateLog("l", fsm.LogConfig{EntryBytesMax: 100}, 1))
 	apply(fsm.NewAttach(l.ID, 1, 1, 0, false))
 

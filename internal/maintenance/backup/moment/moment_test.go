@@ -52,7 +52,7 @@ func (m meta) Freeze(context.Context) (*fsm.Frozen, error) {
 func start(name string, level uint64) []*fsmpb.Command {
 	return []*fsmpb.Command{
 		fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: level}),
-		fsm.NewGrantChain(name, 1, 8, fsm.KindObjects, 0),
+		fsm.NewGrantChain(name, 1, fsm.Grant{Window: 8}),
 	}
 }
 

@@ -54,7 +54,7 @@ func New(t testing.TB) *World {
 	w.chain = segment.Chain{Cluster: fragment.ClusterID{1}, Incarnation: 1, Epoch: Epoch, Node: node, Boot: 1, Window: 4}
 	w.Must(fsm.NewInitCluster(w.chain.Cluster, fsm.FeatureLevel))
 	w.Must(fsm.NewRegisterBoot(fsm.Node{Identity: node, Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}))
-	w.Must(fsm.NewGrantChain(node, 1, 4, fsm.KindObjects, 0))
+	w.Must(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 4}))
 	var err error
 	w.writer, err = segment.Create(t.Context(), w.Store, w.chain, segment.Options{
 		Lease: w.flowing.Load, CutAge: 1000 * time.Hour,

@@ -46,7 +46,7 @@ func newWorld(t *testing.T) *world {
 	w.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	for _, node := range []string{me, other} {
 		w.do(fsm.NewRegisterBoot(fsm.Node{Identity: node, Name: node, Boot: 1, Feature: fsm.FeatureLevel}))
-		w.open[node] = w.do(fsm.NewGrantChain(node, 1, 1, fsm.KindObjects, 0)).Epoch
+		w.open[node] = w.do(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 1})).Epoch
 	}
 	return w
 }
@@ -132,7 +132,7 @@ func (w *world) append(id fragment.LogID, node string) {
 func (w *world) replaceChain(node string) {
 	w.do(fsm.NewBeginSeal(w.open[node], 0, node))
 	w.do(fsm.NewSeal(w.open[node], fsm.Seal{At: 1, Index: fsm.Ref{Key: "index", Size: 1}}))
-	w.open[node] = w.do(fsm.NewGrantChain(node, 1, 1, fsm.KindObjects, 0)).Epoch
+	w.open[node] = w.do(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 1})).Epoch
 }
 
 // run does a pass of the background, and returns how many logs it has trimmed and loaded.

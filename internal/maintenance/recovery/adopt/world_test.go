@@ -88,7 +88,7 @@ func (w *world) save() {
 // openChain opens a chain of a node.
 func (w *world) openChain(name string) fragment.Epoch {
 	w.must(fsm.NewRegisterBoot(node(name)))
-	e := w.must(fsm.NewGrantChain(name, 1, 4, fsm.KindObjects, 0)).Epoch
+	e := w.must(fsm.NewGrantChain(name, 1, fsm.Grant{Window: 4})).Epoch
 	c, _ := w.live.Chain(e)
 	writer, err := segment.Create(w.t.Context(), w.bucket, chainmeta.Chain(clusterID, c), segment.Options{
 		Commit: func(context.Context, segment.Cut) error { return nil }, // cut commits it

@@ -65,7 +65,7 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 		w := &sweepWorld{t: t, state: fsm.New()}
 		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 		w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: fsm.FeatureLevel}))
-		chain := w.apply(fsm.NewGrantChain("other", 1, 8, fsm.KindObjects, 0)).Epoch
+		chain := w.apply(fsm.NewGrantChain("other", 1, fsm.Grant{Window: 8})).Epoch
 		job := Job(w, w, slog.New(slog.DiscardHandler))
 		round := func(want ...fragment.LogID) {
 			t.Helper()
