@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
+	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -30,7 +31,8 @@ func withTrash(t *testing.T, count int, c Config) (w *chaintest.World, s *Servic
 		logs = append(logs, log)
 	}
 	w.Seal()
-	c.Store, c.Meta, c.Interval = w.Store, w, interval
+	_, wrapped := reserve.Wrap(w.Store, reserve.Config{})
+	c.Store, c.Meta, c.Interval = wrapped.FailFast(), w, interval
 	return w, New(c), logs
 }
 
