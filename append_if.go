@@ -34,7 +34,7 @@ type Conditional struct {
 	Origin string
 }
 
-// AppendIf appends entries to the named log, all or none, if its tail is a.IfTail. It needs feature level 7, but no
+// AppendIf appends entries to the named log, all or none, if its tail is a.IfTail. It needs no
 // Writer. The call survives a node failure.
 //
 // It may be repeated with the same a at any time, also by another process. The log stores the entries once, and every
@@ -49,7 +49,7 @@ type Conditional struct {
 //   - ErrOtherLog: Origin is another cluster's, or a recovery has lost entries before IfTail. Rebuild your state.
 //     Do the same after the ErrInvalid that is returned for an Origin from a different recovery of the same backup.
 //   - Otherwise this call has stored no entry: ErrNotFound; ErrInvalid, also if the ID is at IfTail with other entries;
-//     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; *LevelError; ErrUnavailable.
+//     ErrLogClosed; *FencedError (the log is exclusive); *LimitError; ErrUnavailable.
 func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack, error) {
 	if err := c.check(); err != nil {
 		return Ack{}, err

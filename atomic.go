@@ -20,8 +20,7 @@ import (
 // Atomic is an append to several logs: see Client.AppendAtomic.
 type Atomic struct {
 	// Parts holds at most 256 parts, one for each log. Together they may have at most 100,000 entries and
-	// headers, and at most 10 MiB, counting 12 extra bytes for each entry and header. Below feature level
-	// 6 the size limit is 1,000,000 bytes.
+	// headers, and at most 10 MiB, counting 12 extra bytes for each entry and header.
 	Parts []Part
 
 	// ID makes the append safe to repeat, even from another process. The cluster remembers the last
@@ -38,8 +37,8 @@ type Part struct {
 	// IfTail refuses the whole append unless the first entry gets this LSN; 0: no condition. Take it from
 	// Reader.Position at the end of a read: markers and aborted entries move the tail too.
 	IfTail LSN
-	// Writer is the log's exclusive Writer, without which an exclusive log refuses the part. It needs feature
-	// level 6. If a newer Writer has fenced it, the whole append fails with *FencedError, and the Writer
+	// Writer is the log's exclusive Writer, without which an exclusive log refuses the part.
+	// If a newer Writer has fenced it, the whole append fails with *FencedError, and the Writer
 	// ends.
 	//
 	// The part follows the Writer's earlier appends, and its later ones wait for the outcome. If ctx ends
@@ -58,7 +57,7 @@ type Part struct {
 // The call survives a node failure, and stores nothing twice. After ErrUncertain the entries may be stored: if
 // there is an ID, repeat the call. After any other error, this call has committed nothing: *TailError,
 // *SequenceError (the ID is past Sequence, or has used it for other entries), *FencedError (a log has an
-// exclusive writer that is not the part's Writer), *LimitError, *LevelError, ErrDeleted, ErrInvalid,
+// exclusive writer that is not the part's Writer), *LimitError, ErrDeleted, ErrInvalid,
 // ErrUnavailable, or the error that has ended a part's Writer. ErrStored says that the Sequence was committed
 // before, and that a log of the call is deleted or has no usable key.
 func (c *Client) AppendAtomic(ctx context.Context, a Atomic) (_ []Ack, err error) {

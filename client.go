@@ -73,7 +73,7 @@ func newClient(s logservice.Service, closers []func() error) *Client {
 func (c *Client) Service() logservice.Service { return c.service }
 
 // Create creates an empty log and returns its handle. Errors: ErrExists, ErrInvalid (name or
-// configuration), *LevelError (a retention limit), ErrClosed.
+// configuration), ErrClosed.
 func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err

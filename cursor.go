@@ -49,7 +49,7 @@ func SkipLost() ReadOption { return func(o *readopts.Options) { o.SkipLost = tru
 // CursorReader opens a reader at the cursor's position, and fences the cursor's earlier readers: their commits
 // fail from now on. A cursor that does not exist is created at start. Its name has 1 to 128 characters of A-Z
 // a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader, with a *TrimmedError if the log was
-// trimmed past the cursor; *LimitError; *LevelError; ErrInvalid for Restore.
+// trimmed past the cursor; *LimitError; ErrInvalid for Restore.
 func (l *Log) CursorReader(ctx context.Context, name string, start Position, opts ...ReadOption) (*CursorReader, error) {
 	at, err := l.cursorStart(start)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 }
 
 // SetCursor creates a cursor or moves it in either direction, and fences its reader. Errors:
-// *TrimmedError, *BeyondTailError, *LimitError, *LevelError, ErrInvalid, ErrDeleted, ErrUncertain.
+// *TrimmedError, *BeyondTailError, *LimitError, ErrInvalid, ErrDeleted, ErrUncertain.
 func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, error) {
 	at, err := l.cursorStart(to)
 	if err != nil {

@@ -38,7 +38,7 @@ type ForkOptions struct {
 // Fork creates a log that begins with this log's entries before o.At, at the same LSNs. No
 // entry is copied. From then on the two are independent: appending to, trimming or deleting one
 // does not change the other. The fork has no producers, holds or exclusive writer. Errors:
-// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
+// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, ErrInvalid.
 func (l *Log) Fork(ctx context.Context, name string, o ForkOptions) (*Log, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err

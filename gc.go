@@ -170,7 +170,7 @@ type (
 	RequestRates = api.RequestRates
 )
 
-// GCStatus returns the state of garbage collection, and of each node's cycles. Errors: *LevelError.
+// GCStatus returns the state of garbage collection, and of each node's cycles.
 func (c *Client) GCStatus(ctx context.Context) (GCStatus, error) {
 	if err := c.check(); err != nil {
 		return GCStatus{}, err
@@ -179,7 +179,7 @@ func (c *Client) GCStatus(ctx context.Context) (GCStatus, error) {
 }
 
 // SetGCPaused pauses or resumes compaction and deletion on all nodes. A pause persists across
-// restarts. Requests to the bucket that are in flight still complete. Errors: *LevelError.
+// restarts. Requests to the bucket that are in flight still complete.
 func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 	if err := c.check(); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 // RunGC runs a full cycle of retention, compaction and garbage collection for the whole cluster,
 // and returns when the space is free. Nodes do the same in the background, so few programs need it.
 // The cycle stops when ctx ends or the node closes. Completed work is not undone, and is in the
-// report even if the cycle fails. Errors: ErrGCPaused, *LevelError.
+// report even if the cycle fails. Errors: ErrGCPaused.
 //
 // The trash keeps the items that have not expired. To free their space too, call [Client.EmptyTrash] first.
 func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
@@ -204,7 +204,7 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 func KeepTrash(ctx context.Context) context.Context { return ctx }
 
 // StartGC starts the same cycle as RunGC, but does not wait for it. GCStatus reports when it has
-// ended and whether it failed. Errors: ErrGCPaused, *LevelError.
+// ended and whether it failed. Errors: ErrGCPaused.
 func (c *Client) StartGC(ctx context.Context) error {
 	if err := c.check(); err != nil {
 		return err
@@ -214,7 +214,7 @@ func (c *Client) StartGC(ctx context.Context) error {
 
 // PlanGC is a dry run of RunGC: it calls each for every object that the cycle would delete, and
 // changes nothing. It also works while collection is paused. The function each may be nil. If it
-// returns an error, PlanGC stops and returns that error. Errors: *LevelError.
+// returns an error, PlanGC stops and returns that error.
 func (c *Client) PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error) {
 	if err := c.check(); err != nil {
 		return GCPlan{}, err
@@ -224,7 +224,7 @@ func (c *Client) PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, 
 
 // Usage returns the bucket's stored bytes and request rates: in total, and for each log
 // whose name starts with prefix. It lists the bucket, reads every index, and makes a small
-// read of each object that a cycle would delete. Errors: *LevelError.
+// read of each object that a cycle would delete.
 func (c *Client) Usage(ctx context.Context, prefix string) (Usage, error) {
 	if err := c.check(); err != nil {
 		return Usage{}, err

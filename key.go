@@ -9,7 +9,7 @@ import (
 
 type (
 	// Compaction is the part of a LogConfig that makes a log keep only the last entry of each key. Durations
-	// count from the append time, in whole microseconds. Any non-zero value needs feature level 5.
+	// count from the append time, in whole microseconds.
 	//
 	// Its definition:
 	//

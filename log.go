@@ -54,7 +54,7 @@ func (l *Log) KnownInfo(ctx context.Context) (LogInfo, error) {
 
 // Configure changes the configuration. It calls change to edit the current one, and calls it again
 // if another client has changed the configuration meanwhile. An open writer keeps the limits that
-// it was opened with. Errors: ErrInvalid, *LevelError (a retention limit), ErrDeleted.
+// it was opened with. Errors: ErrInvalid, ErrDeleted.
 func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 	for {
 		info, err := l.KnownInfo(ctx)
@@ -128,7 +128,7 @@ func (l *Log) Producers(ctx context.Context) iter.Seq2[ProducerInfo, error] {
 
 // DeleteProducer removes a named producer; it is durable on return. The producer's entries stay. A Writer
 // that has it open ends with ErrUnknownProducer, and a later one of that name has Stored() == 0. See also
-// LogConfig.ProducerExpiry. Errors: ErrNotFound, *LevelError, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
+// LogConfig.ProducerExpiry. Errors: ErrNotFound, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
 func (l *Log) DeleteProducer(ctx context.Context, name string) error {
 	if err := l.client.check(); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (l *Log) Writer(ctx context.Context, opts ...WriterOption) (*Writer, error)
 
 // ReleaseExclusive fences the log's exclusive writer, if one is still open, and lets
 // ordinary writers be opened again. Writers that were fenced stay fenced. It does nothing
-// to a log that is not exclusive. Errors: *LevelError, ErrDeleted, ErrUnavailable, ErrUncertain.
+// to a log that is not exclusive. Errors: ErrDeleted, ErrUnavailable, ErrUncertain.
 func (l *Log) ReleaseExclusive(ctx context.Context) error {
 	if err := l.client.check(); err != nil {
 		return err

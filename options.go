@@ -54,12 +54,11 @@ func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = tr
 // ExclusiveAt is like Exclusive, but for a writer with a term of its own, such as a database's
 // epoch. If the log has seen a higher term, opening fails with a *FencedError and fences no writer.
 // Among writers with equal terms, the last to open wins. A log's term never decreases, not even
-// after ReleaseExclusive or a recovery, and Exclusive counts as term 0. A higher term needs feature
-// level 4 (*LevelError).
+// after ReleaseExclusive or a recovery, and Exclusive counts as term 0.
 func ExclusiveAt(term uint32) WriterOption { return ExclusiveAt64(uint64(term)) }
 
 // ExclusiveAt64 is like ExclusiveAt, but takes a 64-bit term, such as Raft's. Both set the same term of the
-// log, which is LogInfo.Term. A term above math.MaxUint32 needs feature level 7 (*LevelError).
+// log, which is LogInfo.Term.
 func ExclusiveAt64(term uint64) WriterOption {
 	return func(o *writerOptions) { o.exclusive, o.term = true, term }
 }
@@ -88,7 +87,7 @@ func Linger(d time.Duration) WriterOption { return func(o *writerOptions) { o.li
 // 16 MiB beyond that serves logs with little in flight, so that they do not wait for the others.
 //
 // Throughput is at most these bytes divided by the time to an acknowledgement. A writer sends at
-// most 256 batches at once (64 below feature level 7), each of up to 1,000 entries and 4 MiB.
+// most 256 batches at once, each of up to 1,000 entries and 4 MiB.
 // Further entries only wait in the writer.
 func InFlight(bytes int) WriterOption { return func(o *writerOptions) { o.inFlight = bytes } }
 

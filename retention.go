@@ -30,7 +30,7 @@ func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 // Hold keeps the entries from an LSN on until Release: neither retention nor Trim drops them, and
 // the log can't be deleted. If from is 0, the hold starts at the oldest retained LSN; from may also
 // be beyond the tail. An existing hold with that name is moved. Names follow the rules for log
-// names, and a log has at most 256 holds. Errors: *TrimmedError, *LevelError, ErrInvalid,
+// names, and a log has at most 256 holds. Errors: *TrimmedError, ErrInvalid,
 // ErrDeleted.
 func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
 	if err := l.client.check(); err != nil {
@@ -39,7 +39,7 @@ func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
 	return l.client.service.SetHold(ctx, l.id, Hold{Name: name, From: from})
 }
 
-// Release removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
+// Release removes a hold. Errors: ErrNotFound, ErrDeleted.
 func (l *Log) Release(ctx context.Context, name string) error {
 	if err := l.client.check(); err != nil {
 		return err
@@ -59,7 +59,7 @@ const releasesAtOnce = 32
 // has expired. ResumeRetention skips logs that are still importing, because retention would remove what a restore
 // has yet to complete. It needs the metrics permission, and the trim permission on the logs that it resumes. After
 // an error, the count covers the logs that are known to be resumed, and the call can be repeated. Errors:
-// ErrNotAllowed, *LevelError.
+// ErrNotAllowed.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	if c.service.Lacks().Retention {
 		return 0, errLacking("api.Retention")
@@ -166,8 +166,8 @@ func (s *valueSpans) trimPoint(before LSN) LSN {
 }
 
 // Trim is like Log.Trim, but for an exclusive writer: it trims only if the writer is not fenced. Once a
-// successor's Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It
-// needs feature level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
+// successor's Log.Writer has returned, no trim of this writer takes effect, however long it was delayed.
+// Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError,
 // ErrInvalid (the writer is not exclusive), ErrUnavailable, ErrUncertain,
 // and the error that has ended the writer.
 //

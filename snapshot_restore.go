@@ -24,7 +24,7 @@ import (
 //   - again, if a newer snapshot has replaced the one that load was reading.
 //
 // A restore that is overtaken, or takes more than ten seconds, pins its snapshot until the reader has caught up.
-// Newer snapshots then neither replace it nor trim the entries after it. That needs feature level 7.
+// Newer snapshots then neither replace it nor trim the entries after it.
 //
 // load runs inside Log.Reader, Next or NextBatch, whose ctx bounds it. If load fails, that call returns the error,
 // and the state must not be used until a later load has succeeded. If entries are trimmed and no snapshot includes

@@ -45,20 +45,20 @@ type SnapshotOptions struct {
 	// Codec compresses the stored bytes.
 	Codec Codec
 	// Metadata is up to 1,024 bytes of any kind, such as a Raft term, which Log.Snapshots lists without
-	// reading the snapshot. It is not encrypted, even if the log is. It needs feature level 7.
+	// reading the snapshot. It is not encrypted, even if the log is.
 	Metadata string
 }
 
 // SaveSnapshot stores all of data as the log's newest snapshot, unless this exclusive writer is fenced
 // before that is complete. The data must be the state that results from applying the entries up to the
-// boundary. It may have any size, and is streamed. Appends can continue meanwhile. It needs feature
-// level 6. The log keeps the large values after the boundary whole, even if their first chunks lie
+// boundary. It may have any size, and is streamed. Appends can continue meanwhile.
+// The log keeps the large values after the boundary whole, even if their first chunks lie
 // before it.
 //
 // After ErrUncertain, Log.Snapshots shows whether the snapshot was saved. After any other error, no reader ever
 // sees it and nothing was trimmed: *FencedError, which ends the writer; *BeyondTailError; *TrimmedError (entries
 // after the boundary are trimmed, or compaction by key has removed a tombstone there); *StaleError (the log has a
-// newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable; an error from data or ctx; the error that
+// newer snapshot); *LimitError; ErrInvalid; ErrUnavailable; an error from data or ctx; the error that
 // has ended the writer. A snapshot at the same boundary is replaced. Cancelling ctx does not interrupt a call of
 // data.Read.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {

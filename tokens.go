@@ -24,13 +24,13 @@ type (
 	//		// the token's name. Such a token has no secret.
 	//		ClientCertificate bool
 	//		// Certificate gives the permissions to client certificates that have exactly this common
-	//		// name, DNS name or URI. Such a token has no secret. It needs feature level 6.
+	//		// name, DNS name or URI. Such a token has no secret.
 	//		Certificate string
 	//		// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
-	//		// PLAIN. Such a token has no secret. They need feature level 6.
+	//		// PLAIN. Such a token has no secret.
 	//		User, Password string
 	//		// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
-	//		// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
+	//		// or "realm_access.roles=billing". Such a token has no secret.
 	//		Claim string
 	//		// AppendBytesPerSec limits the stored bytes that each node accepts from the token. Appends over
 	//		// the limit wait. 0 means no limit.
@@ -121,7 +121,7 @@ func (c *Client) Tokens(ctx context.Context) (all []Token, err error) {
 }
 
 // RevokeToken permanently revokes a token. Within 5 s no node accepts it, and its open streams have
-// ended. Its name can be reused. Errors: ErrNotFound, *LevelError.
+// ended. Its name can be reused. Errors: ErrNotFound.
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	if err := c.check(); err != nil {
 		return err
@@ -130,7 +130,7 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 }
 
 // ResumeToken reactivates a token that was suspended by a restore or a recovery. Errors:
-// ErrNotFound, *LevelError; ErrInvalid if it is revoked.
+// ErrNotFound; ErrInvalid if it is revoked.
 func (c *Client) ResumeToken(ctx context.Context, name string) error {
 	if err := c.check(); err != nil {
 		return err

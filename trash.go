@@ -135,7 +135,7 @@ func (c *Client) TrashWindow(ctx context.Context) (time.Duration, error) {
 
 // SetTrashWindow sets how long the trash keeps an item: from a second to 365 days, or 0 to turn the trash
 // off. It also applies to items already in the trash, so a shorter window can expire some. It needs the
-// admin permission. Errors: ErrInvalid, *LevelError.
+// admin permission. Errors: ErrInvalid.
 func (c *Client) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	if err := c.check(); err != nil {
 		return err

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/retries"
@@ -337,7 +336,6 @@ type recordedSpan struct {
 	writer  *Writer
 	span    largevalue.Span
 	renewed time.Time // zero: it was never sent
-	refused bool      // the cluster's feature level has no spans
 }
 
 // newRecordedSpan makes no call. first is the log's tail.
@@ -347,15 +345,11 @@ func newRecordedSpan(w *Writer, id largevalue.ID, first LSN) *recordedSpan {
 
 // keepOpen opens the span, or renews it long before it expires. Like an append, it waits for a service that is unavailable.
 func (s *recordedSpan) keepOpen(ctx context.Context) error {
-	if s.refused || time.Since(s.renewed) < largevalue.IdleMax/4 {
+	if time.Since(s.renewed) < largevalue.IdleMax/4 {
 		return nil
 	}
 	s.renewed = time.Now()
 	err := s.writer.whileUnavailable(ctx, func() error { return s.writer.client.service.SetValueSpan(ctx, s.span) })
-	if errs.Has[*LevelError](err) {
-		s.refused = true
-		return nil
-	}
 	if err != nil {
 		return fmt.Errorf("protect it from trims: %w", err)
 	}
@@ -365,7 +359,7 @@ func (s *recordedSpan) keepOpen(ctx context.Context) error {
 // close ends the span of a value whose final entry is at last; 0 means that it is certainly not stored.
 // An open span holds back trims, so the attempts go on in the background.
 func (s *recordedSpan) close(ctx context.Context, value largevalue.Value, last LSN) {
-	if s.refused || s.renewed.IsZero() {
+	if s.renewed.IsZero() {
 		return
 	}
 	closed := largevalue.Span{Log: s.span.Log, Value: s.span.Value}

@@ -61,21 +61,21 @@ type (
 	//		// Zone is the preferred zone of the log's writer: at most 64 bytes of [A-Za-z0-9._-], or empty for any. It is a hint.
 	//		Zone string
 	//		// RetentionAge is how long entries are kept, counted from their append time, in
-	//		// whole microseconds. 0 means no limit. A limit needs feature level 2.
+	//		// whole microseconds. 0 means no limit.
 	//		RetentionAge time.Duration
 	//		// RetentionBytes is how many bytes of the newest batches are kept, as they are
-	//		// stored: compressed, and with their headers. 0 means no limit. A limit needs feature
-	//		// level 2. With both limits, an entry is trimmed as soon as one of them allows it.
+	//		// stored: compressed, and with their headers. 0 means no limit.
+	//		// With both limits, an entry is trimmed as soon as one of them allows it.
 	//		RetentionBytes uint64
 	//		// Durability says when an append is acknowledged. It can be changed under load. While too
 	//		// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
 	//		Durability Durability
 	//		// ContentType is the media type under which /v1/stream serves the log, such as application/json.
 	//		// It cannot be removed: if it is empty, Configure keeps the current one and a fork gets its
-	//		// source's. Setting it on a new log needs feature level 3, and changing it needs level 4.
+	//		// source's.
 	//		ContentType string
 	//		// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log is
-	//		// created, and needs feature level 4 and a key store. Configure keeps it. Even if Encrypt is
+	//		// created, and needs a key store. Configure keeps it. Even if Encrypt is
 	//		// false, a log is encrypted if it is a fork of an encrypted log, or if the nodes encrypt all new
 	//		// logs.
 	//		Encrypt bool
@@ -83,7 +83,7 @@ type (
 	//		Compaction Compaction
 	//		// ProducerExpiry deletes a named producer once it has neither appended nor been opened for this long. A later
 	//		// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
-	//		// at least a minute, and needs feature level 6.
+	//		// at least a minute.
 	//		ProducerExpiry time.Duration
 	//	}
 	LogConfig = api.LogConfig

@@ -8,7 +8,7 @@ import (
 
 // AppendBatchAsync is like AppendBatch, but returns before the batch is durable, as AppendAsync does.
 // Pending.Ack has the outcome, and the next Flush or Close also returns the first error. Up to 256 batches
-// are in flight together (64 below feature level 7), with or without IfTail.
+// are in flight together, with or without IfTail.
 //
 // A caller that computes its LSNs in advance passes IfTail(n), IfTail(n+len(entries)), and so on. Each such
 // batch relies on those before it. So once one has failed, the writer refuses all later appends with IfTail,

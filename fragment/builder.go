@@ -14,7 +14,7 @@ type BatchMeta struct {
 	// number, at most 7. It does not affect how they are stored.
 	KafkaCodec uint8
 	// DeepPipeline says that InFlightMax or more earlier batches of the producer are not answered yet. The log then
-	// remembers InFlightDeepMax of them. It needs feature level 7.
+	// remembers InFlightDeepMax of them.
 	DeepPipeline bool
 }
 

@@ -19,7 +19,7 @@ type Directory struct {
 	// Journals is how many nodes or buckets keep a journal of the chain. Only the opening of a journal chain
 	// has it, from feature level 6 on; otherwise it is 0.
 	Journals int
-	// JournalBuckets names them if they are buckets, which needs feature level 8.
+	// JournalBuckets names them if they are buckets.
 	JournalBuckets []JournalBucket
 	// Level is the cluster's feature level when the chain was opened. Only an opening has it, from
 	// level 7 on; otherwise it is 0.
@@ -160,9 +160,9 @@ func (d *Directory) encode() []byte {
 	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
 	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
 	section(sectionForks, d.forks() > 0, d.appendForks)
-	floors := d.HasStreamFloors()
+	floors := d.hasStreamFloors()
 	section(sectionStreams, d.hasStreams() && !floors, d.appendStreams)
-	section(sectionKafka, d.HasKafka(), d.appendKafka)
+	section(sectionKafka, d.hasKafka(), d.appendKafka)
 	section(sectionFloors, floors, d.appendStreams)
 	section(sectionKeys, slices.ContainsFunc(d.Attached, hasKey), d.appendKeys)
 	section(sectionTimes, d.HasRecordTimes(), d.appendRecordTimes)

@@ -159,8 +159,8 @@ func (s *KafkaState) EncodedMax() int {
 func hasTopic(a Attached) bool { return a.Topic != nil }
 func hasKafka(s LogState) bool { return s.Kafka != nil }
 
-// HasKafka reports whether the directory has topics or Kafka producers, which need feature level 4.
-func (d *Directory) HasKafka() bool {
+// hasKafka reports whether the directory has topics or Kafka producers.
+func (d *Directory) hasKafka() bool {
 	return slices.ContainsFunc(d.Attached, hasTopic) || slices.ContainsFunc(d.States, hasKafka) || slices.ContainsFunc(d.indexStates(), hasKafka)
 }
 
@@ -197,7 +197,7 @@ func (d *Directory) decodeKafka(c *cursor) {
 	})
 	decodeSparse(c, d.States, kafkaStateMin, c.kafka)
 	decodeSparse(c, d.indexStates(), kafkaStateMin, c.kafka)
-	if !d.HasKafka() {
+	if !d.hasKafka() {
 		c.fail("an empty section")
 	}
 }

@@ -164,7 +164,7 @@ func (d *Directory) indexLogs() []IndexLog {
 	return d.Index.Logs
 }
 
-// HasRecordTimes reports whether the directory bounds any timestamps, which needs feature level 5.
+// HasRecordTimes reports whether the directory bounds any timestamps.
 func (d *Directory) HasRecordTimes() bool {
 	return slices.ContainsFunc(d.Slices, sliceHasBound) || slices.ContainsFunc(d.indexLogs(), logHasBounds) ||
 		slices.ContainsFunc(d.States, hasTimeSteps) || slices.ContainsFunc(d.indexStates(), hasTimeSteps)

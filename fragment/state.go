@@ -23,7 +23,7 @@ type LogState struct {
 	// RecordTimes grows with each index object. A fragment has it only where an attachment begins.
 	RecordTimes TimeSteps
 	// Deleted are named producers that Merge removes from an earlier state, in ascending order. An
-	// index object has none, because nothing earlier is merged with it. They need feature level 6.
+	// index object has none, because nothing earlier is merged with it.
 	Deleted []ProducerID
 }
 

@@ -23,7 +23,7 @@ type StreamState struct {
 	Seq       string           // the highest Stream-Seq
 	Used      Micros           // the time of a read that renewed the log's time to live
 	Producers []StreamProducer // by Version
-	// Floor is the lowest Version of a producer that is remembered. It needs feature level 4.
+	// Floor is the lowest Version of a producer that is remembered.
 	// Once a log has one, each change with a producer has it too.
 	Floor uint64
 }
@@ -126,9 +126,9 @@ func (d *Directory) hasStreams() bool {
 	return slices.ContainsFunc(d.Attached, hasAttributes) || slices.ContainsFunc(d.States, hasStream) || slices.ContainsFunc(d.indexStates(), hasStream)
 }
 
-// HasStreamFloors reports whether a stream's state has a Floor, which needs feature level 4. The
+// hasStreamFloors reports whether a stream's state has a Floor. The
 // streams section then has another tag, and a floor in each state.
-func (d *Directory) HasStreamFloors() bool {
+func (d *Directory) hasStreamFloors() bool {
 	has := func(s LogState) bool { return s.Stream != nil && s.Stream.Floor != 0 }
 	return slices.ContainsFunc(d.States, has) || slices.ContainsFunc(d.indexStates(), has)
 }
@@ -163,7 +163,7 @@ func decodeSparse[T any](c *cursor, items []T, itemMin int, decode func(*T)) {
 
 func (d *Directory) appendStreams(dst []byte) []byte {
 	dst = appendSparse(dst, d.Attached, hasAttributes, func(dst []byte, a Attached) []byte { return appendBytes(dst, a.Attributes) })
-	floors := d.HasStreamFloors()
+	floors := d.hasStreamFloors()
 	state := func(dst []byte, of LogState) []byte {
 		if floors {
 			dst = appendUvarint(dst, of.Stream.Floor)
@@ -197,7 +197,7 @@ func (d *Directory) decodeStreams(c *cursor, floors bool) {
 	state := func(of *LogState) { c.stream(of, floors) }
 	decodeSparse(c, d.States, streamStateMin, state)
 	decodeSparse(c, d.indexStates(), streamStateMin, state)
-	if !d.hasStreams() || floors != d.HasStreamFloors() {
+	if !d.hasStreams() || floors != d.hasStreamFloors() {
 		c.fail("an empty section")
 	}
 }

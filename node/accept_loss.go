@@ -31,14 +31,14 @@ func (c clusterCalls) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossReque
 
 // AcceptLoss is wpd cluster accept-loss for a loss in the bucket. It reads one chain at a node, and records that
 // what the chain has lost is given up, unless the bucket has another copy. It returns once a checkpoint has the record.
-// Errors: api.ErrNotFound, *api.LevelError, *api.BusyError, api.ErrUnavailable, api.ErrUncertain; api.ErrForbidden if the
+// Errors: api.ErrNotFound, *api.BusyError, api.ErrUnavailable, api.ErrUncertain; api.ErrForbidden if the
 // loss is not that of the digest, or is too large to record.
 func AcceptLoss(ctx context.Context, n *Node, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
 	if err := n.writable(); err != nil {
 		return nil, err
 	}
 	e := fragment.Epoch(r.GetChainEpoch())
-	chain, tooLow, err := chainForLoss(ctx, n.member, e)
+	chain, err := chainForLoss(ctx, n.member, e)
 	if err != nil {
 		return nil, err
 	}
@@ -52,12 +52,10 @@ func AcceptLoss(ctx context.Context, n *Node, r *adminv1.AcceptLossRequest) (*ad
 	objects, entries := report.Losses()
 	nothingNew := len(objects)+len(entries) == 0
 	switch {
-	case chain.LossAccepted && (nothingNew || tooLow != nil): // a repeated AcceptJournalLoss returns its result again
+	case chain.LossAccepted && nothingNew: // a repeated AcceptJournalLoss returns its result again
 		return &adminv1.AcceptLossResponse{WaitsForJournals: true}, nil
 	case nothingNew:
 		return &adminv1.AcceptLossResponse{}, nil
-	case tooLow != nil:
-		return nil, refusal("accept the loss", tooLow)
 	}
 
 	loss := describeLoss(report)
@@ -77,20 +75,17 @@ func AcceptLoss(ctx context.Context, n *Node, r *adminv1.AcceptLossRequest) (*ad
 	return loss, nil
 }
 
-// chainForLoss returns a chain of the current metadata, and an error if their feature level cannot record a loss.
-func chainForLoss(ctx context.Context, m *cluster.Member, e fragment.Epoch) (chain *fsm.Chain, tooLow, err error) {
+// chainForLoss returns a chain of the current metadata.
+func chainForLoss(ctx context.Context, m *cluster.Member, e fragment.Epoch) (chain *fsm.Chain, _ error) {
 	if err := m.Confirm(ctx); err != nil {
-		return nil, nil, notNow("read the metadata", err)
+		return nil, notNow("read the metadata", err)
 	}
 	found := false
-	m.View(func(s *fsm.State) {
-		chain, found = s.Chain(e)
-		tooLow = s.Require(fsm.LevelAcceptedLoss)
-	})
+	m.View(func(s *fsm.State) { chain, found = s.Chain(e) })
 	if !found {
-		return nil, nil, fmt.Errorf("%w: chain %d", api.ErrNotFound, uint64(e))
+		return nil, fmt.Errorf("%w: chain %d", api.ErrNotFound, uint64(e))
 	}
-	return chain, tooLow, nil
+	return chain, nil
 }
 
 func describeLoss(report *offline.Report) *adminv1.AcceptLossResponse {

@@ -306,7 +306,7 @@ func TestErrors(t *testing.T) {
 		for _, name := range exported {
 			// TestAnotherCluster and package rpc/server have these: no call of a
 			// program meets them in its own process.
-			// LevelError needs released data: logcmd's TestRetentionNeedsUpgrade has it.
+			// LevelError needs a cluster below the highest feature level.
 			// The last two need a secured cluster: TestEveryRPC has them.
 			// ErrErased needs two clusters on one key store: TestNoAcknowledgementUnderAnErasedKey has it.
 			// TestArchivedObject has ErrArchived, and TestReadOnlyRefusesWrites has ErrReadOnly.

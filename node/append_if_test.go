@@ -480,18 +480,6 @@ func TestAppendIfNeedsItsLevelAndAWriter(t *testing.T) {
 		require.ErrorIs(t, s.refusal("a", events("one", 1, "a")), wpd.ErrReadOnly)
 		require.ErrorIs(t, s.refusal("b", events("one", 1, "a")), wpd.ErrReadOnly)
 	})
-	bubble.Test(t, func(t *testing.T) {
-		b := newStatelessBucket(t)
-		b.config.Cluster.FoundingLevel = 6
-		in := b.start()
-		defer in.kill()
-		s := eventStore{T: t, client: in.Client()}
-		require.Equal(t, &wpd.LevelError{Need: 7, Have: 6}, s.refusal("a", events("one", 1, "a")))
-		s.lacks("a")
-		_, _, err := in.UpgradeCluster(t.Context())
-		require.NoError(t, err)
-		s.stores("a", events("one", 1, "a"))
-	})
 }
 
 // The backup has only LSN 1 of the log "a".

@@ -164,7 +164,7 @@ type BackupConfig struct {
 	// Recheck makes the run read all that the copy's runs need, and copy again what is damaged or missing. One run a
 	// week looks for missing objects anyway; other runs check only what has changed.
 	Recheck bool
-	// Keep is how long the copy keeps each run, at least a second. It needs feature level 6. The copy remembers the
+	// Keep is how long the copy keeps each run, at least a second. The copy remembers the
 	// period, and 0 leaves it unchanged. A shorter period deletes the older runs, and so does [BackupKeepNone].
 	// With 0, a new copy takes the period that was chosen for the target's earlier copy. Without one it keeps a week,
 	// and drops its oldest runs if that makes room in a full target.
@@ -188,7 +188,7 @@ type BackupConfig struct {
 // offline.ErrBackupDamaged if the copy has lost earlier runs;
 // syscall.ENOSPC or syscall.EDQUOT if the target stays full after the run has deleted what may go;
 // api.ErrInvalid for a bucket that is refused, such as a target whose volume is not mounted;
-// *api.LevelError; *BucketError; those of the node.
+// *api.LevelError if a node of an earlier release is at feature level 1; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
 		if err != nil {

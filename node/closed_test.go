@@ -7,8 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -103,23 +101,4 @@ func TestContentType(t *testing.T) {
 		require.Equal(t, "text/csv", info.Config.ContentType)
 		require.Equal(t, 2200, info.ExpiresAt.UTC().Year(), "the other attributes stay")
 	})
-}
-
-func TestContentTypeNeedsAnUpgrade(t *testing.T) {
-	data, ctx := compat.ReleasedData(t), t.Context()
-	n, err := node.Open(ctx, node.Config{Bucket: data.Bucket, DataDir: data.DataDir})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, n.Close()) }()
-	l, err := n.Client().Log(ctx, data.Logs[0].Name)
-	require.NoError(t, err)
-	retype := func(c *wpd.LogConfig) { c.ContentType = "text/plain" }
-	var level *wpd.LevelError
-	require.ErrorAs(t, l.Configure(ctx, retype), &level)
-	require.EqualValues(t, 4, level.Need)
-	_, err = l.Fork(ctx, "fork", wpd.ForkOptions{Config: &wpd.LogConfig{ContentType: "text/plain"}})
-	require.ErrorAs(t, err, &level)
-	require.EqualValues(t, 4, level.Need)
-	_, _, err = n.UpgradeCluster(ctx)
-	require.NoError(t, err)
-	require.NoError(t, l.Configure(ctx, retype))
 }

@@ -268,7 +268,7 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 	return c.GetLeaderNodeId(), err
 }
 
-// SaveSnapshot writes the metadata. From feature level 2 on, it first asks the writers to cut their
+// SaveSnapshot writes the metadata. It first asks the writers to cut their
 // chains. The metadata then record how far each chain reaches, so a restore detects a bucket that
 // holds less. SaveSnapshot does not wait for a writer that fails to respond in time. The metadata
 // then show that the cut was requested but not made.
@@ -303,13 +303,11 @@ func (n *Node) cutForSnapshot(ctx context.Context) error {
 	if err == nil {
 		err = n.gc.CutOpenChains(cutting)
 	}
-	if _, tooLow := errors.AsType[*fsm.LevelError](err); err != nil && !tooLow {
+	if err != nil {
 		n.cfg.Logger.Warn("the saved metadata may not know the newest fragments", "err", err)
 		// Without the request, an earlier cut would pass for an upload of all that is in journals.
 		var unasked bool
-		n.member.View(func(s *fsm.State) {
-			unasked = s.Collection().CutsRequested == before && s.Require(fsm.LevelJournal) == nil
-		})
+		n.member.View(func(s *fsm.State) { unasked = s.Collection().CutsRequested == before })
 		if unasked {
 			if _, err := n.member.Propose(ctx, fsm.NewRequestCuts()); err != nil {
 				return notNow("ask the writers to upload", err)

@@ -78,9 +78,6 @@ func (c *collector) do(ctx context.Context, f func(context.Context) error) error
 	}
 	defer done()
 	err = f(ctx)
-	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
-		return &api.LevelError{Need: level.Need, Have: level.Have}
-	}
 	switch {
 	case err == nil:
 		return nil
@@ -182,7 +179,7 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 
 // confirmUnlessFull lets a stateless node give its status while a full bucket blocks its metadata.
 func (c *collector) confirmUnlessFull(ctx context.Context) error {
-	err := c.n.gc.Confirm(ctx)
+	err := c.n.member.Confirm(ctx)
 	if errors.Is(err, reserve.ErrFull) {
 		return nil // the status says so
 	}

@@ -322,16 +322,12 @@ func TestConvertRefuses(t *testing.T) {
 			b := newStatelessBucket(t)
 			dir, older := t.TempDir(), t.TempDir()
 			b.useDir(dir)
-			b.config.Cluster.FoundingLevel = 5
 			in := b.start()
 			require.True(t, errs.Has[*cluster.LockedError](b.tryConvert(dir, true)))
 			require.NoError(t, in.Close())
-			require.True(t, errs.Has[*fsm.LevelError](b.refusesToConvert(dir, true)))
 			require.NoError(t, os.CopyFS(older, os.DirFS(dir)))
 
 			in = b.start()
-			_, _, err := in.UpgradeCluster(t.Context())
-			require.NoError(t, err)
 			fast, err := in.Client().Create(t.Context(), "fast", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 			require.NoError(t, err)
 			put(t, openWriter(t, fast), "1")
@@ -345,7 +341,6 @@ func TestConvertRefuses(t *testing.T) {
 
 			report := b.recover(node.RecoverConfig{DataDir: dir, Stateless: true})
 			require.Equal(t, []string{"fast"}, report.JournalsDropped)
-			b.config.Cluster.FoundingLevel = 0
 			in = b.start()
 			require.Equal(t, []string{"1"}, in.get(t, "fast"))
 			info, err := in.put(t, "fast", "2").Info(t.Context())

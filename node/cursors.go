@@ -36,7 +36,7 @@ func (n *Node) openCursors() {
 	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = txncoordinator.New(n.draining, txncoordinator.Config{
 		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
-		Checkpoint: n.checkpointForTransactions, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle, n.txns.OpenIDs)
 	forTrash := trash.Node{Checkpoint: n.checkpoint, Positions: n.positions, HasGroups: n.positions.HasGroups, AbortDeleted: n.txns.AbortDeleted}

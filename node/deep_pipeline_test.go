@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,39 +15,34 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func TestWriterPipelinesAsFarAsTheLevelAllows(t *testing.T) {
+func TestWriterPipelinesDeeply(t *testing.T) {
 	const batches = fragment.InFlightDeepMax + 10
-	for level, most := range map[uint64]int{6: fragment.InFlightMax, 7: fragment.InFlightDeepMax} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				b := newStatelessBucket(t)
-				b.config.Cluster.FoundingLevel = level
-				b.secure()
-				in := b.start()
-				w := openWriter(t, in.put(t, "log", "first"), wpd.ProducerID("p"))
-				slow := in.faults.Add(blobtest.Fault{Delay: time.Second})
-				w.AppendBatchAsync(t.Context(), []wpd.Entry{{}})
-				synctest.Wait()
-				one := in.Logs().Stats().InFlightBytes
-				for range batches - 1 {
-					w.AppendBatchAsync(t.Context(), []wpd.Entry{{}})
-				}
-				synctest.Wait()
-				require.EqualValues(t, most, in.Logs().Stats().InFlightBytes/one)
-				slow.Remove()
-				require.NoError(t, w.Flush(t.Context()))
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		b.secure()
+		in := b.start()
+		w := openWriter(t, in.put(t, "log", "first"), wpd.ProducerID("p"))
+		slow := in.faults.Add(blobtest.Fault{Delay: time.Second})
+		w.AppendBatchAsync(t.Context(), []wpd.Entry{{}})
+		synctest.Wait()
+		one := in.Logs().Stats().InFlightBytes
+		for range batches - 1 {
+			w.AppendBatchAsync(t.Context(), []wpd.Entry{{}})
+		}
+		synctest.Wait()
+		require.EqualValues(t, fragment.InFlightDeepMax, in.Logs().Stats().InFlightBytes/one)
+		slow.Remove()
+		require.NoError(t, w.Flush(t.Context()))
 
-				in.kill()
-				in = b.start()
-				require.Len(t, in.get(t, "log"), 1+batches)
-				require.EqualValues(t, batches, openWriter(t, in.put(t, "log"), wpd.ProducerID("p")).Stored())
-				_, err := in.Client().RunGC(t.Context())
-				require.NoError(t, err)
-				require.NoError(t, in.Close())
-				report, err := offline.Verify(t.Context(), blobstore.New(b.mem, blobstore.Options{}), offline.VerifyOptions{})
-				require.NoError(t, err)
-				require.Empty(t, report.Problems)
-			})
-		})
-	}
+		in.kill()
+		in = b.start()
+		require.Len(t, in.get(t, "log"), 1+batches)
+		require.EqualValues(t, batches, openWriter(t, in.put(t, "log"), wpd.ProducerID("p")).Stored())
+		_, err := in.Client().RunGC(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, in.Close())
+		report, err := offline.Verify(t.Context(), blobstore.New(b.mem, blobstore.Options{}), offline.VerifyOptions{})
+		require.NoError(t, err)
+		require.Empty(t, report.Problems)
+	})
 }

@@ -185,13 +185,12 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		}
 		var used map[keys.ID]bool
 		n.member.View(func(s *fsm.State) { used = usedKeys(s) })
-		claim, err := finish(ctx, used, func() (me keystore.Owner, recordable bool) {
+		claim, err := finish(ctx, used, func() (me keystore.Owner) {
 			n.member.View(func(s *fsm.State) {
 				c := s.Cluster()
 				me = keystore.Owner{Cluster: c.ID.String(), Incarnation: c.Incarnation, Origin: origin, Bucket: n.store.URL(), Stateless: n.cfg.Stateless || n.cfg.ReadOnly}
-				recordable = c.Feature >= fsm.LevelKeyOwner
 			})
-			return me, recordable
+			return me
 		})
 		if errs.Has[*keystore.OutdatedError](err) {
 			start = nil // the next try opens the store again, in case an operator has updated it

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
 )
 
@@ -115,18 +114,10 @@ func (c *Config) scratchSpace() (dir string, bytes int64) {
 	return c.DataDir, (int64(min(free, math.MaxInt64)) - c.minFree()) / 2
 }
 
-// checkpoint makes sure that the bucket has the metadata. Errors: save.ErrDeferred, among others.
+// checkpoint makes sure that the bucket has the metadata.
 func (n *Node) checkpoint(ctx context.Context) error {
 	if err := n.writable(); err != nil {
 		return err
 	}
 	return n.saver.SaveNow(ctx)
-}
-
-// checkpointForTransactions is checkpoint without save.ErrDeferred: the end of a transaction cannot wait for minutes.
-func (n *Node) checkpointForTransactions(ctx context.Context) error {
-	if err := n.checkpoint(ctx); !errors.Is(err, save.ErrDeferred) {
-		return err
-	}
-	return gc.Checkpoint(ctx, gc.Config{Meta: n.member, Store: n.store})
 }

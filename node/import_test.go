@@ -158,12 +158,6 @@ func TestImportNeverTakesAnotherLog(t *testing.T) {
 	})
 }
 
-func TestImportNeedsLevel(t *testing.T) {
-	p := startUntilEnd(t, worldAtLevel(t, blobtest.NewMem(), 1))
-	_, err := importsOf(t, p.Node.Client()).Create(t.Context(), importSpec("log", 1))
-	requireAs[*wpd.LevelError](t, err)
-}
-
 // The bucket alone tells an unfinished import from a promoted one, and so do metadata from before the promotion.
 func TestImportIsRecovered(t *testing.T) {
 	for _, base := range []string{"none", "snapshot"} {

@@ -13,7 +13,7 @@ import (
 
 const kafkaListener = "kafka"
 
-// KafkaConfig configures the listeners for Kafka clients. They are served from feature level 4.
+// KafkaConfig configures the listeners for Kafka clients.
 type KafkaConfig struct {
 	// Listen is the address of the default listener, HOST:PORT; port 0 picks a free port. If it is empty,
 	// there is no default listener.
@@ -25,7 +25,7 @@ type KafkaConfig struct {
 	Advertise string
 	// Listeners is a comma-separated list of up to 8 additional listeners, each as NAME=HOST:PORT. A
 	// client is told the addresses of the listener that it connected to, so give all nodes the same
-	// names. They are served from feature level 6.
+	// names.
 	Listeners string
 	// AdvertiseListeners is like Advertise, but for the additional listeners. It has the same form as
 	// Listeners.

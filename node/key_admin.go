@@ -130,23 +130,10 @@ func (k *keyAdmin) KeyStore(ctx context.Context) (_ *adminv1.GetKeyStoreResponse
 	return r, nil
 }
 
-// changeable returns the claim to an open key store, if the feature level allows its newer formats.
-func (k *keyAdmin) changeable(ctx context.Context) (*keystore.Claim, error) {
+// changeable returns the claim to an open key store, unless the node is read-only.
+func (k *keyAdmin) changeable() (*keystore.Claim, error) {
 	if err := k.node.writable(); err != nil {
 		return nil, err
-	}
-	var level uint64
-	current := func() bool {
-		k.node.member.View(func(s *fsm.State) { level = s.Cluster().Feature })
-		return level >= fsm.LevelKeyOwner
-	}
-	if !current() {
-		if err := k.node.member.Confirm(ctx); err != nil { // the upgrade may not be applied here yet
-			return nil, unavailable(ctx, err)
-		}
-		if !current() {
-			return nil, &api.LevelError{Need: fsm.LevelKeyOwner, Have: level}
-		}
 	}
 	claim, err := k.claim()
 	return claim, keyAPIError(err)
@@ -154,7 +141,7 @@ func (k *keyAdmin) changeable(ctx context.Context) (*keystore.Claim, error) {
 
 // AdoptKeyStore implements server.Keys.
 func (k *keyAdmin) AdoptKeyStore(ctx context.Context) error {
-	claim, err := k.changeable(ctx)
+	claim, err := k.changeable()
 	if err != nil {
 		return err
 	}
@@ -166,7 +153,7 @@ func (k *keyAdmin) AdoptKeyStore(ctx context.Context) error {
 
 // AddClusterKey implements server.Keys.
 func (k *keyAdmin) AddClusterKey(ctx context.Context, sealed []byte, write bool) error {
-	if _, err := k.changeable(ctx); err != nil {
+	if _, err := k.changeable(); err != nil {
 		return err
 	}
 	return keyAPIError(k.cache.AddClusterKey(ctx, sealed, write))

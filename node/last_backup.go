@@ -110,13 +110,8 @@ func knownSpelling(m *cluster.Member, target string) string {
 	return target
 }
 
-// lastBackup returns nil while the cluster's feature level is too low to record backups.
 func (n *Node) lastBackup() (last *adminv1.LastBackup) {
-	n.member.View(func(s *fsm.State) {
-		if s.Require(fsm.LevelLastBackup) == nil {
-			last = backupProto(s.LastBackup())
-		}
-	})
+	n.member.View(func(s *fsm.State) { last = backupProto(s.LastBackup()) })
 	return last
 }
 

@@ -34,7 +34,7 @@ type (
 	//		// whose metadata are used, or a new one. Required, unless Stateless is set.
 	//		DataDir string
 	//		// Stateless makes the recovered node stateless. DataDir is then optional, and only a source of
-	//		// metadata. The feature level rises to 6. All logs get bucket durability, unless the deployment
+	//		// metadata. All logs get bucket durability, unless the deployment
 	//		// has used journal buckets, or is given some.
 	//		Stateless bool
 	//		// Name is the node's name. It defaults to the name stored in the data directory, or to "n1" for a

@@ -1,9 +1,10 @@
 package node_test
 
 import (
+	"archive/zip"
 	"errors"
-	"fmt"
-	"path/filepath"
+	"io/fs"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,26 +22,32 @@ import (
 
 func bucketOf(mem *blobtest.Mem) *blobstore.Bucket { return blobstore.New(mem, blobstore.Options{}) }
 
-// unrecordedLevel is the last feature level that the opening of a chain does not record.
-const unrecordedLevel = 6
-
-// worldAtLevel returns a world whose cluster is at a feature level. A recovery does not raise
-// the level of a bucket that shows no sign of level 2.
-func worldAtLevel(t *testing.T, mem *blobtest.Mem, level uint64) *testcluster.World {
+// uncutWorld is a quietWorld whose node cuts its chain only when it is asked to.
+func uncutWorld(t *testing.T, mem *blobtest.Mem) *testcluster.World {
 	w := quietWorld(t, mem)
 	w.Config.Log.CutFragments = 1 << 20
-	if level == 1 {
-		w.Config.Cluster.FoundingLevel = unrecordedLevel
-		stop(t, start(t, w))
-		for _, key := range mem.Keys("checkpoint") {
-			mem.Lose(key)
-		}
-		w.Dir = filepath.Join(t.TempDir(), "recovered")
-		r := recovered(t, w, nil)
-		require.Equal(t, "none", r.Base)
-		require.Equal(t, level, r.FeatureLevel)
-	}
 	return w
+}
+
+// recordedAtLevel1 returns what release 0.8.0 has left of a case of TestRestoreOntoIncompleteCopy.
+func recordedAtLevel1(t *testing.T, name string) (original, copied *blobtest.Mem, snapshot []byte) {
+	archive, err := zip.OpenReader("testdata/level1/copies.zip")
+	require.NoError(t, err)
+	defer archive.Close()
+	bucket := func(folder string) *blobtest.Mem {
+		mem := blobtest.NewMem()
+		for _, file := range archive.File {
+			if key, ok := strings.CutPrefix(file.Name, name+folder); ok {
+				data, err := fs.ReadFile(archive, file.Name)
+				require.NoError(t, err)
+				mem.Put(key, data)
+			}
+		}
+		return mem
+	}
+	snapshot, err = fs.ReadFile(archive, name+"/metadata.snap")
+	require.NoError(t, err)
+	return bucket("/original/"), bucket("/copy/"), snapshot
 }
 
 // TestRestoreOntoIncompleteCopy: a bucket is copied after 5 entries, and a snapshot is saved
@@ -53,44 +60,52 @@ func TestRestoreOntoIncompleteCopy(t *testing.T) {
 	}
 	for _, x := range []struct {
 		name                  string
-		levels                []uint64
 		restartAtCopy, sealed bool
 		trim                  wpd.LSN
+		notAtLevel1           bool
 	}{
-		{name: "the cuts of an open chain", levels: []uint64{fsm.FeatureLevel}},
-		{name: "a seal", levels: []uint64{1, fsm.FeatureLevel}, sealed: true},
-		{name: "a sealed chain that the copy lacks", levels: []uint64{1, fsm.FeatureLevel}, restartAtCopy: true, sealed: true},
-		{name: "an open chain that the copy lacks", levels: []uint64{1, fsm.FeatureLevel}, restartAtCopy: true},
-		{name: "a trim", levels: []uint64{1, fsm.FeatureLevel}, trim: 12},
+		{name: "the cuts of an open chain", notAtLevel1: true},
+		{name: "a seal", sealed: true},
+		{name: "a sealed chain that the copy lacks", restartAtCopy: true, sealed: true},
+		{name: "an open chain that the copy lacks", restartAtCopy: true},
+		{name: "a trim", trim: 12},
 	} {
-		for _, level := range x.levels {
-			t.Run(fmt.Sprintf("%s at level %d", x.name, level), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					mem := blobtest.NewMem()
-					w := worldAtLevel(t, mem, level)
-					p := startUntilEnd(t, w)
-					putAll(t, p, "a", many("a")[:5])
-					copied := mem.Clone()
-					if x.restartAtCopy {
-						stop(t, p)
-						copied = mem.Clone()
-						p = startUntilEnd(t, w)
-					}
-					putAll(t, p, "a", many("a")[5:15])
-					if x.trim > 0 {
-						require.NoError(t, create(t, p, "a").Trim(t.Context(), x.trim))
-					}
-					if x.sealed {
-						p = restart(t, w, p)
-					}
-					snapshot := saved(t, p)
-					p.Crash()
+		t.Run(x.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem := blobtest.NewMem()
+				w := uncutWorld(t, mem)
+				p := startUntilEnd(t, w)
+				putAll(t, p, "a", many("a")[:5])
+				copied := mem.Clone()
+				if x.restartAtCopy {
+					stop(t, p)
+					copied = mem.Clone()
+					p = startUntilEnd(t, w)
+				}
+				putAll(t, p, "a", many("a")[5:15])
+				if x.trim > 0 {
+					require.NoError(t, create(t, p, "a").Trim(t.Context(), x.trim))
+				}
+				if x.sealed {
+					p = restart(t, w, p)
+				}
+				snapshot := saved(t, p)
+				p.Crash()
 
-					require.Empty(t, recovered(t, quietWorld(t, mem), snapshot).Lost, "the original is complete")
-					requireLossReported(t, copied, snapshot, max(x.trim, 6), level)
-				})
+				require.Empty(t, recovered(t, quietWorld(t, mem), snapshot).Lost, "the original is complete")
+				requireLossReported(t, copied, snapshot, max(x.trim, 6), fsm.FeatureLevel)
 			})
+		})
+		if x.notAtLevel1 {
+			continue
 		}
+		t.Run(x.name+" at level 1", func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				original, copied, snapshot := recordedAtLevel1(t, x.name)
+				require.Empty(t, recovered(t, quietWorld(t, original), snapshot).Lost, "the original is complete")
+				requireLossReported(t, copied, snapshot, max(x.trim, 6), fsm.LevelServed)
+			})
+		})
 	}
 }
 
@@ -142,7 +157,7 @@ func requireLossReported(t *testing.T, mem *blobtest.Mem, snapshot []byte, from 
 func TestRestoreNamesMissingRanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
-		w := worldAtLevel(t, mem, 2)
+		w := uncutWorld(t, mem)
 		p := startUntilEnd(t, w)
 		putAll(t, p, "packed", many("packed")[:10])
 		beforeCompaction := mem.Clone()
@@ -176,3 +191,5 @@ func TestRestoreNamesMissingRanges(t *testing.T) {
 		require.Equal(t, many("packed")[3:10], packed)
 	})
 }
+
+const unrecordedLevel = 6

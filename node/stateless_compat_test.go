@@ -17,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/node"
@@ -101,8 +102,6 @@ func TestReleasesRefuseStatelessBuckets(t *testing.T) {
 	use := func(c node.Config) {
 		n, err := node.Open(ctx, c)
 		require.NoError(t, err)
-		_, _, err = n.UpgradeCluster(ctx)
-		require.NoError(t, err)
 		(&instance{Node: n}).put(t, "new", "1")
 		require.NoError(t, n.Close())
 	}
@@ -116,7 +115,7 @@ func TestReleasesRefuseStatelessBuckets(t *testing.T) {
 
 			dir := t.TempDir()
 			converted := "file://" + t.TempDir()
-			use(node.Config{Bucket: converted, DataDir: dir, Cluster: node.Cluster{FoundingLevel: 1}})
+			use(node.Config{Bucket: converted, DataDir: dir})
 			_, err := node.Convert(ctx, node.ConvertConfig{Bucket: converted, DataDir: dir, Stateless: true})
 			require.NoError(t, err)
 
@@ -125,7 +124,7 @@ func TestReleasesRefuseStatelessBuckets(t *testing.T) {
 			b := newStatelessBucket(t)
 			report, err := b.tryRecover(ctx, node.RecoverConfig{Bucket: data.Bucket, Stateless: true, AcceptJournalLoss: true})
 			require.NoError(t, err)
-			require.EqualValues(t, 6, report.FeatureLevel)
+			require.Equal(t, fsm.LevelServed, report.FeatureLevel)
 
 			for _, bucket := range []string{founded, converted, data.Bucket} {
 				commands := [][]string{

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -84,18 +83,4 @@ func TestTermOf64BitsIsRecovered(t *testing.T) {
 	putAll(t, p, "log", []string{"b"}, wpd.ExclusiveAt64(highTerm))
 	require.Equal(t, map[wpd.LSN]string{1: "a", 2: "b"}, content(t, p, "log"))
 	whole(t, w)
-}
-
-func TestTermOf64BitsNeedsLevel(t *testing.T) {
-	w := quietWorld(t, blobtest.NewMem())
-	w.Config.Cluster.FoundingLevel = fsm.LevelTerms64 - 1
-	p := startUntilEnd(t, w)
-	log := create(t, p, "log")
-	before := openWriter(t, log, wpd.ExclusiveAt64(math.MaxUint32))
-	_, err := log.Writer(t.Context(), wpd.ExclusiveAt64(1<<32))
-	var level *wpd.LevelError
-	require.ErrorAs(t, err, &level)
-	require.Equal(t, fsm.LevelTerms64, level.Need)
-	put(t, before, "still open")
-	require.NoError(t, before.Close())
 }

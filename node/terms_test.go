@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -66,7 +65,6 @@ func TestTerms(t *testing.T) {
 // The newest writer never appends, and no checkpoint knows of it.
 func TestTermIsRecovered(t *testing.T) {
 	w := quietWorld(t, blobtest.NewMem())
-	w.Config.Cluster.FoundingLevel = unrecordedLevel
 	p := start(t, w)
 	log := create(t, p, "log")
 	put(t, openWriter(t, log, wpd.ExclusiveAt(2)), "a")
@@ -75,7 +73,6 @@ func TestTermIsRecovered(t *testing.T) {
 	require.NoError(t, os.RemoveAll(w.Dir))
 	r := recovered(t, w, nil)
 	require.Equal(t, "none", r.Base)
-	require.Equal(t, fsm.LevelTerms, r.FeatureLevel)
 
 	p = startUntilEnd(t, w)
 	log = create(t, p, "log")
@@ -83,14 +80,4 @@ func TestTermIsRecovered(t *testing.T) {
 	putAll(t, p, "log", []string{"b"}, wpd.ExclusiveAt(3))
 	require.Equal(t, map[wpd.LSN]string{1: "a", 2: "b"}, content(t, p, "log"))
 	whole(t, w)
-}
-
-func TestTermNeedsLevel(t *testing.T) {
-	p := startUntilEnd(t, worldAtLevel(t, blobtest.NewMem(), 1))
-	log := create(t, p, "log")
-	before := openWriter(t, log, wpd.Exclusive())
-	_, err := log.Writer(t.Context(), wpd.ExclusiveAt(1))
-	requireAs[*wpd.LevelError](t, err)
-	put(t, before, "still open")
-	require.NoError(t, before.Close())
 }

@@ -323,8 +323,7 @@ func (x *journaled) recover(c node.RecoverConfig) (preview, done *cluster.Recove
 // Execution 19: a recovery from the bucket alone, just after the log was attached to another
 // chain. It reports the loss, and no LSN is used again.
 func TestJournalRecoveryFromTheBucketAlone(t *testing.T) {
-	levelNotRecorded := func(_ int, c *node.Config) { c.Cluster.FoundingLevel = 6 }
-	inJournaled(t, 3, levelNotRecorded, func(x *journaled) {
+	inJournaled(t, 3, nil, func(x *journaled) {
 		x.put(2, wpd.DurabilityJournal)
 		x.moveTo(1)
 		x.put(1, wpd.DurabilityJournal)
@@ -336,7 +335,6 @@ func TestJournalRecoveryFromTheBucketAlone(t *testing.T) {
 		require.NoError(x, err)
 		require.Equal(x, []cluster.LostRange{{Name: "a", ID: x.log.ID(), From: 3}}, done.Lost)
 		require.Equal(x, done.Lost, preview.Lost)
-		require.Equal(x, fsm.LevelJournal, done.FeatureLevel)
 		x.Start(0)
 		w, err := x.at(0).Writer(x.soon())
 		require.NoError(x, err)

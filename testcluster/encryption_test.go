@@ -16,8 +16,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
@@ -277,8 +275,7 @@ func (f *family) newDataKeys() {
 	}))
 }
 
-// A node of feature level 4 cannot decrypt with later keys, so the recovered cluster must not admit it.
-func TestRecoveryFindsTheLevelOfNewDataKeys(t *testing.T) {
+func TestRecoveryWithoutMetadataHasNewDataKeys(t *testing.T) {
 	inFamily(t, 1, func(f *family) {
 		f.create("a", encrypted)
 		f.newDataKeys()
@@ -287,7 +284,6 @@ func TestRecoveryFindsTheLevelOfNewDataKeys(t *testing.T) {
 		require.NoError(f, err)
 		require.Empty(f, all)
 		f.recover()
-		membership.ViewNode(f.Node(0).Node(), func(s *fsm.State) { require.NoError(f, s.Require(fsm.LevelKeyOwner)) })
 		f.check()
 	}, WithEncryption())
 }

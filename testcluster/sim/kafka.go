@@ -33,9 +33,9 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 		load.Backoff /= 4 // most of the brokers' addresses refuse
 	}
 	if w.seed/8%2 == 0 { // a group costs more than the other Kafka clients together
-		load.Members, load.Incremental = 2, w.seed%3 == 1 && !w.upgrades()
+		load.Members, load.Incremental = 2, w.seed%3 == 1
 	}
-	if w.seed%3 != 0 && !w.upgrades() {
+	if w.seed%3 != 0 {
 		load.Transactions = w.Dial("transactions")
 	}
 	for i := range w.keepers {
@@ -48,11 +48,10 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 	return running
 }
 
-// upgrades reports whether the cluster starts at the feature level that stores Kafka records as entries.
+// upgrades reports whether the cluster starts at the lowest feature level that a node serves.
 func (w *world) upgrades() bool { return w.seed%4 == 3 && !w.stateless }
 
-// upgrade raises the feature level at a random time after the first Kafka records. The topic
-// then has both kinds of batch, and producers send batches again that the other kind has stored.
+// upgrade raises the feature level at a random time after the first Kafka records.
 func (w *world) upgrade(ctx context.Context, rnd *rand.Rand, load *kafkaload.Running) {
 	raise := func(ctx context.Context, n *node.Node) error {
 		_, _, err := n.UpgradeCluster(ctx)
@@ -78,8 +77,8 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 		w.Errorf("%v after all faults have ended: %v", recovery, err)
 	} else if n < kafkaRecordsMin {
 		w.Errorf("only %d Kafka records were acknowledged", n)
-	} else if asSent, converted := counts[kafkaload.AsSent], counts[kafkaload.Converted]; (converted > 0) != w.upgrades() || asSent == 0 && !w.upgrades() {
-		w.Errorf("%d fetches began with a batch as it was sent, and %d with entries; the cluster was to be upgraded: %v", asSent, converted, w.upgrades())
+	} else if asSent, converted := counts[kafkaload.AsSent], counts[kafkaload.Converted]; converted > 0 || asSent == 0 {
+		w.Errorf("%d fetches began with a batch as it was sent, and %d with entries", asSent, converted)
 	}
 	nodes := w.running()
 	for i := 0; i < len(nodes) && load.Transactions != nil && err == nil; i++ {

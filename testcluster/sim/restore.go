@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
@@ -34,7 +33,7 @@ func (r *restorer) run(ctx context.Context, rnd *rand.Rand) {
 		case taken := <-r.w.copier.backups:
 			r.steps++
 			err := r.restore(ctx, rnd, taken)
-			if err != nil && ctx.Err() == nil && !errs.Has[*wpd.LevelError](err) {
+			if err != nil && ctx.Err() == nil {
 				r.w.Errorf("restore from the backup of %.1fs: %v", taken.at.Seconds(), err)
 			}
 		}

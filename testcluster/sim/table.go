@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/tableload"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
@@ -25,9 +24,8 @@ const tablePause = 10 * time.Second // between two appends
 // table uses a log that is compacted by key.
 type table struct {
 	tableload.Table
-	w       *world
-	client  *wpd.Client
-	created bool
+	w      *world
+	client *wpd.Client
 }
 
 func newTable(w *world) *table {
@@ -42,15 +40,14 @@ func newTable(w *world) *table {
 	return t
 }
 
-// write creates the log as soon as the feature level allows it, and appends until ctx ends.
+// write creates the log, and appends until ctx ends.
 func (t *table) write(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, tablePause) {
 		err := t.Create(ctx, t.client)
 		if err == nil {
-			t.created = true
 			err = t.Write(ctx, t.client, tablePause)
 		}
-		if ctx.Err() == nil && !excused(err) && !(t.w.upgrades() && errs.Has[*wpd.LevelError](err)) {
+		if ctx.Err() == nil && !excused(err) {
 			t.w.Errorf("write to log %s: %v", t.Name, err)
 		}
 	}
@@ -111,9 +108,6 @@ func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
 
 // end stops the cleaning, so that the audit finds the logs at rest, and replays the log through every node.
 func (t *table) end(ctx context.Context) error {
-	if !t.created && t.w.upgrades() {
-		return nil
-	}
 	log, err := t.client.Log(ctx, t.Name)
 	if err == nil {
 		err = log.Configure(ctx, func(c *wpd.LogConfig) { c.Compaction.Enabled = false })
@@ -125,7 +119,7 @@ func (t *table) end(ctx context.Context) error {
 	}
 	t.w.did(tableReplays, t.Replays())
 	t.w.did(cleanedEntries, removed)
-	if err == nil && removed == 0 && !t.w.upgrades() {
+	if err == nil && removed == 0 {
 		return errors.New("it was never cleaned")
 	}
 	return err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 )
 
@@ -32,8 +31,7 @@ func (u *undoer) run(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, forkPause) {
 		u.steps++
 		err := u.round(ctx, rnd)
-		// A cluster that is upgraded during the run has no trash at first.
-		if err != nil && ctx.Err() == nil && !errs.Has[*wpd.LevelError](err) {
+		if err != nil && ctx.Err() == nil {
 			u.w.Errorf("undo, round %d: %v", u.steps, err)
 		}
 	}

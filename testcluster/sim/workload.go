@@ -2,7 +2,6 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -67,9 +66,7 @@ func (w *world) startWorkloads(ctx context.Context, all *sync.WaitGroup) {
 		all.Go(func() {
 			for sleepUpTo(ctx, rnd, stormRoundPause) {
 				err := play(ctx, rnd)
-				_, tooEarly := errors.AsType[*wpd.LevelError](err)
-				expected := excused(err) || tooEarly && w.upgrades()
-				if err != nil && ctx.Err() == nil && !expected {
+				if err != nil && ctx.Err() == nil && !excused(err) {
 					w.Errorf("%s: %v", x.name, err)
 				}
 			}

@@ -69,7 +69,7 @@ func (v *valueLog) round(ctx context.Context, rnd *rand.Rand) error {
 		}
 		v.values[lsn] = data
 	}
-	if rnd.IntN(4) == 0 && !v.w.upgrades() { // a cluster below its newest level may have no record of such a value
+	if rnd.IntN(4) == 0 {
 		return v.saveBesideValue(ctx, rnd, log, out)
 	}
 	at := oneOf(rnd, slices.Sorted(maps.Keys(v.values))...)

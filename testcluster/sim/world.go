@@ -260,7 +260,7 @@ func (w *world) configure(i int, c *node.Config) {
 		w.logf("%s has no Kafka listener: %v", c.Name, err) // it was killed while it started
 	}
 	if w.upgrades() {
-		c.Cluster.FoundingLevel = fsm.LevelKafkaBatches - 1
+		c.Cluster.FoundingLevel = fsm.LevelServed
 	}
 	c.Encryption.NewLogs = w.encryptsAll()
 	write := c.Write

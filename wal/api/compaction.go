@@ -15,7 +15,7 @@ const (
 )
 
 // Compaction has the settings of compaction by key. Durations count from the append time, in whole
-// microseconds. Any non-zero value needs feature level 5.
+// microseconds.
 type Compaction struct {
 	// Enabled lets the cleaner remove each entry that is followed by one with the same key. The other
 	// entries keep their LSNs and times. Entries without a key stay. Retention limits apply as well.

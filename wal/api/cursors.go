@@ -12,8 +12,7 @@ import (
 type Cursors interface {
 	// OpenCursor gives the cursor a new epoch, which fences earlier readers. A cursor that
 	// does not exist is created at start, unless that is CursorStays. Opening again is
-	// harmless. Errors: ErrNotFound, *TrimmedError and *BeyondTailError (start), *LimitError,
-	// *LevelError.
+	// harmless. Errors: ErrNotFound, *TrimmedError and *BeyondTailError (start), *LimitError.
 	OpenCursor(ctx context.Context, log fragment.LogID, name string, start CursorStart) (Cursor, error)
 	// CommitCursor moves the cursor forward to next, durably. A lower position changes nothing, so a commit can safely be
 	// repeated after ErrUnavailable or ErrUncertain. Errors: *FencedError, ErrNotFound, *BeyondTailError.

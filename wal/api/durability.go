@@ -10,7 +10,7 @@ const (
 	DurabilityBucket Durability = iota
 	// DurabilityJournal acknowledges an entry once it is synced in the journals of two of
 	// three nodes, or in that of a node which is configured to keep a single copy. The entry
-	// reaches the bucket within the upload interval. It needs feature level 3.
+	// reaches the bucket within the upload interval.
 	DurabilityJournal
 )
 

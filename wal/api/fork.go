@@ -9,7 +9,7 @@ import (
 // Forks is an optional part of a Service.
 type Forks interface {
 	// Fork creates a log that shares entries of another without copying them. Errors:
-	// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
+	// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, ErrInvalid.
 	Fork(ctx context.Context, r ForkRequest) (LogInfo, error)
 }
 

@@ -10,7 +10,7 @@ import (
 // FencedTrimmer is an optional part of a Service.
 type FencedTrimmer interface {
 	// TrimFenced is Service.Trim for an exclusive writer. It trims only if the log is still at the
-	// writer's generation, and checks that in the same step. Further errors: *FencedError, *LevelError.
+	// writer's generation, and checks that in the same step. Further errors: *FencedError.
 	TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error
 }
 
@@ -19,7 +19,7 @@ type FencedTrimmer interface {
 // takes only the calls for appending and reading. Every method may return ErrDeleted.
 type Snapshots interface {
 	// BeginSnapshot returns a new data log. Errors: *FencedError, *BeyondTailError, *TrimmedError,
-	// *StaleError (the log has a newer snapshot), *LimitError, *LevelError, ErrInvalid.
+	// *StaleError (the log has a newer snapshot), *LimitError, ErrInvalid.
 	BeginSnapshot(ctx context.Context, r SnapshotRequest) (data fragment.LogID, err error)
 	// CommitSnapshot makes a snapshot the log's newest. It is safe to repeat. Errors: those of BeginSnapshot.
 	CommitSnapshot(ctx context.Context, r SnapshotRequest) (SnapshotInfo, error)
@@ -28,7 +28,7 @@ type Snapshots interface {
 	// ListSnapshots returns the committed snapshots, the newest last. It is as fresh as Service.Info,
 	// but needs only the metadata.
 	ListSnapshots(ctx context.Context, log fragment.LogID) ([]SnapshotInfo, error)
-	// DeleteSnapshot removes a committed snapshot. Errors: ErrNotFound, *LevelError.
+	// DeleteSnapshot removes a committed snapshot. Errors: ErrNotFound.
 	DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error
 }
 

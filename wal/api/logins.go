@@ -6,7 +6,7 @@ import (
 )
 
 // Logins is an optional part of a Service: tokens for existing certificates, passwords and OIDC
-// claims, and changes of tokens. Its calls need feature level 6, or they return a *LevelError.
+// claims, and changes of tokens.
 //
 // A password is never passed on. It is replaced by its verifier, which token.proto describes.
 type Logins interface {

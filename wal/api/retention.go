@@ -10,9 +10,9 @@ import (
 // has it also honours the retention limits of a LogConfig.
 type Retention interface {
 	// SetHold creates a hold, or moves the one of that name, and returns it. From 0 means the oldest
-	// retained LSN. Errors: *TrimmedError, *LevelError, ErrDeleted, ErrInvalid.
+	// retained LSN. Errors: *TrimmedError, ErrDeleted, ErrInvalid.
 	SetHold(ctx context.Context, log fragment.LogID, h Hold) (Hold, error)
-	// ReleaseHold removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
+	// ReleaseHold removes a hold. Errors: ErrNotFound, ErrDeleted.
 	ReleaseHold(ctx context.Context, log fragment.LogID, name string) error
 	// TrimBefore drops the entries that were appended before t, and returns the oldest retained LSN.
 	// Errors: *HeldError, ErrDeleted.

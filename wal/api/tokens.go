@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Tokens is an optional part of a Service: the management of tokens. Changes need feature
-// level 3, or they return a *LevelError.
+// Tokens is an optional part of a Service: the management of tokens.
 type Tokens interface {
 	// CreateToken stores a token with the SHA-256 of its secret, which is nil for a client
 	// certificate. Errors: ErrExists, ErrInvalid, *LimitError.
@@ -31,13 +30,13 @@ type TokenConfig struct {
 	// the token's name. Such a token has no secret.
 	ClientCertificate bool
 	// Certificate gives the permissions to client certificates that have exactly this common
-	// name, DNS name or URI. Such a token has no secret. It needs feature level 6.
+	// name, DNS name or URI. Such a token has no secret.
 	Certificate string
 	// User and Password give the permissions to Kafka clients that log in with them, by SCRAM or
-	// PLAIN. Such a token has no secret. They need feature level 6.
+	// PLAIN. Such a token has no secret.
 	User, Password string
 	// Claim gives the permissions to OIDC tokens that have this claim, such as "groups=Order Team"
-	// or "realm_access.roles=billing". Such a token has no secret. It needs feature level 6.
+	// or "realm_access.roles=billing". Such a token has no secret.
 	Claim string
 	// AppendBytesPerSec limits the stored bytes that each node accepts from the token. Appends over
 	// the limit wait. 0 means no limit.

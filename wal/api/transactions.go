@@ -10,7 +10,7 @@ import (
 type Transactions interface {
 	// AppendAtomic stores all entries or none, and returns an Ack for each part. The same request may be
 	// sent again: it is stored once. After ErrUncertain the entries may be stored. Further errors:
-	// *TailError, *SequenceError, ErrStored, *FencedError, *LimitError, *LevelError, ErrDeleted, ErrInvalid.
+	// *TailError, *SequenceError, ErrStored, *FencedError, *LimitError, ErrDeleted, ErrInvalid.
 	AppendAtomic(ctx context.Context, r AtomicRequest) ([]Ack, error)
 }
 

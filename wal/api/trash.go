@@ -53,11 +53,11 @@ type TrashRestored struct {
 	Warnings []string       // what differs from the original
 }
 
-// Trash is the calls for the trash. They need feature level 6, except TrashWindow and ListTrash.
+// Trash is the calls for the trash.
 type Trash interface {
 	// TrashWindow returns how long the trash keeps an item. 0 means that it is off.
 	TrashWindow(ctx context.Context) (time.Duration, error)
-	// SetTrashWindow also applies to the items that the trash has. Errors: ErrInvalid, *LevelError.
+	// SetTrashWindow also applies to the items that the trash has. Errors: ErrInvalid.
 	SetTrashWindow(ctx context.Context, window time.Duration) error
 	// ListTrash returns a page of the items whose names have a prefix and whose ids are above after, the oldest
 	// first. An empty page is the last.

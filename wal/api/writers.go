@@ -13,7 +13,7 @@ type Writers interface {
 	// must have a final answer to each of its batches, and must send no more.
 	CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error
 	// ReleaseExclusive fences the log's exclusive writer and admits ordinary writers
-	// again. It does nothing to a log that is not exclusive. Errors: *LevelError, ErrDeleted.
+	// again. It does nothing to a log that is not exclusive. Errors: ErrDeleted.
 	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
 }
 
@@ -21,6 +21,6 @@ type Writers interface {
 type ProducerDeleter interface {
 	// DeleteProducer removes a named producer, and returns once that is durable. Its later batches get
 	// ErrUnknownProducer, and so do retries of stored ones. Opening the name again makes a new producer.
-	// Errors: ErrNotFound, *LevelError, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
+	// Errors: ErrNotFound, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
 	DeleteProducer(ctx context.Context, log fragment.LogID, name string) error
 }

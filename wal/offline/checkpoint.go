@@ -94,12 +94,7 @@ func (b *Bucket) checkDescribed(ctx context.Context) error {
 	if b.meta.chains != nil || i < 0 {
 		return nil
 	}
-	guarded, err := checkpoint.Guarded(ctx, b.store)
-	if err != nil {
-		return err
-	}
-	level, err := checkpoint.Level(ctx, b.store)
-	if err != nil || !guarded && level < fsm.LevelCollection {
+	if collected, err := checkpoint.MayBeCollected(ctx, b.store); err != nil || !collected {
 		return err
 	}
 	return fmt.Errorf("objects of chain %d are missing: %w; write a new checkpoint with wpd gc run, or run wpd cluster recover if no node starts",

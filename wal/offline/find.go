@@ -38,15 +38,12 @@ type FoundChain struct {
 	// Highest is the highest incarnation in any object of its writer, and Applied is the highest Raft index in that
 	// incarnation.
 	Highest, Applied uint64
-	StreamFloors     bool        // an object has a fragment.StreamState with a Floor
 	Objects          uint64      // listed objects, including those beyond its end
 	End              uint64      // objects [0, End) are the chain
 	Sealed           bool        // object End is its seal
 	Damaged          bool        // an object that was looked at is missing, damaged or a gap
 	Durable          uint64      // objects up to this one were durable, by an index or the base; 0: unknown
 	Stays            []FoundStay // by attachment
-	Kafka            bool        // a fragment has a topic or Kafka producers
-	RecordTimes      bool        // a fragment has bounds of timestamps, as it has for batches with fragment.CodecKafka
 
 	// LastAttachments has the highest attachment of each log on the chain, also if Stays leaves
 	// it out because the metadata have dropped its extent.
@@ -72,18 +69,16 @@ func (x *FoundChain) Written() bool { return x.Opening != nil || x.Incarnation !
 
 // FoundStay is one attachment of a log of which the chain has a record or entries.
 type FoundStay struct {
-	Log          fragment.LogID
-	Attachment   fragment.Attachment
-	Epoch        fragment.Epoch
-	Attached     *fragment.Attached // nil if its record is lost, or lies in a compacted cut
-	First        fragment.LSN       // where it begins; 0 if that is lost
-	Lowest       fragment.LSN       // if First is lost, the lowest LSN that the stay is known to have reached
-	End          fragment.LSN       // after the last entry that is known
-	Generation   fragment.Generation
-	Key          fragment.KeyID // zero unless the log is encrypted
-	Missing      bool           // more of it may be lost, at the end of the chain
-	KafkaBatches bool           // its last slice has a batch with fragment.CodecKafka
-	KeyVersions  bool           // its last slice has a batch that is encrypted with a later version of the key
+	Log        fragment.LogID
+	Attachment fragment.Attachment
+	Epoch      fragment.Epoch
+	Attached   *fragment.Attached // nil if its record is lost, or lies in a compacted cut
+	First      fragment.LSN       // where it begins; 0 if that is lost
+	Lowest     fragment.LSN       // if First is lost, the lowest LSN that the stay is known to have reached
+	End        fragment.LSN       // after the last entry that is known
+	Generation fragment.Generation
+	Key        fragment.KeyID // zero unless the log is encrypted
+	Missing    bool           // more of it may be lost, at the end of the chain
 }
 
 // NewFinder makes a Finder for a bucket. Errors: the store's; fragment.ErrCorrupt and fs.ErrNotExist for cluster.json.
@@ -153,7 +148,6 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		if o.Damage != nil || o.Kind != fragment.KindOpening && o.Kind != fragment.KindFragment {
 			return // a seal or a gap describes its sealer, not the writer
 		}
-		x.StreamFloors = x.StreamFloors || o.Directory.HasStreamFloors()
 		x.Journals = max(x.Journals, o.Directory.Journals)
 		if len(o.Directory.JournalBuckets) > 0 {
 			x.JournalBuckets = o.Directory.JournalBuckets
@@ -172,8 +166,6 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			x.Applied = max(x.Applied, h.Applied)
 		}
 		if !o.Beyond && o.Kind == fragment.KindFragment {
-			x.Kafka = x.Kafka || o.Directory.HasKafka()
-			x.RecordTimes = x.RecordTimes || o.Directory.HasRecordTimes()
 			for _, s := range o.Directory.Slices {
 				latest[s.Attachment] = lastObject{o.N, o.Size}
 				if byWriter && !x.Damaged && s.TimeMax <= h.Time { // a log's time may be ahead of the writer's clock
@@ -280,8 +272,6 @@ func (f *Finder) lastBatches(ctx context.Context, e fragment.Epoch, n uint64, st
 func (s *FoundStay) noteBatches(batches []fragment.Batch) {
 	for _, b := range batches {
 		s.Generation, s.Key = max(s.Generation, b.Generation()), cmp.Or(s.Key, b.KeyID())
-		s.KafkaBatches = s.KafkaBatches || b.Codec() == fragment.CodecKafka
-		s.KeyVersions = s.KeyVersions || b.KeyVersion() != 0
 	}
 }
 

@@ -123,7 +123,7 @@ type Report struct {
 	Intact []Intact `json:"intact,omitempty"`
 	// Next is nil if there is no problem.
 	Next *Step `json:"next,omitempty"`
-	// Backups and the cluster's FeatureLevel are set if a cluster's own bucket is damaged, because Next depends on them.
+	// Backups and the cluster's FeatureLevel are set if a cluster's own bucket is damaged. Next depends on the backups.
 	Backups      []Backup `json:"backups,omitempty"`
 	FeatureLevel uint64   `json:"feature_level,omitempty"`
 

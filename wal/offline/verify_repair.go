@@ -2,14 +2,12 @@ package offline
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
@@ -252,10 +250,6 @@ func (r *Report) stepToAcceptance(problems []Problem) *Step {
 		return &Step{Args: args, Text: "A backup that was not searched may have what is lost. Search it before you accept any loss. If it is gone, wpd backup forget removes it from the list."}
 	}
 	text, restores := r.beforeAcceptance(problems)
-	if r.FeatureLevel != 0 && r.FeatureLevel < fsm.LevelAcceptedLoss {
-		return &Step{Before: restores, Args: []string{"cluster", "upgrade"}, Text: fmt.Sprintf(
-			"%s To accept the loss, the cluster needs feature level %d, and it has %d.", text, fsm.LevelAcceptedLoss, r.FeatureLevel)}
-	}
 	// Chains are checked in order, so the list has all problems of the first, unless they alone fill it.
 	chain := problems[0].Chain
 	for _, p := range problems {

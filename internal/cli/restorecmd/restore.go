@@ -129,10 +129,6 @@ func (c *command) run(cmd *cobra.Command) (err error) {
 	c.Allowed = func(ctx context.Context, need auth.Permission, name string) error {
 		return warn.CheckPermission(ctx, admin, need, name)
 	}
-	c.Level = func(ctx context.Context) (uint64, error) {
-		cluster, err := admin.Cluster(ctx)
-		return cluster.GetFeatureLevel(), err
-	}
 	if c.groups {
 		c.Groups = admin.Groups()
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -63,18 +62,5 @@ func TestSnapshotMetadataStaysWithItsSnapshot(t *testing.T) {
 		back, err := d.client.Log(d.ctx, "db")
 		require.NoError(t, err)
 		require.Equal(t, want, metadataOf(t, back))
-	})
-}
-
-func TestSnapshotMetadataNeedsLevel7(t *testing.T) {
-	var config node.Config
-	config.Cluster.FoundingLevel = 6
-	onNode(t, config, func(t *testing.T, n *node.Node, d *database) {
-		require.ErrorAs(t, d.saveUnread(binaryMetadata), new(*wpd.LevelError))
-		d.save(wpd.SnapshotOptions{})
-		_, _, err := n.UpgradeCluster(d.ctx)
-		require.NoError(t, err)
-		d.save(wpd.SnapshotOptions{Metadata: binaryMetadata})
-		require.Equal(t, []string{binaryMetadata}, metadataOf(t, d.log))
 	})
 }

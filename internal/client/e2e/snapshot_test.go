@@ -487,19 +487,3 @@ func TestSnapshotsInACluster(t *testing.T) {
 		}
 	})
 }
-
-func TestOlderNodesRefuseFencedTrimsAndSnapshots(t *testing.T) {
-	var config node.Config
-	config.Cluster.FoundingLevel = 5
-	onNode(t, config, func(t *testing.T, n *node.Node, d *database) {
-		d.write("a")
-		require.Equal(t, &wpd.LevelError{Need: 6, Have: 5}, d.primary.Trim(d.ctx, 2))
-		_, err := d.log.SaveSnapshot(d.ctx, wpd.Through(1), strings.NewReader("a"), wpd.SnapshotOptions{})
-		require.ErrorAs(t, err, new(*wpd.LevelError))
-		require.Equal(t, "a", restored(t, d.log))
-		_, _, err = n.UpgradeCluster(d.ctx)
-		require.NoError(t, err)
-		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true})
-		require.Equal(t, "[a]", restored(t, d.log))
-	})
-}

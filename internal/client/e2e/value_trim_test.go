@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -190,17 +189,5 @@ func TestSpanMustEndBeforeTheTail(t *testing.T) {
 		spans := c.Client().Service()
 		err := spans.SetValueSpan(t.Context(), largevalue.Span{Log: l.ID(), First: 1, Last: 2})
 		require.ErrorAs(t, err, new(*wpd.BeyondTailError))
-	})
-}
-
-func TestValuesBelowTheLevelOfSpans(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Cluster.FoundingLevel = 6 }))
-		l := newValueLog(t, c.Client(), "log", smallEntries)
-		l.append("dropped")
-		lsn := l.appendValue(l.halves(func() { require.NoError(t, l.Trim(t.Context(), l.tail())) }))
-		require.NoError(t, l.Trim(t.Context(), lsn))
-		require.EqualValues(t, 2, l.first())
-		l.wantValue(lsn, randomBytes(800))
 	})
 }

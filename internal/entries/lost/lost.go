@@ -31,7 +31,7 @@ func Accepted(m *fsm.State, log fragment.LogID) (all fsm.Ranges) {
 }
 
 // IsAccepted reports whether the loss of a range of a log's own entries is accepted. Unlike Accepted, it knows
-// of journals whose loss was accepted below fsm.LevelAcceptedLoss.
+// of journals whose loss was accepted by a release before 0.7.0.
 func IsAccepted(m *fsm.State, log fragment.LogID, r fsm.Range) bool {
 	if Covers(Accepted(m, log), r.From, r.To) {
 		return true

@@ -83,7 +83,7 @@ type Config struct {
 	CountIntact func(ctx context.Context, store segment.Store, cluster fragment.ClusterID, lost []LostEntries) (uint64, error)
 	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
 	Keep time.Duration
-	// DefaultKeep is the period of a new copy if Keep is 0, and the cluster's feature level allows a history.
+	// DefaultKeep is the period of a new copy if Keep is 0.
 	DefaultKeep time.Duration
 	// AdmitOlder is called before a copy is changed that lacks the run which the cluster has recorded for it. It may be nil.
 	AdmitOlder func(*fsm.State) error
@@ -146,7 +146,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if state.Require(fsm.LevelCollection) != nil {
+	if state.Require(fsm.LevelCollection) != nil { // a node of an earlier release, whose metadata no checkpoint can hold
 		return nil, &api.LevelError{Need: fsm.LevelCollection, Have: state.Cluster().Feature}
 	}
 	last, err := c.admit(ctx, state)
@@ -166,7 +166,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	c.firstKeep = 0
-	if last.n == 0 && state.Require(levelHistory) == nil {
+	if last.n == 0 {
 		c.firstKeep = c.DefaultKeep
 	}
 	if last.n == 0 && c.AdmitEmpty != nil {

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A copy with a history keeps every run from its oldest on. What is dead in one state of the metadata
@@ -25,8 +23,6 @@ const (
 	KeepDefault = 7 * 24 * time.Hour
 	// KeepMin is the shortest period of a history.
 	KeepMin = time.Second
-	// levelHistory is the feature level from which copies can have a history.
-	levelHistory = 6
 )
 
 // RunsMax bounds the runs of a history. It is enough for one a minute over two months. Only tests change it.
@@ -218,9 +214,6 @@ func (c *Config) approve(ctx context.Context, last *record) error {
 
 // begin admits the run to the history, and writes its first record.
 func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*record, error) {
-	if c.Keep > 0 && state.Require(levelHistory) != nil {
-		return nil, fmt.Errorf("keep a history of runs: %w", &api.LevelError{Need: levelHistory, Have: state.Cluster().Feature})
-	}
 	if err := c.approve(ctx, last); err != nil {
 		return nil, err
 	}

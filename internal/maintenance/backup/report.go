@@ -112,14 +112,10 @@ func (e *DamageError) Error() string {
 // damageError returns the error of a committed run that has found damage.
 func (p *pass) damageError(ctx context.Context) *DamageError {
 	e := &DamageError{Total: p.damagedTotal, First: p.report.Damaged[0]}
-	accept := "wpd cluster accept-loss"
-	if p.state.Require(fsm.LevelAcceptedLoss) != nil {
-		accept = "wpd cluster upgrade and then " + accept
-	}
 	if versions.Possible(p.SourceURL) {
 		e.advice = ". First " + versions.Advice
 	}
-	e.advice += ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with " + accept
+	e.advice += ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with wpd cluster accept-loss"
 	return e
 }
 

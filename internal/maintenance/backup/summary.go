@@ -24,8 +24,6 @@ const (
 	summaryVersion = 1
 	// partialSummaryVersion has left out the ends of some chains. An older release would take their logs for empty.
 	partialSummaryVersion = 2
-	// levelSummary is the feature level from which copies have a summary.
-	levelSummary = 6
 	// recheckEvery is after how long a run checks the whole copy again.
 	recheckEvery = 7 * 24 * time.Hour
 	// sampleKeys is how many keys of each directory summary.Sample covers: one page of a listing.
@@ -165,9 +163,6 @@ func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain)
 
 // summarize replaces the summary. whole and swept are its fields.
 func (p *pass) summarize(ctx context.Context, whole bool, swept uint64) error {
-	if p.state.Require(levelSummary) != nil {
-		return nil
-	}
 	s := summary{Version: summaryVersion, Record: p.committed.Nonce, Number: p.committed.n, Whole: whole, Rechecked: p.report.Began, Swept: swept}
 	s.Sizes = maps.Clone(p.sizes)
 	maps.DeleteFunc(s.Sizes, func(_ uint64, cuts []uint64) bool { return len(cuts) == 0 })

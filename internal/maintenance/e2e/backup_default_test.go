@@ -6,10 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // beginByDefault makes the first run of a copy that has the default period.
@@ -40,17 +38,6 @@ func TestNewCopyKeepsWhatAMistakeHasTrimmed(t *testing.T) {
 		w.requireRun(first)
 		_, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: open(w.target), Stateless: true})
 		require.ErrorIs(w, err, backup.ErrKeepsHistory)
-	})
-}
-
-func TestDefaultPeriodWaitsForItsFeatureLevel(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		home := homeOn(t, blobtest.NewMem())
-		home.Config.Cluster.FoundingLevel = 5
-		p := must(home.Start(t.Context()))
-		defer p.Crash()
-		r := must(node.Backup(t.Context(), p.Node, node.BackupConfig{ToStore: open(blobtest.NewMem())}))
-		require.Zero(t, r.KeepSeconds)
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -448,19 +447,5 @@ func TestVerifyChecksEveryRun(t *testing.T) {
 		_, err := backup.Run(w.Context(), recheck)
 		require.ErrorIs(w, err, backup.ErrDamaged)
 		require.Len(w, w.times(), 4)
-	})
-}
-
-func TestHistoryNeedsLevel6(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		home := homeOn(t, blobtest.NewMem())
-		home.Config.Cluster.FoundingLevel = 5
-		p, err := home.Start(t.Context())
-		require.NoError(t, err)
-		defer p.Crash()
-		target := blobtest.NewMem()
-		_, err = node.Backup(t.Context(), p.Node, node.BackupConfig{ToStore: open(target), Keep: day})
-		require.ErrorAs(t, err, new(*api.LevelError))
-		require.Empty(t, target.Keys(""))
 	})
 }

@@ -87,20 +87,3 @@ func TestClusterKnowsItsLastGoodBackup(t *testing.T) {
 		}, targets)
 	})
 }
-
-func TestBackupSucceedsUnrecordedBelowLevel6(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		home := homeOn(t, blobtest.NewMem())
-		home.Config.Cluster.FoundingLevel = 5
-		p, err := home.Start(t.Context())
-		require.NoError(t, err)
-		defer p.Crash()
-		var warnings bytes.Buffer
-		_, err = node.Backup(t.Context(), p.Node, node.BackupConfig{ToStore: open(blobtest.NewMem()), Logger: slog.New(slog.NewTextHandler(&warnings, nil))})
-		require.NoError(t, err)
-		require.Regexp(t, "could not record.*feature level 6", warnings.String())
-		s, err := p.Node.Status(t.Context())
-		require.NoError(t, err)
-		require.Nil(t, s.GetLastBackup())
-	})
-}

@@ -94,17 +94,16 @@ func TestGapIsDamageUntilItIsAccepted(t *testing.T) {
 	}
 }
 
-func TestGapBelowLevel8NamesTheUpgrade(t *testing.T) {
+func TestTrimEndsTheDamageOfAGap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &backupWorld{T: t, source: blobtest.NewMem(), target: blobtest.NewMem(), ends: make(map[string]wpd.LSN)}
 		w.home = homeOn(t, w.source)
-		w.home.Config.Cluster.FoundingLevel = 7
 		w.start()
 		defer func() { w.proc.Crash() }()
 		w.append("a", 5)
 		w.loseBeforeTheSeal()
 		_, err := w.try(w.target)
-		require.ErrorContains(t, err, "wpd cluster upgrade and then wpd cluster accept-loss")
+		require.ErrorContains(t, err, "wpd cluster accept-loss")
 
 		require.NoError(t, w.log("a").Trim(t.Context(), 4))
 		w.collect()

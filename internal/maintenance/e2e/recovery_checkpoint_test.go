@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -16,12 +15,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func atLevel(level uint64) func(*node.Config) {
-	return func(c *node.Config) {
-		c.Cluster.FoundingLevel = level
-		c.GC.Interval = -1
-	}
-}
+func withoutCycles(c *node.Config) { c.GC.Interval = -1 }
 
 func (w *world) keys(prefix string) (all []string) {
 	for key, err := range w.bucket().List(w.Context(), prefix, "") {
@@ -133,21 +127,19 @@ func TestRestartsLeaveFewCheckpoints(t *testing.T) {
 
 func TestProtectionIsSavedWithinSeconds(t *testing.T) {
 	for name, p := range protections {
-		for _, level := range []uint64{5, 6} {
-			t.Run(fmt.Sprint(name, level), func(t *testing.T) {
-				inWorld(t, 1, atLevel(level), func(w *world) {
-					log := w.limitedLog()
-					w.gc()
-					p.change(w, log)
-					time.Sleep(3 * time.Second)
-					require.Equal(w, level == 6, len(w.keys(checkpoint.InterimPrefix)) > 0)
-					w.loseAll()
-					w.recoverWhole(node.RecoverConfig{})
-					p.check(w)
-					require.Empty(w, w.keys(checkpoint.InterimPrefix), "they were collected")
-				})
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, withoutCycles, func(w *world) {
+				log := w.limitedLog()
+				w.gc()
+				p.change(w, log)
+				time.Sleep(3 * time.Second)
+				require.NotEmpty(w, w.keys(checkpoint.InterimPrefix))
+				w.loseAll()
+				w.recoverWhole(node.RecoverConfig{})
+				p.check(w)
+				require.Empty(w, w.keys(checkpoint.InterimPrefix), "they were collected")
 			})
-		}
+		})
 	}
 }
 
@@ -184,28 +176,24 @@ func TestDamagedInterimCheckpointIsSkipped(t *testing.T) {
 
 func TestFrequentChangesCostLittle(t *testing.T) {
 	t.Parallel()
-	for level, most := range map[uint64]int{5: 6, 6: 11} {
-		inWorld(t, 1, atLevel(level), func(w *world) {
-			log := w.limitedLog()
-			// checkpoints moves a hold for 20 s, and returns how many were written.
-			checkpoints := func(to func(i wpd.LSN) wpd.LSN) int {
-				before := w.Node(0).Faults.Count(blobtest.Create)
-				for i := range wpd.LSN(100) {
-					w.hold(log, "h", to(i))
-					time.Sleep(200 * time.Millisecond)
-				}
-				time.Sleep(3 * time.Second)
-				return (w.Node(0).Faults.Count(blobtest.Create) - before) / 2
+	inWorld(t, 1, withoutCycles, func(w *world) {
+		log := w.limitedLog()
+		// checkpoints moves a hold for 20 s, and returns how many were written.
+		checkpoints := func(to func(i wpd.LSN) wpd.LSN) int {
+			before := w.Node(0).Faults.Count(blobtest.Create)
+			for i := range wpd.LSN(100) {
+				w.hold(log, "h", to(i))
+				time.Sleep(200 * time.Millisecond)
 			}
-			for range 100 {
-				w.append(log)
-			}
-			require.Equal(w, 1, checkpoints(func(i wpd.LSN) wpd.LSN { return 1 + i }), "only its creation is urgent")
-			require.InDelta(w, most-1, checkpoints(func(i wpd.LSN) wpd.LSN { return 100 - i }), 1)
-			if level >= checkpoint.LevelInterim {
-				require.Len(w, w.keys(checkpoint.InterimPrefix), 2*2)
-				require.NoError(w, checkpoint.CheckFresh(w.Context(), w.bucket(), checkpoint.ID{}), "no backup starts over")
-			}
-		})
-	}
+			time.Sleep(3 * time.Second)
+			return (w.Node(0).Faults.Count(blobtest.Create) - before) / 2
+		}
+		for range 100 {
+			w.append(log)
+		}
+		require.Equal(w, 1, checkpoints(func(i wpd.LSN) wpd.LSN { return 1 + i }), "only its creation is urgent")
+		require.InDelta(w, 10, checkpoints(func(i wpd.LSN) wpd.LSN { return 100 - i }), 1)
+		require.Len(w, w.keys(checkpoint.InterimPrefix), 2*2)
+		require.NoError(w, checkpoint.CheckFresh(w.Context(), w.bucket(), checkpoint.ID{}), "no backup starts over")
+	})
 }

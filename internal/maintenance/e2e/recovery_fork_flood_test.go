@@ -27,7 +27,7 @@ func (w *world) forkTopic(name string) (*logv1.ForkTopicResponse, error) {
 
 // Any two ordinary checkpoints make a backup start over.
 func TestFloodOfForksWritesFewCheckpoints(t *testing.T) {
-	inWorld(t, 1, atLevel(checkpoint.LevelInterim), func(w *world) {
+	inWorld(t, 1, withoutCycles, func(w *world) {
 		w.append(w.create("a", wpd.LogConfig{}))
 		for i := range 20 {
 			_, err := w.forkTopic(fmt.Sprint("serial", i))
@@ -54,17 +54,5 @@ func TestFloodOfForksWritesFewCheckpoints(t *testing.T) {
 		require.NoError(w, err)
 		_, found := newest.Partition("later", 0)
 		require.True(w, found, "offline commands see a fork at once again")
-	})
-}
-
-func TestFloodOfForksWithoutInterimCheckpoints(t *testing.T) {
-	inWorld(t, 1, atLevel(checkpoint.LevelInterim-1), func(w *world) {
-		w.append(w.create("a", wpd.LogConfig{}))
-		for i := range 10 {
-			forked, err := w.forkTopic(fmt.Sprint("f", i))
-			require.NoError(w, err)
-			require.Equal(w, i >= 6, len(forked.GetWarnings()) > 0, "fork %d: %q", i, forked.GetWarnings())
-		}
-		require.Len(w, w.keys(checkpoint.Prefix), 6)
 	})
 }

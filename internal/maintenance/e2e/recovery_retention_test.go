@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"archive/zip"
 	"fmt"
+	"io/fs"
+	"strings"
 	"testing"
 	"time"
 
@@ -48,46 +51,75 @@ func (w *world) leftByGC(c *wpd.Client) map[string]int {
 	return left
 }
 
+// limitedLogs are the logs of an old backup, with three entries each.
+var limitedLogs = map[string]wpd.LogConfig{
+	"hour": {RetentionAge: time.Hour}, "day": {RetentionAge: 24 * time.Hour}, "size": {RetentionBytes: 1}, "plain": {},
+	"table": {Compaction: wpd.Compaction{Enabled: true}},
+}
+
+func (w *world) backUpLimitedLogs() *blobtest.Mem {
+	for name, config := range limitedLogs {
+		writer, err := w.create(name, config).Writer(w.Context())
+		require.NoError(w, err)
+		for range 3 {
+			require.NoError(w, errorOf(writer.AppendAsync(w.Context(), wpd.Keyed([]byte("k"), []byte("v"))).Wait(w.Context())))
+		}
+		require.NoError(w, writer.Close())
+	}
+	backup := blobtest.NewMem()
+	require.NoError(w, errorOf(w.backUpTo(backup)))
+	return backup
+}
+
+// recordedBackup returns what backUpLimitedLogs has made at an earlier feature level, and sleeps until that time.
+func recordedBackup(level uint64) *blobtest.Mem {
+	archive := value(zip.OpenReader("testdata/old_backups/backups.zip"))
+	defer archive.Close()
+	backup := blobtest.NewMem()
+	for _, file := range archive.File {
+		if key, ok := strings.CutPrefix(file.Name, fmt.Sprintf("level%d/", level)); ok {
+			backup.Put(key, value(fs.ReadFile(archive, file.Name)))
+		}
+	}
+	made := value(time.Parse(time.RFC3339, string(value(fs.ReadFile(archive, "time")))))
+	time.Sleep(time.Until(made))
+	return backup
+}
+
 func TestOldBackupKeepsItsEntries(t *testing.T) {
-	for _, level := range []uint64{fsm.LevelCollection, fsm.LevelCleaning, fsm.FeatureLevel} {
+	for _, level := range []uint64{2, 5, fsm.FeatureLevel} {
 		t.Run(fmt.Sprint(level), func(t *testing.T) {
-			inWorld(t, 1, atLevel(level), func(w *world) {
-				configs := map[string]wpd.LogConfig{
-					"hour": {RetentionAge: time.Hour}, "day": {RetentionAge: 24 * time.Hour}, "size": {RetentionBytes: 1}, "plain": {},
-				}
+			inWorld(t, 1, withoutCycles, func(w *world) {
+				whole := map[string]int{"hour": 3, "day": 3, "size": 3, "plain": 3}
 				resumed := map[string]int{"day": 3, "size": 1, "plain": 3}
-				if level >= fsm.LevelCleaning {
-					configs["table"] = wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true}}
+				if level >= 5 {
+					whole["table"] = 3
 					resumed["table"] = 1
 				}
-				whole := map[string]int{}
-				for name, config := range configs {
-					writer, err := w.create(name, config).Writer(w.Context())
-					require.NoError(w, err)
-					for range 3 {
-						require.NoError(w, errorOf(writer.AppendAsync(w.Context(), wpd.Keyed([]byte("k"), []byte("v"))).Wait(w.Context())))
-						whole[name]++
-					}
-					require.NoError(w, writer.Close())
+				var mem *blobtest.Mem
+				if level == fsm.FeatureLevel {
+					mem = w.backUpLimitedLogs()
+					w.Kill(0)
+				} else {
+					w.Kill(0)
+					mem = recordedBackup(level)
 				}
-				backup := blobstore.New(blobtest.NewMem(), blobstore.Options{})
-				require.NoError(w, errorOf(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: backup})))
-				w.Kill(0)
+				backup := blobstore.New(mem, blobstore.Options{})
 				time.Sleep(2 * time.Hour)
 
 				first, report := w.startOn(backup)
 				require.Equal(w, []string{"hour"}, report.Expired)
-				require.Equal(w, level, report.FeatureLevel)
+				require.Equal(w, max(level, fsm.LevelServed), report.FeatureLevel)
 				time.Sleep(70 * time.Second) // the first background cycle
 				require.Equal(w, whole, w.leftByGC(first.Client()))
 				require.NoError(w, first.Close())
 
 				second, report := w.startOn(backup)
-				require.EqualValues(w, len(configs)-1, report.RetentionPaused)
+				require.EqualValues(w, len(whole)-1, report.RetentionPaused)
 				require.Equal(w, whole, w.leftByGC(second.Client()))
 				logs, err := second.Client().ResumeRetention(w.Context())
 				require.NoError(w, err)
-				require.Equal(w, len(configs)-1, logs)
+				require.Equal(w, len(whole)-1, logs)
 				require.Equal(w, resumed, w.leftByGC(second.Client()))
 			})
 		})

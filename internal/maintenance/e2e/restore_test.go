@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"io"
 	"reflect"
 	"strings"
@@ -53,9 +52,6 @@ func TestRestoreKeepsALog(t *testing.T) {
 		c := restore.Config{Name: "a/log", As: "b", Cursors: true}
 		require.ErrorIs(w, w.refusal(c), keys.ErrNoStore)
 		c.Keys = w.keys()
-		older := c
-		older.Level = func(context.Context) (uint64, error) { return 6, nil }
-		require.ErrorAs(w, w.refusal(older), new(*wpd.LevelError))
 		c.DryRun = true
 		preview := w.restore(c)
 		require.ErrorIs(w, errorOf(w.Client().Log(ctx, "b")), wpd.ErrNotFound)

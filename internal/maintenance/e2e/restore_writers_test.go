@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
@@ -179,22 +178,15 @@ func TestRestoreOfProducersIntoAnotherCluster(t *testing.T) {
 			w.appendAs(w.create(fmt.Sprint("log", i), wpd.LogConfig{}), "p", 2)
 		}
 		w.backUp(0)
-		for _, level := range []uint64{fsm.LevelImports, fsm.LevelExactRestores} {
-			bucket := keepOpen{blobtest.NewMem()}
-			config := node.Config{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
-			config.Cluster.FoundingLevel = level
-			n := value(node.Open(w.Context(), config))
-			r := value(restore.Run(w.Context(), restore.Config{Name: "log8", Copy: blobstore.New(w.faults, blobstore.Options{HedgePercent: -1}), Client: n.Client()}))
-			stored := w.appendAs(value(n.Client().Log(w.Context(), "log8")), "p", 1)
-			if level == fsm.LevelImports {
-				require.Regexp(w, "not restored.*level 7", r.Notes[0])
-			} else {
-				require.Empty(w, r.Notes)
-				require.EqualValues(w, 2, stored)
-			}
-			require.NoError(w, n.Close())
-			require.Empty(w, value(offline.Verify(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.VerifyOptions{})).Problems)
-		}
+		bucket := keepOpen{blobtest.NewMem()}
+		config := node.Config{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
+		n := value(node.Open(w.Context(), config))
+		r := value(restore.Run(w.Context(), restore.Config{Name: "log8", Copy: blobstore.New(w.faults, blobstore.Options{HedgePercent: -1}), Client: n.Client()}))
+		stored := w.appendAs(value(n.Client().Log(w.Context(), "log8")), "p", 1)
+		require.Empty(w, r.Notes)
+		require.EqualValues(w, 2, stored)
+		require.NoError(w, n.Close())
+		require.Empty(w, value(offline.Verify(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.VerifyOptions{})).Problems)
 	})
 }
 
@@ -203,20 +195,16 @@ func TestRestoreWithoutProducersSaysSoEachTime(t *testing.T) {
 		w.appendAs(w.create("log", wpd.LogConfig{}), "p", 2)
 		w.backUp(0)
 		config := node.Config{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
-		config.Cluster.FoundingLevel = fsm.LevelImports
 		n := value(node.Open(w.Context(), config))
 		defer func() { require.NoError(w, n.Close()) }()
 		notes := func(c restore.Config) string {
 			c.Name = "log"
 			c.Copy = blobstore.New(w.faults, blobstore.Options{HedgePercent: -1})
 			c.Client = n.Client()
-			c.Level = func(context.Context) (uint64, error) { return fsm.LevelImports, nil }
 			return strings.Join(value(restore.Run(w.Context(), c)).Notes, "\n")
 		}
-		require.Regexp(w, "would not be restored.*wpd cluster upgrade before", notes(restore.Config{DryRun: true}))
-		require.Regexp(w, "not restored.*wpd cluster upgrade.*--as NEW", notes(restore.Config{}))
-		_, _, err := n.UpgradeCluster(w.Context())
-		require.NoError(w, err)
+		require.Empty(w, notes(restore.Config{}))
+		require.NoError(w, value(n.Client().Log(w.Context(), "log")).DeleteProducer(w.Context(), "p"))
 		require.Regexp(w, "not restored.*--as NEW", notes(restore.Config{DryRun: true}))
 		require.Regexp(w, "not restored.*--as NEW", notes(restore.Config{}))
 		require.Empty(w, notes(restore.Config{As: "new"}))

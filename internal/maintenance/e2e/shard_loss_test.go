@@ -17,6 +17,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/entries/lost"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/node"
@@ -80,7 +82,7 @@ func (w *world) problemsOfBucket() []offline.Problem {
 func TestShardOfTransactionsAtALossStopsOnlyItsIDs(t *testing.T) {
 	const damaged, intact = "the-damaged-id", "another"
 	require.NotEqual(t, txncoordinator.ShardOf(damaged), txncoordinator.ShardOf(intact))
-	inWorld(t, 1, atLevel(fsm.LevelAcceptedLoss), func(w *world) {
+	inWorld(t, 1, withoutCycles, func(w *world) {
 		w.append(w.create("a", wpd.LogConfig{}))
 		w.create("x", wpd.LogConfig{})
 		w.create("y", wpd.LogConfig{})
@@ -119,7 +121,7 @@ func TestGroupsWaitAtALoss(t *testing.T) {
 	const damaged, intact = "the-damaged-group", "intact"
 	require.NotEqual(t, groups.ShardOf(damaged), groups.ShardOf(intact))
 	for _, accept := range []bool{false, true} {
-		inWorld(t, 1, atLevel(fsm.LevelAcceptedLoss), func(w *world) {
+		inWorld(t, 1, withoutCycles, func(w *world) {
 			log := w.create("a", wpd.LogConfig{})
 			for range 3 {
 				w.append(log)
@@ -161,13 +163,11 @@ func TestGroupsWaitAtALoss(t *testing.T) {
 	}
 }
 
-func journalShardsAt(level uint64) func(*node.Config) {
-	return func(c *node.Config) {
-		atLevel(level)(c)
-		c.JournalCopies = 1
-		c.Kafka.GroupJournal = true
-		c.Log.UploadInterval = time.Second
-	}
+func journalShards(c *node.Config) {
+	withoutCycles(c)
+	c.JournalCopies = 1
+	c.Kafka.GroupJournal = true
+	c.Log.UploadInterval = time.Second
 }
 
 // fillJournalChain writes the log a and a shard of transactions. It returns the fragments with the entries of a.
@@ -197,6 +197,13 @@ func (w *world) giveUpJournals(e fragment.Epoch, recovery bool) {
 		w.Start(0)
 		return
 	}
+	w.startWithoutJournal(e)
+	lost, err := w.Node(0).Node().AcceptJournalLoss(w.Context(), uint64(e))
+	require.NoError(w, err)
+	require.NotEmpty(w, lost)
+}
+
+func (w *world) startWithoutJournal(e fragment.Epoch) {
 	files, err := filepath.Glob(filepath.Join(w.Node(0).Dir, "journal", "*", e.String()+"*"))
 	require.NoError(w, err)
 	require.NotEmpty(w, files)
@@ -204,28 +211,41 @@ func (w *world) giveUpJournals(e fragment.Epoch, recovery bool) {
 		require.NoError(w, os.Remove(file))
 	}
 	w.Start(0)
-	lost, err := w.Node(0).Node().AcceptJournalLoss(w.Context(), uint64(e))
-	require.NoError(w, err)
-	require.NotEmpty(w, lost)
+}
+
+// giveUpJournalsWithoutRanges marks only the chain, as releases before 0.7.0 did. The call ends before it records the
+// lost ranges, because the seal hangs.
+func (w *world) giveUpJournalsWithoutRanges(e fragment.Epoch) {
+	w.startWithoutJournal(e)
+	n := w.Node(0)
+	seal := n.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: fragment.ChainPrefix(e), Hang: true})
+	soon, cancel := context.WithTimeout(w.Context(), time.Second)
+	defer cancel()
+	require.Error(w, errorOf(n.Node().AcceptJournalLoss(soon, uint64(e))))
+	seal.Release()
+	w.Await("the seal", func() (sealed bool) {
+		membership.ViewNode(n.Node(), func(s *fsm.State) {
+			c, _ := s.Chain(e)
+			sealed = c.State == fsm.ChainSealed
+		})
+		return sealed
+	})
+	log := w.openAt0("a").ID()
+	membership.ViewNode(n.Node(), func(s *fsm.State) { require.Empty(w, lost.Accepted(s, log)) })
 }
 
 func TestLossOfJournalsIsAcceptedOnce(t *testing.T) {
-	for name, c := range map[string]struct {
-		level    uint64
-		recovery bool
-	}{
-		"running":           {fsm.LevelAcceptedLoss, false},
-		"recovery":          {fsm.LevelAcceptedLoss, true},
-		"before an upgrade": {fsm.LevelAcceptedLoss - 1, false},
+	for name, giveUp := range map[string]func(*world, fragment.Epoch){
+		"running":        func(w *world, e fragment.Epoch) { w.giveUpJournals(e, false) },
+		"recovery":       func(w *world, e fragment.Epoch) { w.giveUpJournals(e, true) },
+		"without ranges": (*world).giveUpJournalsWithoutRanges,
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 1, journalShardsAt(c.level), func(w *world) {
+			inWorld(t, 1, journalShards, func(w *world) {
 				fragments := w.fillJournalChain()
 				w.Kill(0)
-				w.giveUpJournals(chainOfFragment(fragments[0]), c.recovery)
+				giveUp(w, chainOfFragment(fragments[0]))
 				_, err := w.backUpTo(blobtest.NewMem())
-				require.NoError(w, err)
-				_, _, err = w.Node(0).Node().UpgradeCluster(w.Context())
 				require.NoError(w, err)
 				w.gc()
 				require.Empty(w, w.problemsOfBucket())
@@ -235,9 +255,9 @@ func TestLossOfJournalsIsAcceptedOnce(t *testing.T) {
 	}
 }
 
-// The shard is not written between the loss and the upgrade.
+// The shard is not written after the loss.
 func TestUpgradeKeepsAShardThatHasLostItsJournals(t *testing.T) {
-	inWorld(t, 1, journalShardsAt(fsm.LevelAcceptedLoss-1), func(w *world) {
+	inWorld(t, 1, journalShards, func(w *world) {
 		fragments := w.fillJournalChain()
 		admin := w.dialAdmin()
 		_, err := admin.Groups().ResetGroup(w.Context(), &logv1.ResetGroupRequest{
@@ -246,9 +266,7 @@ func TestUpgradeKeepsAShardThatHasLostItsJournals(t *testing.T) {
 		require.NoError(w, err)
 		time.Sleep(3 * time.Second)
 		w.Kill(0)
-		w.giveUpJournals(chainOfFragment(fragments[0]), false)
-		_, _, err = w.Node(0).Node().UpgradeCluster(w.Context())
-		require.NoError(w, err)
+		w.giveUpJournalsWithoutRanges(chainOfFragment(fragments[0]))
 		_, err = w.dialAdmin().Groups().GetGroup(w.Context(), &logv1.GetGroupRequest{Name: "group"})
 		require.NoError(w, err)
 	})
@@ -260,7 +278,7 @@ func TestLossOfJournalsGivesUpNoFragment(t *testing.T) {
 		recovery bool
 	}{{1, false}, {1, true}, {3, false}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			inWorld(t, 1, journalShardsAt(fsm.LevelAcceptedLoss), func(w *world) {
+			inWorld(t, 1, journalShards, func(w *world) {
 				noCuts := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "index/", Hang: true})
 				key := w.fillJournalChain()[c.lost]
 				target := blobtest.NewMem()

@@ -56,9 +56,6 @@ func (s *Service) checkpoint(ctx context.Context) error {
 	return nil
 }
 
-// Checkpoint writes a checkpoint outside of any cycle. It needs only the Meta and the Store of c.
-func Checkpoint(ctx context.Context, c Config) error { return (&Service{cfg: c}).checkpoint(ctx) }
-
 // collect writes a checkpoint, and deletes what is dead in the collection point. For eager, see
 // collect.Collector.Sweep.
 func (s *Service) collect(ctx context.Context, r *Report, eager bool) error {

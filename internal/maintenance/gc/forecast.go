@@ -17,9 +17,9 @@ import (
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
 // fails for some logs. Unless purge is nil, the copy loses the items of the trash that EmptyTrash and that cycle
-// would remove. Forecast proposes nothing. Errors: *fsm.LevelError.
+// would remove. Forecast proposes nothing.
 func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (survey.Source, error) {
-	if err := s.Confirm(ctx); err != nil {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
 		return survey.Source{}, err
 	}
 	trims, unplanned := plan(ctx)

@@ -28,7 +28,7 @@ func (s *Service) Overdue() bool {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		neverCollected = m.Collection().Time == 0 && m.HighestEpoch() >= uncollectedChainsMax
 	})
-	return s.require() == nil && (neverCollected || s.sinceCollection() >= s.cfg.Interval)
+	return neverCollected || s.sinceCollection() >= s.cfg.Interval
 }
 
 // sinceCollection returns the time since the last collection or, before the first, the age of the oldest log.

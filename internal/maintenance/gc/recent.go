@@ -72,7 +72,7 @@ func (r *recentCompaction) loose() map[fragment.Epoch]uint64 {
 	loose := make(map[fragment.Epoch]uint64)
 	me := r.cfg.Meta.Identity()
 	r.cfg.Meta.View(func(m *fsm.State) {
-		if m.Require(fsm.LevelCollection) != nil || m.Collection().Paused {
+		if m.Collection().Paused {
 			return
 		}
 		for c := range m.Unsealed() {

@@ -187,9 +187,6 @@ func (s *Service) Jobs() []jobs.Job {
 		Wait: func(ctx context.Context) error { return s.sleep(ctx, pause) },
 		Round: func(ctx context.Context) {
 			pause = s.cfg.Interval
-			if s.require() != nil {
-				return
-			}
 			err := s.inTurn(ctx, &Report{}, s.withRoom(backgroundCycle, s.background))
 			s.record(ctx, err)
 			if err != nil && ctx.Err() == nil {
@@ -208,7 +205,7 @@ func (s *Service) Jobs() []jobs.Job {
 
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
 // of the trash that are within the window, unless the disk is full and the cycle spares none; see EmptyTrash.
-// Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
+// Errors: ErrPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context, cycle logservice.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, s.recordIfFull(ctx, err)
@@ -221,24 +218,16 @@ func (s *Service) Collect(ctx context.Context, cycle logservice.Cycle) (Report, 
 
 // CanCollect returns the error with which Collect would refuse to begin.
 func (s *Service) CanCollect(ctx context.Context) error {
-	if err := s.Confirm(ctx); err != nil {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
 		return err
 	}
 	return s.unlessPaused()
 }
 
-// Confirm brings this node's metadata up to date. Errors: *fsm.LevelError.
-func (s *Service) Confirm(ctx context.Context) error {
-	if err := s.cfg.Meta.Confirm(ctx); err != nil {
-		return err
-	}
-	return s.require()
-}
-
 // SetPaused pauses or resumes compaction and deletion on all nodes. Requests that are
-// under way complete. Errors: *fsm.LevelError.
+// under way complete.
 func (s *Service) SetPaused(ctx context.Context, paused bool) error {
-	if err := s.Confirm(ctx); err != nil {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
 		return err
 	}
 	_, err := s.cfg.Meta.Propose(ctx, fsm.NewPauseCollection(paused))
@@ -293,11 +282,6 @@ func (s *Service) recordIfFull(ctx context.Context, err error) error {
 		s.record(ctx, err)
 	}
 	return adviseQuota(err)
-}
-
-func (s *Service) require() (err error) {
-	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelCollection) })
-	return err
 }
 
 func (s *Service) collection() (c fsm.Collection) {

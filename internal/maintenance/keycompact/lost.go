@@ -37,11 +37,8 @@ func (v *visit) loadLosses() {
 
 // baseAttributes returns those of the new base's log.
 func (v *visit) baseAttributes() string {
-	attributes := lost.BaseAttributes(v.losses.passed)
+	attributes := lost.WithEarlierBase(lost.BaseAttributes(v.losses.passed), v.log.Base)
 	v.cfg.Meta.View(func(m *fsm.State) {
-		if m.Require(fsm.LevelAcceptedLoss) == nil {
-			attributes = lost.WithEarlierBase(attributes, v.log.Base)
-		}
 		if earlier, ok := m.Log(v.log.Base.ID()); ok {
 			attributes = lost.WithEarlierEnds(attributes, earlier.Config.Attributes)
 		}

@@ -14,8 +14,8 @@ import (
 func TestChainIsNotShortIfCompactionHidesAnEarlierStay(t *testing.T) {
 	s := fsm.New()
 	for i, c := range []*fsmpb.Command{
-		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection),
-		fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelCollection}),
+		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel),
+		fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}),
 		fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}),
 		fsm.NewCreateLog("orders", fsm.LogConfig{EntryBytesMax: 100}, 5),
 		fsm.NewAttach(1, 1, 1, 0, false),

@@ -20,7 +20,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -196,10 +195,7 @@ func (c *call) finish(ctx context.Context, fork *topics.Topic) error {
 		c.answer.EndOffsets = append(c.answer.EndOffsets, uint64(max(l.Fork.Start(), 1)-1))
 	}
 	// Chains record only the partitions that are written to. A recovery from the bucket would find the others empty.
-	switch err := c.Checkpoint(ctx); {
-	case errors.Is(err, save.ErrDeferred):
-		c.warn("a recovery from the bucket alone would not find all of %s yet: %v", fork.Name, err)
-	case err != nil:
+	if err := c.Checkpoint(ctx); err != nil {
 		return err
 	}
 	return c.copyOffsets(ctx, fork)

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -40,14 +39,14 @@ func Guarded(ctx context.Context, store Store) (bool, error) {
 	return anyKey(ctx, store, fragment.IndexPrefix(GuardEpoch))
 }
 
-// Level returns the feature level that the objects in the bucket prove.
-func Level(ctx context.Context, store Store) (uint64, error) {
-	for _, prefix := range []string{Prefix, PartsPrefix, fragment.PacksPrefix()} {
+// MayBeCollected reports whether the bucket has any sign of garbage collection: the guard, a checkpoint or a pack.
+func MayBeCollected(ctx context.Context, store Store) (bool, error) {
+	for _, prefix := range []string{fragment.IndexPrefix(GuardEpoch), Prefix, PartsPrefix, fragment.PacksPrefix()} {
 		if found, err := anyKey(ctx, store, prefix); found || err != nil {
-			return fsm.LevelCollection, err
+			return found, err
 		}
 	}
-	return 1, nil
+	return false, nil
 }
 
 func anyKey(ctx context.Context, store Store, prefix string) (bool, error) {

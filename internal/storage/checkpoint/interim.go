@@ -12,9 +12,6 @@ import (
 // would make a backup or an offline read start over for ever.
 const InterimPrefix = "interim/"
 
-// LevelInterim is the feature level of interim checkpoints.
-const LevelInterim uint64 = 6
-
 // Interim returns a view of the bucket in which Write, Read, List and Newest work on the
 // interim checkpoints.
 func Interim(store Store) Store { return interimStore{InterimReader(store), store} }

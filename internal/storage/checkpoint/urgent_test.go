@@ -45,8 +45,8 @@ func TestUrgencyThatDependsOnTheCommand(t *testing.T) {
 		}
 	}
 	do(
-		fsm.NewInitCluster(fragment.ClusterID{1}, 7),
-		fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 7}),
+		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel),
+		fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.FeatureLevel}),
 		fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}),
 		fsm.NewSetTrashWindow(100),
 		fsm.NewCreateLog("log", plain, 1),

@@ -15,9 +15,6 @@ import (
 // Prefix starts the keys of all records.
 const Prefix = "metadata/"
 
-// Level is the feature level of records.
-const Level uint64 = 6
-
 // Key is the key of the record whose first command has that incarnation and index.
 func Key(id checkpoint.ID) string { return Prefix + id.String() }
 

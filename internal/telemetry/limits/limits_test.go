@@ -52,7 +52,7 @@ func TestLimitsOfTheMetadata(t *testing.T) {
 	r.MustRegister(limits.OfMetadata(func(f func(*fsm.State)) { f(s) })...)
 	require.Equal(t, map[string]float64{"attachments": 0, "tokens": 0, "log_holds": 0, "topic_partitions": 0, "trash": 0, "token_trash": 0}, scrape(t, r))
 
-	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	apply(fsm.NewCreateTopic("events", fsm.LogConfig{EntryBytesMax: 1, Topic: fragment.Topic{Partitions: 512}}, 1, ""))
 	held := apply(fsm.NewCreateLog("held", fsm.LogConfig{EntryBytesMax: 1}, 1)).Log
 	for i := range 64 {
@@ -63,7 +63,7 @@ func TestLimitsOfTheMetadata(t *testing.T) {
 		apply(fsm.NewCreateToken(fsm.Token{Name: name}))
 	}
 	apply(fsm.NewRevokeToken("b"))
-	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.LevelTransactions}))
+	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-a", Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}))
 	apply(fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}))
 	apply(fsm.NewAttach(held.ID, 1, 1, 0, false))
 	require.Equal(t, map[string]float64{"attachments": 1.0 / fsm.AttachmentMax, "tokens": 0.0002, "log_holds": 0.25, "topic_partitions": 0.5, "trash": 0, "token_trash": 0}, scrape(t, r))
@@ -100,7 +100,7 @@ func TestLargestLogFollowsChanges(t *testing.T) {
 	}
 	r := prometheus.NewPedanticRegistry()
 	r.MustRegister(limits.OfMetadata(func(f func(*fsm.State)) { f(s) })...)
-	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelTransactions))
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	for log := range fragment.LogID(3) {
 		apply(fsm.NewCreateLog(fmt.Sprint("log", log), fsm.LogConfig{EntryBytesMax: 1}, 1))
 		for i := range log {

@@ -52,8 +52,6 @@ type Config struct {
 	// Allowed returns an error unless the caller has a permission on a log or group. A dry run asks it in place of
 	// the calls that it leaves out. nil: all is allowed.
 	Allowed func(ctx context.Context, need auth.Permission, name string) error
-	// Level returns the cluster's feature level, to foresee what it would refuse. nil: it is high enough.
-	Level func(ctx context.Context) (uint64, error)
 
 	Chosen   func(backup.RunInfo) // is called once the run is known; may be nil
 	Progress func(Progress)       // is called ten times a second while entries are copied; may be nil
@@ -113,9 +111,6 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := r.plan(ctx, view.Run(), existing); err != nil {
 		return nil, err
 	}
-	if err := r.checkSnapshots(ctx); err != nil {
-		return nil, err
-	}
 	if c.DryRun {
 		err = r.preview(ctx, existing)
 	} else {
@@ -142,9 +137,6 @@ func (r *restore) preview(ctx context.Context, existing *wpd.LogInfo) error {
 	if r.report.Existed {
 		r.report.RetentionPaused = isPaused(*existing)
 		return r.revisit(ctx)
-	}
-	if err := r.previewWriters(ctx); err != nil {
-		return err
 	}
 	r.previewTerms()
 	return r.bringPositions(ctx)

@@ -17,27 +17,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// checkSnapshots refuses a restore that would fail at a snapshot's metadata, after it has copied all entries.
-func (r *restore) checkSnapshots(ctx context.Context) error {
-	hasMetadata := false
-	for _, l := range r.logs {
-		for _, x := range l.Snapshots {
-			hasMetadata = hasMetadata || x.Metadata != ""
-		}
-	}
-	if !hasMetadata || r.Level == nil {
-		return nil
-	}
-	switch level, err := r.Level(ctx); {
-	case errors.Is(err, api.ErrNotAllowed): // the token may still restore, and then learns it from the snapshot
-	case err != nil:
-		return fmt.Errorf("ask for the cluster's feature level: %w", err)
-	case level < fsm.LevelSnapshotMetadata:
-		return fmt.Errorf("a snapshot of %s has metadata: %w", r.Name, &api.LevelError{Need: fsm.LevelSnapshotMetadata, Have: level})
-	}
-	return nil
-}
-
 // bringSnapshots saves the snapshots that the logs lack, one at a time and the oldest first.
 func (r *restore) bringSnapshots(ctx context.Context) error {
 	for p, l := range r.logs {

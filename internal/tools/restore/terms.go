@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
@@ -27,8 +26,7 @@ func (r *restore) raiseTerms(ctx context.Context) error {
 		}
 		if l := r.logs[p]; l.Term() == 0 && (l.Generation == 0 || l.Released) { // for any other, bringWriters has asked
 			err := retries.Import.Call(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), importing.Writers{}) })
-			takesNoWriters := errors.Is(err, api.ErrInvalid) || errs.Has[*api.LevelError](err)
-			if err != nil && !takesNoWriters {
+			if err != nil && !errors.Is(err, api.ErrInvalid) { // a complete log takes no writers
 				return fmt.Errorf("restore the term of %s: %w", r.targetName(p), err)
 			}
 		}

@@ -2,14 +2,11 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // bringValueSpans tells the restored logs where their large values lie, so that no trim cuts through one.
@@ -19,9 +16,7 @@ func (r *restore) bringValueSpans(ctx context.Context) error {
 			continue
 		}
 		err := retries.Import.Call(ctx, func() error { return r.bringValueSpansOf(ctx, p) })
-		if errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid) {
-			r.note("a trim of %s can cut a large value that has other entries between its chunks, because the cluster is below feature level 7", r.targetName(p))
-		} else if err != nil {
+		if err != nil {
 			return fmt.Errorf("protect the large values of %s from trims: %w", r.targetName(p), err)
 		}
 	}

@@ -15,13 +15,13 @@ import (
 )
 
 // bringWriters gives the logs their producers, their exclusive term and their closed state. If the cluster
-// refuses those, for example below feature level 7, the restore goes on and says so.
+// refuses those, the restore goes on and says so.
 func (r *restore) bringWriters(ctx context.Context) error {
 	refusals := make([]error, len(r.logs))
 	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
 		for _, w := range r.writersOf(p) {
 			err := retries.Import.Call(ctx, func() error { return r.imports.ImportWriters(ctx, r.targets[p].ID(), w) })
-			if errors.Is(err, api.ErrInvalid) || errs.Has[*api.LevelError](err) || errs.Has[*api.LimitError](err) {
+			if errors.Is(err, api.ErrInvalid) || errs.Has[*api.LimitError](err) {
 				refusals[p] = err
 			} else if err != nil {
 				return fmt.Errorf("restore the producers of %s: %w", r.targetName(p), err)
@@ -40,19 +40,12 @@ func (r *restore) bringWriters(ctx context.Context) error {
 	if !info.Importing { // another restore has completed the log
 		return refusals[first]
 	}
-	why := refusals[first].Error()
-	if errs.Has[*api.LevelError](refusals[first]) {
-		why = fmt.Sprintf("that needs feature level %d; %s", fsm.LevelExactRestores, restoreAgain)
-	}
-	r.noteNoWriters(func(p int) bool { return refusals[p] != nil }, "are not restored", why)
+	r.noteNoWriters(func(p int) bool { return refusals[p] != nil }, refusals[first].Error())
 	return nil
 }
 
-// restoreAgain is the advice for a complete log, which takes no writers any more.
-const restoreAgain = "to get them, run wpd cluster upgrade unless you have, and then restore again under another name with --as NEW"
-
 // noteNoWriters names the partitions that lack their writers, if there are any.
-func (r *restore) noteNoWriters(lacks func(p int) bool, verb, why string) {
+func (r *restore) noteNoWriters(lacks func(p int) bool, why string) {
 	var names []string
 	for p := range r.logs {
 		if lacks(p) {
@@ -60,27 +53,9 @@ func (r *restore) noteNoWriters(lacks func(p int) bool, verb, why string) {
 		}
 	}
 	if len(names) > 0 {
-		r.note("the producers, the exclusive term and the close over HTTP of %s %s, so a producer that resumes may append its entries a second time: %s",
-			someOf(names), verb, why)
+		r.note("the producers, the exclusive term and the close over HTTP of %s are not restored, so a producer that resumes may append its entries a second time: %s",
+			someOf(names), why)
 	}
-}
-
-// previewWriters is bringWriters for a dry run.
-func (r *restore) previewWriters(ctx context.Context) error {
-	if r.Level == nil {
-		return nil
-	}
-	hasWriters := func(p int) bool { return len(r.writersOf(p)) > 0 }
-	need := fmt.Sprintf("that needs feature level %d", fsm.LevelExactRestores)
-	switch level, err := r.Level(ctx); {
-	case errors.Is(err, api.ErrNotAllowed):
-		r.noteNoWriters(hasWriters, "may not be restored", need+", and this token may not ask for the cluster's")
-	case err != nil:
-		return fmt.Errorf("ask for the cluster's feature level: %w", err)
-	case level < fsm.LevelExactRestores:
-		r.noteNoWriters(hasWriters, "would not be restored", need+"; to get them, run wpd cluster upgrade before the restore")
-	}
-	return nil
 }
 
 // compareWriters is bringWriters for complete logs. Nothing records that a restore has left their writers out.
@@ -95,7 +70,8 @@ func (r *restore) compareWriters(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("compare the producers of %s with those of the backup: %w", r.As, err)
 	}
-	r.noteNoWriters(func(p int) bool { return lacking[p] }, "are not restored", "the earlier restore has left them out, or they were deleted since; "+restoreAgain)
+	r.noteNoWriters(func(p int) bool { return lacking[p] }, "the earlier restore has left them out, or they were deleted since; "+
+		"to get them, restore again under another name with --as NEW")
 	return nil
 }
 

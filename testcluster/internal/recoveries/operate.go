@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
@@ -23,12 +22,6 @@ func (r *Recovered) operate(ctx context.Context) error {
 	for _, c := range r.logs {
 		if err := r.appendTo(ctx, c); err != nil {
 			return fmt.Errorf("append to log %s: %w", c.Log, err)
-		}
-	}
-	// Without a checkpoint or a recorded level, the cluster has the lowest feature level that its entries need.
-	if r.Report.FeatureLevel < fsm.LevelCollection {
-		if _, _, err := r.UpgradeCluster(ctx); err != nil {
-			return err
 		}
 	}
 	if r.Report.CollectionPaused { // as it was in the original

@@ -30,7 +30,7 @@ func (m *viewed) View(f func(*fsm.State)) { m.view(f) }
 func TestViewWaitsForNoFollower(t *testing.T) {
 	state := fsm.New()
 	for i, c := range []*fsmpb.Command{
-		fsm.NewInitCluster(fragment.ClusterID{7}, 1),
+		fsm.NewInitCluster(fragment.ClusterID{7}, fsm.FeatureLevel),
 		fsm.NewRegisterBoot(fsm.Node{Identity: "b-1", Name: "b", Boot: 1, Nonce: fragment.Nonce{1}}),
 		fsm.NewGrantChain("b-1", 1, fsm.Grant{Window: 4}),
 	} {

@@ -18,8 +18,8 @@ func TestUnfinishedForgetsCommittedAndDeletedSnapshots(t *testing.T) {
 		require.NoError(t, r.Err)
 		return r.Log
 	}
-	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelSnapshots))
-	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.LevelSnapshots}))
+	apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
+	apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.FeatureLevel}))
 	apply(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}))
 	l := apply(fsm.NewCreateLog("l", fsm.LogConfig{EntryBytesMax: 100}, 1))
 	apply(fsm.NewAttach(l.ID, 1, 1, 0, false))

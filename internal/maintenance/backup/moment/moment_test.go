@@ -72,7 +72,7 @@ func TestFailedAttemptLeavesNoWriterPaused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := meta{fsm.New(), c.meanwhile}
-			m.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection))
+			m.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 			m.apply(start("a", 6)...)
 			m.apply(start("b", 6)...)
 			var taken steps

@@ -116,9 +116,7 @@ func (f *finder) recordsAfter(swept checkpoint.ID) plan {
 		return "", nil
 	}
 	return func(ctx context.Context, yield func(listing) bool) {
-		if f.state.Require(metalog.Level) == nil {
-			yield(listing{f.between(ctx, metalog.Prefix, metalog.Key(swept), metalog.Key(next)), judge})
-		}
+		yield(listing{f.between(ctx, metalog.Prefix, metalog.Key(swept), metalog.Key(next)), judge})
 	}
 }
 

@@ -12,30 +12,28 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
+// ordinaryBurst is how many ordinary checkpoints SaveNow writes between two collections.
+const ordinaryBurst = 6
+
 // interimBurst is how many interim checkpoints SaveNow writes in a row. After that it keeps the pace of waitedBytesPerSec.
 const interimBurst = 10
 
 // waitedPauseMax leaves a caller of SaveNow most of its deadline for the write.
 const waitedPauseMax = 5 * time.Second
 
-// ErrDeferred means that SaveNow has left the changes to the leader's Job.
-var ErrDeferred = fmt.Errorf("the next checkpoint may take %v; wpd gc run writes it now, and wpd cluster upgrade ends such delays", ordinaryEvery)
-
 // limits bound the checkpoints that a node writes between cycles.
 type limits struct {
-	ordinary *rate.Limiter // below checkpoint.LevelInterim
-	interim  *rate.Limiter // of SaveNow
-	job      *rate.Limiter // of Job's interim ones
+	interim *rate.Limiter // of SaveNow
+	job     *rate.Limiter // of Job's interim ones
 	// turn is held by the call of SaveNow that writes. The calls behind it share the next checkpoint.
 	turn chan struct{}
 }
 
 func newLimits() *limits {
 	return &limits{
-		ordinary: rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst),
-		interim:  rate.NewLimiter(rate.Every(lookEvery), interimBurst),
-		job:      rate.NewLimiter(rate.Every(lookEvery), jobBurst),
-		turn:     make(chan struct{}, 1),
+		interim: rate.NewLimiter(rate.Every(lookEvery), interimBurst),
+		job:     rate.NewLimiter(rate.Every(lookEvery), jobBurst),
+		turn:    make(chan struct{}, 1),
 	}
 }
 
@@ -52,8 +50,7 @@ func (s *Saver) limits() *limits {
 // of a topic, whose result a recovery cannot find in the chains.
 //
 // It prefers an ordinary checkpoint, which offline commands read too. But any two of those make a backup start over,
-// so it writes only a few between two collections, and interim ones after that. Below checkpoint.LevelInterim
-// it returns ErrDeferred instead.
+// so it writes only a few between two collections, and interim ones after that.
 func (s *Saver) SaveNow(ctx context.Context) error {
 	urgent := s.Meta.LastUrgent()
 	cluster, collection := s.current()
@@ -79,12 +76,6 @@ func (s *Saver) saveChanges(ctx context.Context, cluster fsm.Cluster, collection
 	ordinary, err := checkpoint.List(ctx, s.Store)
 	if err != nil || reaches(ordinary, want) {
 		return err
-	}
-	if cluster.Feature < checkpoint.LevelInterim {
-		if !limits.ordinary.Allow() {
-			return ErrDeferred
-		}
-		return s.write(ctx, s.Store)
 	}
 	if sinceCollection(ordinary, cluster, collection) < ordinaryBurst {
 		return s.write(ctx, s.Store)

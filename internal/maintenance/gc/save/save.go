@@ -25,11 +25,6 @@ const (
 	// catchUpTimeout bounds a stopping node's wait for the leader.
 	catchUpTimeout = time.Second
 
-	// Below checkpoint.LevelInterim, an urgent change needs an ordinary checkpoint. Two of those
-	// make a slow reader of the bucket start over, so only short bursts are allowed.
-	ordinaryBurst = 6
-	ordinaryEvery = 5 * time.Minute
-
 	// How many checkpoints are kept. Two are needed. The other ordinary ones leave a collector on
 	// another node the time to read its collection point.
 	ordinaryKept = 8
@@ -77,27 +72,14 @@ func (s *Saver) setErr(err error) {
 // Job saves urgent changes while this node leads. Every node notes them, so a new leader saves what
 // the old one did not.
 func (s *Saver) Job() jobs.Job {
-	ordinary := s.limits().ordinary
-	delayed := false
 	pause := lookEvery
 	round := func(ctx context.Context) {
 		pause = lookEvery
-		urgent := s.Meta.LastUrgent()
-		cluster, _ := s.current()
-		if urgent <= s.saved.Load() || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
+		if s.Meta.LastUrgent() <= s.saved.Load() || !s.Meta.Leads() {
 			s.setErr(nil)
 			return
 		}
-		interim := cluster.Feature >= checkpoint.LevelInterim
-		if !interim && !ordinary.Allow() {
-			if !delayed {
-				s.Logger.Warn("the latest holds, forks and settings reach the bucket late; wpd gc run saves them now, and wpd cluster upgrade ends such delays", "within", ordinaryEvery)
-			}
-			delayed = true
-			return
-		}
-		delayed = false
-		if interim && s.Err() == nil && !s.interimDue() { // retryAfter paces the attempts after a failure
+		if s.Err() == nil && !s.interimDue() { // retryAfter paces the attempts after a failure
 			return
 		}
 		err := s.SaveUrgent(ctx)
@@ -118,8 +100,7 @@ func (s *Saver) Job() jobs.Job {
 func (s *Saver) SaveUrgent(ctx context.Context) error {
 	urgent := s.Meta.LastUrgent()
 	cluster, _ := s.current()
-	interim := cluster.Feature >= checkpoint.LevelInterim
-	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, interim); err != nil {
+	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, true); err != nil {
 		return err
 	}
 	s.saved.Store(urgent)
@@ -142,9 +123,6 @@ func (s *Saver) Final(ctx context.Context) error {
 		s.Logger.Debug("no leader answers; saving the metadata as this node has applied them", "err", err)
 	}
 	cluster, collection := s.current()
-	if cluster.Feature < fsm.LevelCollection {
-		return nil
-	}
 	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: collection.Changed}, false); err != nil {
 		return fmt.Errorf("save the metadata in the bucket: %w", err)
 	}

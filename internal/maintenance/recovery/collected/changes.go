@@ -111,8 +111,6 @@ func (c *Changes) Complete(x *offline.FoundChain) *offline.FoundChain {
 		s.End = max(s.End, earlier.End)
 		s.Generation = max(s.Generation, earlier.Generation)
 		s.Key = cmp.Or(s.Key, earlier.Key)
-		s.KafkaBatches = s.KafkaBatches || earlier.KafkaBatches
-		s.KeyVersions = s.KeyVersions || earlier.KeyVersions
 		stays[attachment] = s
 	}
 	completed := *x

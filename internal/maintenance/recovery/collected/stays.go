@@ -159,8 +159,6 @@ func (x *examination) readLastBatches(ctx context.Context, found *compactedChain
 			for _, b := range slice.Batches {
 				s.Generation = max(s.Generation, b.Generation())
 				s.Key = cmp.Or(s.Key, b.KeyID())
-				s.KafkaBatches = s.KafkaBatches || b.Codec() == fragment.CodecKafka
-				s.KeyVersions = s.KeyVersions || b.KeyVersion() != 0
 			}
 			return err
 		})

@@ -17,7 +17,7 @@ import (
 // The objects of a key store. docs/internals/format.md specifies them.
 const (
 	version = 1
-	// versionLater marks a wrapping or a log's key that needs a later cluster key (feature level 5).
+	// versionLater marks a wrapping or a log's key that needs a later cluster key.
 	versionLater = 2
 
 	rootKey        = keys.StoreObject // a root

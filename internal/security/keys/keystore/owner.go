@@ -34,7 +34,7 @@ type Owner struct {
 
 func ownerKey(generation uint64) string { return fmt.Sprintf("%s%016x", ownersPrefix, generation) }
 
-// owner returns the newest record; nil if there is none, as in a store of feature level 4.
+// owner returns the newest record; nil if there is none, as in a store of release 0.3.0.
 func (o objects) owner(ctx context.Context) (*Owner, error) {
 	all, err := o.numbered(ctx, ownersPrefix)
 	if err != nil || len(all) == 0 {
@@ -87,10 +87,11 @@ func MoveOwner(ctx context.Context, view *blobcore.Bucket, from, to string) erro
 
 // Claim decides what a node's cluster may change in its key store. Safe for concurrent use.
 type Claim struct {
-	bucket  objects
-	store   *Store
-	me      func() (_ Owner, recordable bool)
-	founded bool // this node has created the store
+	bucket   objects
+	store    *Store
+	me       func() Owner
+	founded  bool // this node has created the store
+	readOnly bool // it records no owner
 
 	mu      sync.Mutex
 	refusal error // of the last check that got an answer
@@ -125,7 +126,7 @@ func (c *Claim) check(ctx context.Context) (mayCreate bool, err error) {
 }
 
 func (c *Claim) decide(ctx context.Context) (mayCreate bool, _ error) {
-	me, recordable := c.me()
+	me := c.me()
 	owner, err := c.store.owner(ctx)
 	if err != nil || owner != nil && owner.is(me) {
 		return err == nil, err
@@ -151,7 +152,7 @@ func (c *Claim) decide(ctx context.Context) (mayCreate bool, _ error) {
 	switch {
 	case !original:
 		return bound, fmt.Errorf("%w: it records no owner, and another cluster may be using it. If none is, run wpd key adopt", keys.ErrNotOwner)
-	case recordable:
+	case !c.readOnly:
 		err = c.record(ctx, me, 1)
 	}
 	return err == nil, err
@@ -167,9 +168,9 @@ func (c *Claim) record(ctx context.Context, me Owner, generation uint64) error {
 	return c.store.create(ctx, ownerKey(generation), encode(me))
 }
 
-// Adopt makes the cluster the owner. The caller has checked the feature level.
+// Adopt makes the cluster the owner.
 func (c *Claim) Adopt(ctx context.Context) error {
-	me, _ := c.me()
+	me := c.me()
 	me.Adopted = true
 	owner, err := c.store.owner(ctx)
 	switch {

@@ -19,8 +19,14 @@ func startNode(t *testing.T, bucket, p *place, me Owner, recordable bool) *Cache
 	t.Helper()
 	s, err := Prepare(t.Context(), bucket.bucket, p.bucket, master(1))
 	require.NoError(t, err)
-	claim, err := s.Finish(t.Context(), nil, func() (Owner, bool) { return me, recordable })
+	claim, err := s.Finish(t.Context(), nil, func() Owner { return me })
 	require.NoError(t, err)
+	if !recordable { // as in release 0.3.0
+		claim.readOnly = true
+		for _, key := range p.Keys(ownersPrefix) {
+			p.Lose(key)
+		}
+	}
 	c := NewLocked(keys.ErrUnreachable, slog.New(slog.DiscardHandler))
 	c.Unlock(claim)
 	return c

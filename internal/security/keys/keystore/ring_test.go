@@ -113,7 +113,7 @@ func TestNewDataKeysInterrupted(t *testing.T) {
 func TestAStartRecordsTheClusterKey(t *testing.T) {
 	bucket, p, leaked, ctx := newPlace(), newPlace(), newPlace(), t.Context()
 	finish := func(at *place, m Master) error {
-		_, err := must(Prepare(ctx, bucket.bucket, at.bucket, m)).Finish(ctx, nil, func() (Owner, bool) { return original, true })
+		_, err := must(Prepare(ctx, bucket.bucket, at.bucket, m)).Finish(ctx, nil, func() Owner { return original })
 		return err
 	}
 	require.NoError(t, finish(p, master(1)))

@@ -85,10 +85,10 @@ func (s *Start) CheckComplete(ctx context.Context, used map[keys.ID]bool) error 
 }
 
 // Finish creates the key store if the cluster has none. used are the keys that logs need. me describes
-// the cluster, and says whether its feature level allows a record of the owner. A cluster that may not
+// the cluster. A cluster that may not
 // add keys, such as a recovered backup, changes nothing in the store, and its bucket does not name the store.
 // Errors: *OutdatedError, among others.
-func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() (Owner, bool)) (*Claim, error) {
+func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() Owner) (*Claim, error) {
 	bound, err := s.open(ctx, used)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() (Ow
 }
 
 // FinishReadOnly is Finish for a read-only instance, and writes nothing. Errors: ErrEmpty, *OutdatedError, among others.
-func (s *Start) FinishReadOnly(ctx context.Context, used map[keys.ID]bool, me func() (Owner, bool)) (*Claim, error) {
+func (s *Start) FinishReadOnly(ctx context.Context, used map[keys.ID]bool, me func() Owner) (*Claim, error) {
 	if s.store == nil {
 		return nil, s.place.empty()
 	}
@@ -126,10 +126,7 @@ func (s *Start) FinishReadOnly(ctx context.Context, used map[keys.ID]bool, me fu
 	if err != nil {
 		return nil, err
 	}
-	c := &Claim{bucket: s.bucket, store: s.store, me: func() (Owner, bool) {
-		owner, _ := me()
-		return owner, false
-	}}
+	c := &Claim{bucket: s.bucket, store: s.store, me: me, readOnly: true}
 	if err := c.checkCurrent(ctx); err != nil {
 		return nil, err
 	}

@@ -321,7 +321,7 @@ func TestBackup(t *testing.T) {
 
 func TestStartFindsAWrongKeyStore(t *testing.T) {
 	bucket, p, other, empty, ctx := newPlace(), newPlace(), newPlace(), newPlace(), t.Context()
-	me := func() (Owner, bool) { return original, true }
+	me := func() Owner { return original }
 	start := func(bucket, p *place, used map[keys.ID]bool) (*Store, error) {
 		s, err := Prepare(ctx, bucket.bucket, p.bucket, master(1))
 		if err != nil {
