@@ -18,9 +18,11 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -261,13 +263,17 @@ func TestForkIsIndependent(t *testing.T) {
 				f.write("empty", 1)
 				f.check()
 				f.checkBucket(f.bucket())
-				require.True(f, f.Node(f.Leader()).Node().Logs().DeletedSource("a"))
+				deletedSource := func() (found bool) {
+					membership.ViewNode(f.Node(f.Leader()).Node(), func(s *fsm.State) { found = s.DeletedSource("a") })
+					return found
+				}
+				require.True(f, deletedSource())
 
 				for _, name := range []string{"c", "early", "empty"} {
 					f.delete(name)
 				}
 				require.Zero(f, f.collect())
-				require.False(f, f.Node(f.Leader()).Node().Logs().DeletedSource("a"))
+				require.False(f, deletedSource())
 			})
 		})
 	}

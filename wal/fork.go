@@ -91,13 +91,6 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	return info, nil
 }
 
-// DeletedSource reports whether a deleted log of that name still has forks, or forks of
-// forks, as far as this node knows.
-func (s *Service) DeletedSource(name string) (found bool) {
-	s.meta.View(func(st *fsm.State) { found = st.DeletedSource(name) })
-	return found
-}
-
 // attachedFork returns the fork for a log's attach record. Only the first record needs it: a recovery uses it if its
 // metadata is older than the log, and such a recovery finds all of the log's records.
 func attachedFork(m *fsm.Log) *fragment.Fork {

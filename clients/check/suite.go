@@ -69,7 +69,7 @@ func runCases(ctx context.Context, binary string, chosen []testCase, commands []
 }
 
 func (s *suite) startCluster(nodes int) (*devcluster.Cluster, error) {
-	cluster, err := devcluster.StartWith(s.ctx, "", nodes, func(x *devcluster.Node) { x.Exe = s.binary })
+	cluster, err := devcluster.Start(s.ctx, "", nodes, func(x *devcluster.Node) { x.Exe = s.binary })
 	if err != nil {
 		return nil, err
 	}

@@ -227,7 +227,7 @@ func brokenOf(t *testing.T, err error, sent bool) {
 	broken, ok := errors.AsType[*peer.BrokenError](err)
 	require.True(t, ok, "%v", err)
 	require.Equal(t, sent, broken.Sent, "%v", err)
-	require.Equal(t, anyNode, broken.Addr)
+	require.Equal(t, nodeAddr, broken.Addr)
 	for _, is := range []error{api.ErrUncertain, api.ErrUnavailable, api.ErrClosed} {
 		require.NotErrorIs(t, err, is)
 	}

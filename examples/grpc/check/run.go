@@ -49,7 +49,7 @@ func checkUnderFaults(ctx context.Context, command []string, binary string, kill
 		return fmt.Errorf(`%w; run "make build", or name the program with -wpd`, err)
 	}
 	r := &run{ctx: ctx, command: command, nextTerm: firstTerm, counts: make(map[string]int)}
-	if r.cluster, err = devcluster.StartWith(ctx, "", 3, func(x *devcluster.Node) { x.Exe = binary }); err != nil {
+	if r.cluster, err = devcluster.Start(ctx, "", 3, func(x *devcluster.Node) { x.Exe = binary }); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Close()) }()

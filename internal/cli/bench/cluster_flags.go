@@ -116,7 +116,7 @@ func (b *clusterBench) start(ctx context.Context) (*devcluster.Cluster, error) {
 	if b.stateless {
 		return devcluster.StartStateless(ctx, b.dir, change)
 	}
-	return devcluster.StartWith(ctx, b.dir, b.nodes, change)
+	return devcluster.Start(ctx, b.dir, b.nodes, change)
 }
 
 // printVerified prints a result beside an earlier one, which may be nil, and fails

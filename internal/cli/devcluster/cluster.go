@@ -36,19 +36,12 @@ type Cluster struct {
 // StartWait is how long nodes may take to find each other.
 const StartWait = time.Minute
 
-// Start starts n nodes below dir, each with more flags. Close must
-// follow.
-func Start(ctx context.Context, dir string, n int, more ...string) (*Cluster, error) {
-	return StartWith(ctx, dir, n, func(x *Node) { x.Args = append(x.Args, more...) })
-}
-
-// StartWith is Start with nodes that change has changed
-// before they are started.
-func StartWith(ctx context.Context, dir string, n int, change func(x *Node)) (*Cluster, error) {
+// Start starts n nodes below dir, after it has called change with each. Close must follow.
+func Start(ctx context.Context, dir string, n int, change func(x *Node)) (*Cluster, error) {
 	return start(ctx, dir, n, false, change)
 }
 
-// StartStateless is StartWith for one stateless node.
+// StartStateless is Start for one stateless node.
 func StartStateless(ctx context.Context, dir string, change func(x *Node)) (*Cluster, error) {
 	return start(ctx, dir, 1, true, change)
 }

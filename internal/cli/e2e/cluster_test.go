@@ -25,7 +25,7 @@ import (
 // clusterWorld is a cluster of three real processes, which may be changed before
 // they are started.
 func clusterWorld(t *testing.T, changes ...func(x *devcluster.Node)) (*devcluster.Cluster, *clitest.World) {
-	c, err := devcluster.StartWith(t.Context(), t.TempDir(), 3, func(x *devcluster.Node) {
+	c, err := devcluster.Start(t.Context(), t.TempDir(), 3, func(x *devcluster.Node) {
 		for _, change := range changes {
 			change(x)
 		}

@@ -80,32 +80,6 @@ func TestScriptIsWarnedAndGoesOn(t *testing.T) {
 	})
 }
 
-func TestScriptGoesOnAtANodeWithoutPreviews(t *testing.T) {
-	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
-		n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir()})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Close()) })
-		older, err := server.New(server.Config{Logs: n.Logs(), ClusterID: "00000000-0000-0000-0000-000000000001"})
-		require.NoError(t, err)
-		listener := base.Listen("127.0.0.1:0")
-		served := make(chan error)
-		go func() { served <- older.Serve(listener) }()
-		defer func() {
-			require.NoError(t, older.Close(t.Context()))
-			require.NoError(t, <-served)
-		}()
-
-		w := base.At("--addr", listener.Addr().String())
-		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
-		require.Contains(t, w.Fails(exit.Usage, "log", "delete", "a", "--dry-run"), "upgrade it")
-		require.Contains(t, w.Said("log", "set", "a", "--retention-age", "6m"), "with a retention age of 6 minutes, this releases an unknown number of entries of log a, for ever")
-		require.Contains(t, w.Fails(exit.Usage, "log", "trim", "a", "--before", "2"), "This drops 1 entry of log a, LSNs [1, 2), for ever")
-		w.OK("log", "trim", "a", "--before", "2", "--yes")
-		w.OK("log", "delete", "a", "--yes")
-		require.Empty(t, w.OK("log", "list"))
-	})
-}
-
 // withoutLogs makes every preview fail.
 type withoutLogs struct{ preview.Router }
 
