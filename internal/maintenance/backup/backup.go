@@ -146,7 +146,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if state.Require(fsm.LevelCollection) != nil { // a node of an earlier release, whose metadata no checkpoint can hold
+	if state.Require(fsm.LevelCollection) != nil { // a node of an earlier release, at the level without checkpoints
 		return nil, &api.LevelError{Need: fsm.LevelCollection, Have: state.Cluster().Feature}
 	}
 	last, err := c.admit(ctx, state)
