@@ -85,9 +85,6 @@ func newCore(config Config) *core {
 	}
 	c.lifetime = newLifetime(c.logger, c.metrics.failed)
 	c.machine = newMachine(c.fail, c.metrics)
-	if config.PackExtents {
-		c.machine.packExtents()
-	}
 	return c
 }
 

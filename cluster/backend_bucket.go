@@ -68,9 +68,4 @@ func (r recordMachine) Apply(record *metalog.Record) []metalog.Outcome {
 
 func (r recordMachine) Copy() *fsm.State { return r.machine.copyState() }
 
-func (r recordMachine) Replace(s *fsm.State) {
-	if !r.config.PackExtents {
-		s = s.Unpacked()
-	}
-	r.machine.replace(s)
-}
+func (r recordMachine) Replace(s *fsm.State) { r.machine.replace(s) }

@@ -122,9 +122,6 @@ type Config struct {
 	// MayAttach return errors, the member gets no logs, and it leads only if no other voter
 	// can. 0: 256 MiB. Negative: no minimum.
 	MinFree int64
-	// PackExtents keeps the metadata as fsm.NewPacked does. That saves memory, but Log.Extents is
-	// incomplete in what View and Propose return. Package node sets it.
-	PackExtents bool
 	// FoundingLevel lets tests of an upgrade set the feature level of a new cluster. 0: fsm.FeatureLevel.
 	FoundingLevel uint64
 	// FreeSpace lets tests report the free bytes of a directory's disk. nil: the operating

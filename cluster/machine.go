@@ -16,7 +16,6 @@ import (
 type machine struct {
 	fail    func(error) // stops the member; the first call counts
 	metrics *metrics
-	restore func(io.Reader) (*fsm.State, error)
 	applied watermark // everything up to this raft index has been applied
 
 	mu     sync.RWMutex
@@ -37,14 +36,7 @@ var (
 )
 
 func newMachine(fail func(error), m *metrics) *machine {
-	return &machine{fail: fail, metrics: m, restore: fsm.Restore, state: fsm.New()}
-}
-
-// packExtents implements Config.PackExtents. It must be called before Raft starts.
-func (m *machine) packExtents() {
-	m.state = fsm.NewPacked()
-	// The old metadata serve until the new ones are complete, so both are in memory at once.
-	m.restore = func(r io.Reader) (*fsm.State, error) { return fsm.RestoreShared(r, m.copyState()) }
+	return &machine{fail: fail, metrics: m, state: fsm.New()}
 }
 
 // response is what raft hands back to the proposer.
@@ -166,7 +158,8 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM. An unreadable snapshot stops the member. Raft would fall back
 // to an older one, but the log entries after that may already be deleted.
 func (m *machine) Restore(r io.ReadCloser) error {
-	state, err := m.restore(r)
+	// The old metadata serve until the new ones are complete, so both are in memory at once.
+	state, err := fsm.Restore(r, m.copyState())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {

@@ -595,11 +595,11 @@ func TestMemberSnapshot(t *testing.T) {
 			proposeAt(t, nodes[(i+1)%3], "log-"+n.name)
 			var b bytes.Buffer
 			require.NoError(t, n.m().Snapshot(t.Context(), &b))
-			s, err := fsm.Restore(bytes.NewReader(b.Bytes()))
+			s, err := fsm.Restore(bytes.NewReader(b.Bytes()), nil)
 			require.NoError(t, err)
 			require.Equal(t, i+1, s.LogCount())
 			b.Bytes()[b.Len()/2] ^= 1
-			_, err = fsm.Restore(&b)
+			_, err = fsm.Restore(&b, nil)
 			require.Error(t, err)
 		}
 	})

@@ -60,7 +60,7 @@ func (b *readOnlyBackend) start(ctx context.Context, checkIncarnation func(conte
 		return &ModeError{BucketURL: b.config.BucketURL}
 	}
 	loaded := time.Now()
-	state, err := metalog.Load(ctx, b.config.Bucket)
+	state, err := metalog.Load(ctx, b.config.Bucket, nil)
 	if err != nil {
 		return err
 	}

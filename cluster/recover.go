@@ -128,7 +128,7 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	}
 	// Read the snapshot first, so that a damaged one leaves no new directory behind.
 	if c.Snapshot != nil {
-		if r.saved, err = fsm.RestorePacked(c.Snapshot); err != nil {
+		if r.saved, err = fsm.Restore(c.Snapshot, nil); err != nil {
 			return nil, fmt.Errorf("read the saved metadata: %w", err)
 		}
 		if id := r.saved.Cluster().ID; id != there {

@@ -18,7 +18,7 @@ func committedState(t *testing.T, m *Member) *fsm.State {
 	t.Helper()
 	var b bytes.Buffer
 	require.NoError(t, m.Snapshot(t.Context(), &b))
-	s, err := fsm.Restore(&b)
+	s, err := fsm.Restore(&b, nil)
 	require.NoError(t, err)
 	return s
 }

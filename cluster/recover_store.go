@@ -85,7 +85,7 @@ func (r *Recovery) raftSnapshot() (*fsm.State, *raft.SnapshotMeta, error) {
 		return nil, nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	if len(snaps) == 0 {
-		return fsm.NewPacked(), &raft.SnapshotMeta{}, nil
+		return fsm.New(), &raft.SnapshotMeta{}, nil
 	}
 	_, in, err := r.stores.Snapshots.Open(snaps[0].ID)
 	if err != nil {
@@ -99,7 +99,7 @@ func (r *Recovery) raftSnapshot() (*fsm.State, *raft.SnapshotMeta, error) {
 }
 
 func restoreFrom(in io.ReadCloser) (*fsm.State, error) {
-	state, err := fsm.RestorePacked(in)
+	state, err := fsm.Restore(in, nil)
 	return state, errors.Join(err, in.Close())
 }
 

@@ -197,7 +197,7 @@ func TestRecoveryOfUncommitted(t *testing.T) {
 	m.View(func(s *fsm.State) {
 		l, ok := s.Log(a)
 		require.True(t, ok)
-		require.Equal(t, []fsm.Extent{{Epoch: epoch, Attachment: at1, First: 1}}, l.Extents, "it did not end at 5")
+		require.Equal(t, []fsm.Extent{{Epoch: epoch, Attachment: at1, First: 1}}, l.AllExtents(), "it did not end at 5")
 		l, ok = s.LogByName("y")
 		require.True(t, ok)
 		require.Equal(t, x, l.ID)
@@ -205,9 +205,9 @@ func TestRecoveryOfUncommitted(t *testing.T) {
 		require.False(t, ok)
 		l, ok = s.LogByName("z")
 		require.True(t, ok)
-		require.Equal(t, at3, l.Extents[0].Attachment)
+		require.Equal(t, at3, l.AllExtents()[0].Attachment)
 		l, ok = s.LogByName("c")
 		require.True(t, ok)
-		require.Empty(t, l.Extents)
+		require.Empty(t, l.AllExtents())
 	})
 }

@@ -80,7 +80,7 @@ func (m *Member) checkCheckpoints(ctx context.Context) error {
 	if c := m.collection(); max(c.Point, c.Changed) >= point.Index {
 		return nil
 	}
-	recorded, err := checkpoint.ReadShared(ctx, m.config.Bucket, point, m.machine.copyState())
+	recorded, err := checkpoint.Read(ctx, m.config.Bucket, point, m.machine.copyState())
 	if errs.Damaged(err) { // replaced since the listing, or damaged: it proves nothing
 		return nil
 	}

@@ -35,7 +35,7 @@ func TestSnapshotThresholdFollowsTheLogs(t *testing.T) {
 }
 
 func TestInstalledSnapshotSharesUnchangedLogs(t *testing.T) {
-	m, err := Open(t.Context(), Config{Bucket: newBucket(), PackExtents: true})
+	m, err := Open(t.Context(), Config{Bucket: newBucket()})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()
 	propose(t, m, "a")

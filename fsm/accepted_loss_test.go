@@ -33,7 +33,7 @@ func TestAcceptedLossFollowsItsLog(t *testing.T) {
 	golden, err := os.ReadFile("testdata/accepted_loss.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 
 	r.recover()

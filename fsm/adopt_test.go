@@ -120,8 +120,8 @@ func recoverLogs(t *testing.T, s, lost *State, told map[string]int) {
 			continue
 		}
 		last, _ := known.Last()
-		there := slices.ContainsFunc(l.Extents, func(x Extent) bool { return x.Attachment == last.Attachment })
-		since := slices.DeleteFunc(slices.Clone(l.Extents), func(x Extent) bool { return x.Attachment <= last.Attachment })
+		there := slices.ContainsFunc(l.AllExtents(), func(x Extent) bool { return x.Attachment == last.Attachment })
+		since := slices.DeleteFunc(slices.Clone(l.AllExtents()), func(x Extent) bool { return x.Attachment <= last.Attachment })
 		blank := false
 		if len(since) > 0 {
 			told["went on"]++
@@ -130,7 +130,7 @@ func recoverLogs(t *testing.T, s, lost *State, told map[string]int) {
 				blank = true
 			}
 		}
-		gone := *l
+		gone := *l.Unpacked()
 		gone.Extents = since
 		for range 2 {
 			mustApply(t, s, NewAdoptExtents(gone, last.Attachment, blank))
@@ -143,7 +143,7 @@ func recoverLogs(t *testing.T, s, lost *State, told map[string]int) {
 func compareLogs(t *testing.T, s *State, lost *Log) {
 	l, ok := s.Log(lost.ID)
 	require.True(t, ok, "log %d", lost.ID)
-	want, have := slices.Clone(lost.Extents), slices.Clone(l.Extents)
+	want, have := slices.Clone(lost.AllExtents()), slices.Clone(l.AllExtents())
 	if n := len(have); n > 0 && have[n-1].End == 0 {
 		require.Len(t, want, n, "log %d: %+v, not %+v", lost.ID, l, lost)
 		want[n-1].End = 0

@@ -82,7 +82,7 @@ func forkOfLargestTopic(s *State) *fsmpb.Command {
 }
 
 func TestLargestTopicCanBeForkedAfterThreeYears(t *testing.T) {
-	s := aged(t, NewPacked(), 5, PartitionsMax, agedExtents)
+	s := aged(t, New(), 5, PartitionsMax, agedExtents)
 	s.nodes.ReplaceOrInsert(&Node{Identity: "n", Name: "n", Boot: 1, Feature: 6})
 	fork := forkOfLargestTopic(s)
 	refused, err := s.Apply(s.AppliedIndex()+1, fork)
@@ -99,23 +99,22 @@ func TestLargestTopicCanBeForkedAfterThreeYears(t *testing.T) {
 // take at most 300 MB of a node's heap, and 150 MB in a snapshot.
 func BenchmarkAged(b *testing.B) {
 	for _, kind := range []struct {
-		name    string
-		level   uint64
-		restore func(io.Reader) (*State, error)
-		logs    []int
+		name  string
+		level uint64
+		logs  []int
 	}{
-		{"plain-level5", 5, Restore, []int{1024, 2048, 4096}},
-		{"packed-level6", 6, RestorePacked, []int{1024, 2048, 4096, agedLogs}},
+		{"level5", 5, []int{1024, 2048, 4096}},
+		{"level6", 6, []int{1024, 2048, 4096, agedLogs}},
 	} {
 		for _, logs := range kind.logs {
 			b.Run(fmt.Sprintf("%s/logs=%d", kind.name, logs), func(b *testing.B) {
-				snapshot := snapshotOf(b, aged(b, NewPacked(), kind.level, logs, agedExtents))
+				snapshot := snapshotOf(b, aged(b, New(), kind.level, logs, agedExtents))
 				var s *State
 				before := heapBytes()
 				b.Run("Restore", func(b *testing.B) {
 					for b.Loop() {
 						var err error
-						s, err = kind.restore(bytes.NewReader(snapshot))
+						s, err = Restore(bytes.NewReader(snapshot), nil)
 						require.NoError(b, err)
 					}
 					b.ReportMetric(float64(heapBytes()-before)/1e6, "heap-MB")

@@ -39,7 +39,7 @@ func TestBackupTargets(t *testing.T) {
 	golden, err := os.ReadFile("testdata/backup_targets.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, []LastBackup{a, b}, BackupTargets(r.State))
 
@@ -71,7 +71,7 @@ func TestBackupDetailsNeedLevel9(t *testing.T) {
 	golden, err := os.ReadFile("testdata/backup_details.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	restored, err := Restore(bytes.NewReader(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, []LastBackup{b}, BackupTargets(restored))
 }
@@ -88,7 +88,7 @@ func TestKeyCopiesCountAsNoBackup(t *testing.T) {
 	golden, err := os.ReadFile("testdata/key_copies.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	restored, err := Restore(bytes.NewReader(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, []LastBackup{b}, KeyCopies(restored))
 

@@ -77,7 +77,7 @@ func TestSetBase(t *testing.T) {
 	golden, err := os.ReadFile("testdata/base.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot.Bytes()))
-	s, err = fsm.Restore(&snapshot)
+	s, err = fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 	require.Equal(t, fork, s.BaseUser(l.Base.Log))
 	require.Equal(t, 2, s.LogCount())

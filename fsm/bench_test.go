@@ -40,7 +40,7 @@ func BenchmarkMetadata(b *testing.B) {
 			b.Run("Restore", func(b *testing.B) {
 				var peak uint64
 				for b.Loop() {
-					_, err := Restore(bytes.NewReader(snapshot))
+					_, err := Restore(bytes.NewReader(snapshot), nil)
 					require.NoError(b, err)
 					var m runtime.MemStats
 					runtime.ReadMemStats(&m)

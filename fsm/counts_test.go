@@ -59,7 +59,7 @@ func requireCounts(t require.TestingT, s *State) {
 
 func TestCountsMatchAScan(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	s := NewPacked()
+	s := New()
 	copied := s.Freeze().s
 	epoch := func() fragment.Epoch { return fragment.Epoch(1 + rnd.IntN(300)) }
 	for step := range 3000 {

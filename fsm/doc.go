@@ -40,8 +40,8 @@
 // one after they release the lock that guards the State, and must not modify it. The
 // State itself is not safe for concurrent use.
 //
-// A node's State is packed: see NewPacked. Code that may get such a State reads
-// extents through Log.Last, Log.ExtentAt or Log.AllExtents.
+// Log.Extents has only the last two extents, and the others are packed. Read
+// them through Log.Last, Log.ExtentAt or Log.AllExtents.
 //
 // # Recovery
 //

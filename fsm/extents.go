@@ -10,34 +10,12 @@ import (
 )
 
 // A log gains about two extents with each restart of the cluster, so they are most of an old
-// cluster's metadata. A packed State keeps all but the last two of each log in runs. That is only
-// a way to hold them: both kinds of State apply commands alike, and write the same snapshots.
+// cluster's metadata. A State packs all but the last two of each log into runs, which take a fifth
+// of the memory.
 
 // unpackedExtents is how many extents always stay in Log.Extents. Commands change no others,
 // except by a trim.
 const unpackedExtents = 2
-
-// NewPacked is New for a State that takes a fifth of the memory for extents. Log.Extents has only
-// the last two of each log there, and Log.AllExtents has all.
-func NewPacked() *State {
-	s := New()
-	s.packs = true
-	return s
-}
-
-// Unpacked returns a State in which Log.Extents are complete: s itself, or a copy of a packed one.
-// Like Freeze, it must not overlap with another use of s.
-func (s *State) Unpacked() *State {
-	if !s.packs {
-		return s
-	}
-	copied := s.Freeze().s
-	copied.packs = false
-	for l := range ascend(s.logs) {
-		copied.putLog(l.Unpacked())
-	}
-	return copied
-}
 
 // Unpacked returns the log with all its extents in Extents: l itself, or a copy.
 func (l *Log) Unpacked() *Log {
@@ -50,7 +28,7 @@ func (l *Log) Unpacked() *Log {
 	return &copied
 }
 
-// AllExtents returns the extents of a log of either kind of State. The caller must not change them.
+// AllExtents returns all of the log's extents. The caller must not change them.
 func (l *Log) AllExtents() []Extent {
 	if len(l.packed) == 0 {
 		return l.Extents

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// pair is both kinds of State, which get the same commands.
+// pair is two States that get the same commands. The logs of plain are unpacked before each.
 type pair struct {
 	*testing.T
 	plain, packed *State
@@ -27,8 +27,13 @@ func (p *pair) apply(c *fsmpb.Command) Result {
 	result := mustApply(p, p.plain, c)
 	other := mustApply(p, p.packed, c)
 	if result.Log != nil {
-		require.Equal(p, result.Log, other.Log.Unpacked())
+		require.Equal(p, result.Log.Unpacked(), other.Log.Unpacked())
 		require.LessOrEqual(p, len(other.Log.Extents), unpackedExtents)
+	}
+	for _, l := range slices.Collect(ascend(p.plain.logs)) {
+		l = l.Unpacked()
+		p.plain.logs.ReplaceOrInsert(l)
+		p.plain.names.ReplaceOrInsert(l)
 	}
 	return result
 }
@@ -59,7 +64,7 @@ func (p *pair) requireSameAnswers() {
 	require.NoError(p, p.packed.Check())
 	requireCounts(p, p.packed)
 	require.Equal(p, snapshotOf(p, p.plain), snapshotOf(p, p.packed))
-	require.Equal(p, dump(p.plain), dump(p.packed.Unpacked()))
+	require.Equal(p, dump(p.plain), dump(p.packed))
 	require.Equal(p, p.plain.Retirable(), p.packed.Retirable())
 	plain, _ := p.plain.Log(1)
 	packed, _ := p.packed.Log(1)
@@ -83,11 +88,11 @@ func (p *pair) requireSameAnswers() {
 	}
 }
 
-// Replicas may be of either kind, so the kind must never show in what they replicate.
+// How extents are held must never show in what replicas replicate.
 func TestPackedStateEqualsThePlainOne(t *testing.T) {
 	for _, level := range []uint64{5, 6} {
 		r := seeded(t)
-		p := &pair{T: t, plain: New(), packed: NewPacked()}
+		p := &pair{T: t, plain: New(), packed: New()}
 		p.apply(NewInitCluster(fragment.ClusterID{1}, level))
 		p.apply(NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: level}))
 		p.apply(NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1))
@@ -117,7 +122,7 @@ func TestPackedStateEqualsThePlainOne(t *testing.T) {
 			p.apply(NewDeleteLog(fork.ID))
 			if round%3 == 0 {
 				var err error
-				p.packed, err = RestorePacked(bytes.NewReader(snapshotOf(t, p.packed)))
+				p.packed, err = Restore(bytes.NewReader(snapshotOf(t, p.packed)), nil)
 				require.NoError(t, err)
 			}
 		}
@@ -125,7 +130,7 @@ func TestPackedStateEqualsThePlainOne(t *testing.T) {
 }
 
 func TestFrozenRunsDoNotChange(t *testing.T) {
-	s := aged(t, NewPacked(), 6, 1, 2*runLength)
+	s := aged(t, New(), 6, 1, 2*runLength)
 	want := snapshotOf(t, s)
 	frozen := s.Freeze()
 	l, _ := s.Log(1)
@@ -135,14 +140,14 @@ func TestFrozenRunsDoNotChange(t *testing.T) {
 	require.Equal(t, want, snapshotOf(t, thaw(t, frozen)))
 }
 
-// In a node, Log.Extents has only the last two. Code that takes them for all would lose or collect entries.
+// In a State, Log.Extents has only the last two. Code that takes them for all would lose or collect entries.
 func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 	reviewed := []string{
 		// They need only the last two.
 		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
 		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
 		// They have unpacked logs.
-		"internal/maintenance/recovery/adopt/logs.go", "internal/maintenance/recovery/look.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
+		"internal/maintenance/recovery/adopt/logs.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
 		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals_plan.go",
 		"internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
 		// It only names the field.

@@ -14,7 +14,7 @@ import (
 
 // withFullLog returns a state with a log of which no field is zero. Its tail is 50.
 func withFullLog(t *testing.T) (*State, *Log) {
-	s := NewPacked()
+	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, FeatureLevel))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: FeatureLevel}))
 	mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 1}))
@@ -77,7 +77,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 			return mustApply(t, s, NewRestoreTrash(item.ID, l.Name, 9, "", []*fsmpb.ForkLog{{At: 50}})).Log
 		},
 		logfields.Recovery: func(s *State, l *Log) *Log {
-			s, err := RestorePacked(bytes.NewReader(snapshotOf(t, s)))
+			s, err := Restore(bytes.NewReader(snapshotOf(t, s)), nil)
 			require.NoError(t, err)
 			mustApply(t, s, NewNextIncarnation(1, 1, 10, 10, []string{"n"}, "n"))
 			return mustApply(t, s, NewAdoptExtents(Log{ID: l.ID, Generation: l.Generation + 9}, l.Attachment, false)).Log

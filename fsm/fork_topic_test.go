@@ -65,7 +65,7 @@ func TestForkTopic(t *testing.T) {
 	golden, err := os.ReadFile("testdata/fork_topic.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.Fields(string(golden)), []string{hex.EncodeToString(encoded), hex.EncodeToString(snapshot.Bytes())})
-	s, err = fsm.Restore(&snapshot)
+	s, err = fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 	require.Equal(t, []fragment.SharedExtent{{Log: 2, Epoch: 1, Attachment: 1, First: 1, End: 12}}, s.BaseUser(3).Shared())
 }

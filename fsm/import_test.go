@@ -74,7 +74,7 @@ func TestImport(t *testing.T) {
 	var snapshot bytes.Buffer
 	require.NoError(t, s.Snapshot(&snapshot))
 	stored = append(stored, hex.EncodeToString(snapshot.Bytes()))
-	s, err := fsm.Restore(&snapshot)
+	s, err := fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 	require.NoError(t, apply(fsm.NewOpenImport(2, 1, 70, 80)))
 	require.NoError(t, apply(fsm.NewBeginSnapshot(2, 0, 500, 3)), "a restore saves the snapshots before it promotes")

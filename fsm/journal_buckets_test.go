@@ -34,7 +34,7 @@ func TestJournalBucketsInASnapshot(t *testing.T) {
 	golden, err := os.ReadFile("testdata/journal_buckets.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	s, err := Restore(bytes.NewReader(snapshot))
+	s, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	c, _ := s.Chain(1)
 	require.Equal(t, journalBucketsNamed("A", "B"), c.JournalBuckets)

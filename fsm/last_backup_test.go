@@ -30,7 +30,7 @@ func TestLastBackup(t *testing.T) {
 	golden, err := os.ReadFile("testdata/last_backup.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	r.recover()
 	kept := LastBackup{Time: 140, Target: "s3://copy", Incarnation: 1}

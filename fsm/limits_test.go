@@ -77,7 +77,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 		newLogRecords().ofLog(log, 0), {Record: &fsmpb.Record_Token{Token: token.proto()}},
 		{Record: &fsmpb.Record_Chain{Chain: inBuckets.proto()}},
 	} {
-		_, err := Restore(bytes.NewReader(framed(t, r)))
+		_, err := Restore(bytes.NewReader(framed(t, r)), nil)
 		require.ErrorIs(t, err, errOrder, "the record %T was not even read", r.GetRecord())
 	}
 }

@@ -150,7 +150,7 @@ func TestForkSharesSnapshots(t *testing.T) {
 	golden, err := os.ReadFile("testdata/log_snapshots.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(stored.Bytes()))
-	s.State, err = fsm.Restore(&stored)
+	s.State, err = fsm.Restore(&stored, nil)
 	require.NoError(t, err)
 	require.Equal(t, fork.Snapshots, s.SnapshotUser(fork.Snapshots[0].Data).Snapshots)
 	s.do(fsm.NewDeleteLog(fork.ID))

@@ -12,7 +12,7 @@ import (
 
 func TestLongLogIsForkedAndRestoredFromItsLevelOn(t *testing.T) {
 	const extents = SharedExtentsMax + 1
-	s := NewPacked()
+	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelLongForks-1))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: LevelLongForks}))
 	mustApply(t, s, NewSetTrashWindow(1))
@@ -43,7 +43,7 @@ func TestLongLogIsForkedAndRestoredFromItsLevelOn(t *testing.T) {
 	for _, c := range commands {
 		require.Len(t, mustApply(t, s, c).Log.Shared(), extents)
 	}
-	loaded, err := RestorePacked(bytes.NewReader(snapshotOf(t, s)))
+	loaded, err := Restore(bytes.NewReader(snapshotOf(t, s)), nil)
 	require.NoError(t, err)
 	require.NoError(t, loaded.Check())
 	loaded.cluster.Feature = LevelLongForks - 1

@@ -19,7 +19,7 @@ import (
 
 // manyLogs returns n logs with one extent each. Their names are in no order, as those of users or conversations are.
 func manyLogs(t require.TestingT, n int) *State {
-	s := NewPacked()
+	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{15: 7}, FeatureLevel))
 	s.highestEpoch = 1
 	s.highestLog = fragment.LogID(n)
@@ -50,7 +50,7 @@ func TestSnapshotsAllocateLittleForEachLog(t *testing.T) {
 	assert.Less(t, forEachLog(func() error { return s.Snapshot(io.Discard) }), 0.5)
 	assert.Less(t, forEachLog(s.Check), 0.5)
 	assert.Less(t, forEachLog(func() error {
-		_, err := RestorePacked(bytes.NewReader(snapshot))
+		_, err := Restore(bytes.NewReader(snapshot), nil)
 		return err
 	}), 6.0)
 }
@@ -60,7 +60,7 @@ func TestRestoreSharedSharesOnlyEqualLogs(t *testing.T) {
 	known := s.Freeze().Copy()
 	mustApply(t, s, NewTrim(7, 2, 2))
 	snapshot := snapshotOf(t, s)
-	restored, err := RestoreShared(bytes.NewReader(snapshot), known)
+	restored, err := Restore(bytes.NewReader(snapshot), known)
 	require.NoError(t, err)
 	require.NoError(t, restored.Check())
 	require.Equal(t, snapshot, snapshotOf(t, restored))
@@ -100,7 +100,7 @@ func TestRestoreRefusesUnknownPartsOfALog(t *testing.T) {
 		records := recordsOf(manyLogs(t, 2))
 		last := records[len(records)-2:]
 		part(last[0], last[1]).ProtoReflect().SetUnknown(unknown)
-		_, err := Restore(bytes.NewReader(framed(t, records...)))
+		_, err := Restore(bytes.NewReader(framed(t, records...)), nil)
 		require.ErrorContains(t, err, "unknown parts", name)
 	}
 }
@@ -110,7 +110,7 @@ func BenchmarkMillionLogs(b *testing.B) {
 	const logs = 1_000_000
 	snapshot := snapshotOf(b, manyLogs(b, logs))
 	before := heapBytes()
-	s, err := RestorePacked(bytes.NewReader(snapshot))
+	s, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(b, err)
 	held := heapBytes() - before
 	run := func(name string, f func() error) {
@@ -124,7 +124,7 @@ func BenchmarkMillionLogs(b *testing.B) {
 		})
 	}
 	restore := func(known *State) error {
-		_, err := RestoreShared(bytes.NewReader(snapshot), known)
+		_, err := Restore(bytes.NewReader(snapshot), known)
 		return err
 	}
 	run("WriteTo", func() error { return s.Snapshot(io.Discard) })

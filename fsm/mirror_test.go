@@ -34,7 +34,7 @@ func TestMirrorState(t *testing.T) {
 		require.NoError(t, s.Snapshot(&snapshot))
 		stored := hex.EncodeToString(snapshot.Bytes())
 		var err error
-		s, err = fsm.Restore(&snapshot)
+		s, err = fsm.Restore(&snapshot, nil)
 		require.NoError(t, err)
 		return stored
 	}

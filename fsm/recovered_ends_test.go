@@ -78,7 +78,7 @@ func TestRecoveredEndOutlivesItsExtents(t *testing.T) {
 	golden, err := os.ReadFile("testdata/recovered_ends.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	r.requireEnd(1, 1, 11, true)
 	r.requireEnd(1, 2, 11, true)

@@ -41,18 +41,11 @@ func (e *CorruptError) Unwrap() error { return e.Err }
 // Restore reads what Snapshot wrote, to the end of r. A *VersionError and a
 // *CorruptError speak of the snapshot; any other error is that of r. What it
 // allocates is bounded by what it has read.
-func Restore(r io.Reader) (*State, error) { return restore(&loader{s: New()}, r) }
-
-// RestorePacked is Restore for the kind of State that NewPacked returns.
-func RestorePacked(r io.Reader) (*State, error) { return RestoreShared(r, nil) }
-
-// RestoreShared is RestorePacked for a caller that has other metadata of the cluster in memory. The result shares the
-// records of the logs that are equal in both. known may be nil, and must not change during the call.
-func RestoreShared(r io.Reader, known *State) (*State, error) {
-	return restore(&loader{s: NewPacked(), known: known}, r)
-}
-
-func restore(l *loader, r io.Reader) (*State, error) {
+//
+// known may be other metadata of the cluster, or nil. The result shares the records of the logs that are equal in both.
+// known must not change during the call.
+func Restore(r io.Reader, known *State) (*State, error) {
+	l := &loader{s: New(), known: known}
 	sr := &snapshotReader{buf: bufio.NewReaderSize(r, 64<<10), reused: newLogRecords()}
 	if err := sr.header(); err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ func TestRunsGolden(t *testing.T) {
 	golden, err := os.ReadFile("testdata/runs.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	restored, err := Restore(bytes.NewReader(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, slices.Collect(s.Chains()), slices.Collect(restored.Chains()))
 	require.Equal(t, slices.Collect(s.Logs("")), slices.Collect(restored.Logs("")))
@@ -71,7 +71,7 @@ func TestRunsNeedTheirLevel(t *testing.T) {
 	require.False(t, slices.ContainsFunc(recordsOf(withRuns(t, 5)), isRun))
 	records := recordsOf(withRuns(t, 6))
 	records[0].GetHead().Feature = 5
-	_, err := Restore(bytes.NewReader(framed(t, records...)))
+	_, err := Restore(bytes.NewReader(framed(t, records...)), nil)
 	require.ErrorIs(t, err, errRunTooEarly)
 }
 
@@ -87,11 +87,11 @@ func TestRestoreRefusesBadRuns(t *testing.T) {
 		whole := run.Items
 		for _, bad := range [][]byte{nil, whole[:len(whole)-1], append(slices.Clone(whole), 0), make([]byte, 1000), bytes.Repeat([]byte{0xff}, 20)} {
 			run.Items = bad
-			_, err := Restore(bytes.NewReader(framed(t, records...)))
+			_, err := Restore(bytes.NewReader(framed(t, records...)), nil)
 			require.ErrorIs(t, err, errRun, "%x", bad)
 		}
 		run.Items = whole
-		_, err := Restore(bytes.NewReader(framed(t, records[0], r)))
+		_, err := Restore(bytes.NewReader(framed(t, records[0], r)), nil)
 		require.ErrorIs(t, err, errOrder)
 	}
 	require.Equal(t, 3, runs)
@@ -118,7 +118,7 @@ func TestLongestRunsFitIntoARecord(t *testing.T) {
 // FuzzExtentRun: whatever decodes is packed again without loss.
 func FuzzExtentRun(f *testing.F) {
 	l, _ := withRuns(f, 6).Log(1)
-	f.Add([]byte(packExtents(l.Extents)))
+	f.Add([]byte(packExtents(l.AllExtents())))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		extents, _, err := extentRun(b).decode(nil, runLength)
 		if err != nil {

@@ -45,7 +45,7 @@ func TestScripts(t *testing.T) {
 			require.NoError(t, s.Check())
 			requireCounts(t, s)
 			after := snapshotOf(t, s)
-			restored, rerr := Restore(bytes.NewReader(after))
+			restored, rerr := Restore(bytes.NewReader(after), nil)
 			require.NoError(t, rerr)
 			require.Equal(t, after, snapshotOf(t, restored))
 			if err != nil {
@@ -54,7 +54,7 @@ func TestScripts(t *testing.T) {
 				return "STOP: " + err.Error() + "\n"
 			}
 			if r.Err != nil {
-				s2, _ := Restore(bytes.NewReader(before))
+				s2, _ := Restore(bytes.NewReader(before), nil)
 				s2.applied = s.applied
 				require.Equal(t, snapshotOf(t, s2), after, "a refusal must not change the state")
 				require.NotErrorIs(t, r.Err, ErrStop)
@@ -127,7 +127,9 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "grant-journal":
 		return NewGrantChain(str("id"), num("boot"), Grant{Window: 8, Log: log, Journals: strings.Split(str("journals"), "+")})
 	case "grant-buckets":
-		return NewGrantChain(str("id"), num("boot"), Grant{Window: 8, Log: log, Buckets: journalBucketsNamed(list("buckets")...)})
+		c := NewGrantChain(str("id"), num("boot"), Grant{Window: 8, Log: log, Buckets: journalBucketsNamed(list("buckets")...)})
+		c.GetGrantChain().Kind = uint32(KindJournal) // also without a bucket
+		return c
 	case "accept-loss":
 		return NewAcceptJournalLoss(epoch)
 	case "begin-seal":

@@ -74,7 +74,7 @@ func (s *State) Freeze() *Frozen {
 	return &Frozen{s: &f}
 }
 
-// Copy returns the metadata as a State of the caller's own, packed if the original is. Like Freeze, it takes
+// Copy returns the metadata as a State of the caller's own. Like Freeze, it takes
 // a microsecond, and shares all records.
 func (f *Frozen) Copy() *State {
 	f.copying.Lock()

@@ -43,7 +43,7 @@ func TestSnapshotMetadataIsStored(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, strings.Fields(string(golden)), []string{hex.EncodeToString(encoded), hex.EncodeToString(snapshot.Bytes())})
 
-	s, err = Restore(&snapshot)
+	s, err = Restore(&snapshot, nil)
 	require.NoError(t, err)
 	l, _ := s.Log(1)
 	require.Equal(t, "term 7\xff", l.Snapshots[0].Metadata)

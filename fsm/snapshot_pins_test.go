@@ -43,7 +43,7 @@ func TestPinnedSnapshotIsNotReplaced(t *testing.T) {
 	golden, err := os.ReadFile("testdata/snapshot_pins.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.Fields(string(golden)), []string{hex.EncodeToString(encoded), hex.EncodeToString(snapshot.Bytes())})
-	s.State, err = fsm.Restore(&snapshot)
+	s.State, err = fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 
 	require.Equal(t, []fragment.LSN{10, 10, 20}, startAndSnapshots(s.save(20, 99)))

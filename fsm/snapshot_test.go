@@ -28,7 +28,7 @@ func thaw(t require.TestingT, f *Frozen) *State {
 	var b bytes.Buffer
 	_, err := f.WriteTo(&b)
 	require.NoError(t, err)
-	s, err := Restore(&b)
+	s, err := Restore(&b, nil)
 	require.NoError(t, err)
 	return s
 }
@@ -72,7 +72,7 @@ func populated(t require.TestingT, n int) *State {
 func TestSnapshotRoundTrip(t *testing.T) {
 	for _, s := range []*State{New(), populated(t, 0), populated(t, 3)} {
 		b := snapshotOf(t, s)
-		restored, err := Restore(iotest.OneByteReader(bytes.NewReader(b)))
+		restored, err := Restore(iotest.OneByteReader(bytes.NewReader(b)), nil)
 		require.NoError(t, err)
 		require.Equal(t, b, snapshotOf(t, restored))
 		require.Equal(t, dump(s), dump(restored))
@@ -84,7 +84,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 func TestRestoreDamaged(t *testing.T) {
 	b := snapshotOf(t, populated(t, 2))
 	for n := range b {
-		_, err := Restore(bytes.NewReader(b[:n]))
+		_, err := Restore(bytes.NewReader(b[:n]), nil)
 		e, ok := errors.AsType[*CorruptError](err)
 		require.Truef(t, ok, "%d bytes: %v", n, err)
 		require.ErrorIs(t, e, io.ErrUnexpectedEOF)
@@ -92,7 +92,7 @@ func TestRestoreDamaged(t *testing.T) {
 	for bit := range 8 * len(b) {
 		flipped := bytes.Clone(b)
 		flipped[bit/8] ^= 1 << (bit % 8)
-		_, err := Restore(bytes.NewReader(flipped))
+		_, err := Restore(bytes.NewReader(flipped), nil)
 		require.Errorf(t, err, "bit %d", bit)
 		// A flip that gives another known version is found by the checksum.
 		if version := binary.LittleEndian.Uint32(flipped[len(snapshotMagic):]); version != SnapshotVersion(min(uint64(version), FeatureLevel)) {
@@ -104,7 +104,7 @@ func TestRestoreDamaged(t *testing.T) {
 		_, ok := errors.AsType[*CorruptError](err)
 		require.Truef(t, ok, "bit %d: %v", bit, err)
 	}
-	_, err := Restore(bytes.NewReader(append(bytes.Clone(b), 0)))
+	_, err := Restore(bytes.NewReader(append(bytes.Clone(b), 0)), nil)
 	require.ErrorContains(t, err, "bytes follow")
 }
 
@@ -117,13 +117,13 @@ func TestSnapshotVersions(t *testing.T) {
 	}
 	s := populated(t, 0)
 	s.cluster.Feature = FeatureLevel + 1
-	_, err := Restore(bytes.NewReader(snapshotOf(t, s)))
+	_, err := Restore(bytes.NewReader(snapshotOf(t, s)), nil)
 	require.Equal(t, &VersionError{Have: uint32(FeatureLevel + 1), Known: uint32(FeatureLevel)}, err)
 }
 
 func TestSnapshotIOErrors(t *testing.T) {
 	disk := errors.New("the disk is gone")
-	_, err := Restore(iotest.ErrReader(disk))
+	_, err := Restore(iotest.ErrReader(disk), nil)
 	require.ErrorIs(t, err, disk)
 	_, ok := errors.AsType[*CorruptError](err)
 	require.False(t, ok, "an error of the reader is no damage")
@@ -170,15 +170,15 @@ func TestRestoreNonsense(t *testing.T) {
 		return &fsmpb.Record{Record: &fsmpb.Record_Chain{Chain: c}}
 	}
 
-	s, err := Restore(bytes.NewReader(framed(t, head, node, chain, cut, log, extent)))
+	s, err := Restore(bytes.NewReader(framed(t, head, node, chain, cut, log, extent)), nil)
 	require.NoError(t, err)
 	n, _ := s.Node("n1-a")
 	require.Equal(t, uint64(1), n.Feature, "the first versions did not write it")
-	_, err = Restore(bytes.NewReader(framed(t, head, node, other("n2-b", "n1", true), granted(&fsmpb.Chain{Node: "gone", State: 2, Sealer: "n1-a", Log: 3}))))
+	_, err = Restore(bytes.NewReader(framed(t, head, node, other("n2-b", "n1", true), granted(&fsmpb.Chain{Node: "gone", State: 2, Sealer: "n1-a", Log: 3}))), nil)
 	require.NoError(t, err, "a removed node may share its name, an adopted chain be of a node that nobody knew and of a log that was deleted")
-	_, err = Restore(bytes.NewReader(framed(t, head, node, chain, third, stay(1, 0, 1, 3), stay(2, 1, 3, 3), stay(3, 2, 3, 0))))
+	_, err = Restore(bytes.NewReader(framed(t, head, node, chain, third, stay(1, 0, 1, 3), stay(2, 1, 3, 3), stay(3, 2, 3, 0))), nil)
 	require.NoError(t, err, "the last but one may be empty")
-	_, err = Restore(bytes.NewReader(framed(t, head, node, chain, third, stay(2, 1, 1, 2), stay(3, 2, 2, 0))))
+	_, err = Restore(bytes.NewReader(framed(t, head, node, chain, third, stay(2, 1, 1, 2), stay(3, 2, 2, 0))), nil)
 	require.NoError(t, err, "the last but one may be below the trim point")
 	for name, records := range map[string][]*fsmpb.Record{
 		"no head":             {node},
@@ -209,7 +209,7 @@ func TestRestoreNonsense(t *testing.T) {
 		"extent on another's chain":    {head, node, granted(&fsmpb.Chain{Node: "n1-a", State: 1, Log: 2}), log, {Record: &fsmpb.Record_Extent{Extent: &fsmpb.Extent{Epoch: 2, Attachment: 1, First: 1}}}},
 		"backward extent":              {head, node, chain, third, stay(1, 0, 1, 3), stay(2, 1, 3, 2), stay(3, 2, 2, 0)},
 	} {
-		_, err := Restore(bytes.NewReader(framed(t, records...)))
+		_, err := Restore(bytes.NewReader(framed(t, records...)), nil)
 		_, ok := errors.AsType[*CorruptError](err)
 		require.Truef(t, ok, "%s: %v", name, err)
 	}
@@ -236,7 +236,7 @@ func FuzzRestore(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = binary.LittleEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, castagnoli))
-		s, err := Restore(bytes.NewReader(b))
+		s, err := Restore(bytes.NewReader(b), nil)
 		if err != nil {
 			_, corrupt := errors.AsType[*CorruptError](err)
 			_, version := errors.AsType[*VersionError](err)
@@ -244,7 +244,7 @@ func FuzzRestore(f *testing.F) {
 			return
 		}
 		require.NoError(t, s.Check())
-		again, err := Restore(bytes.NewReader(snapshotOf(t, s)))
+		again, err := Restore(bytes.NewReader(snapshotOf(t, s)), nil)
 		require.NoError(t, err)
 		require.Equal(t, dump(s), dump(again))
 	})
@@ -271,7 +271,7 @@ func FuzzApply(f *testing.F) {
 	}
 	base := snapshotOf(f, populated(f, 1))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		s, err := Restore(bytes.NewReader(base))
+		s, err := Restore(bytes.NewReader(base), nil)
 		require.NoError(t, err)
 		for _, b := range [][]byte{first, second} {
 			c, err := Decode(b)
@@ -283,7 +283,7 @@ func FuzzApply(f *testing.F) {
 				require.ErrorIs(t, err, ErrStop)
 			}
 			require.NoError(t, s.Check())
-			_, err = Restore(bytes.NewReader(snapshotOf(t, s)))
+			_, err = Restore(bytes.NewReader(snapshotOf(t, s)), nil)
 			require.NoError(t, err)
 		}
 	})

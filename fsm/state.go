@@ -53,8 +53,6 @@ type State struct {
 	trashLinks  tree[trashLink]  // derived from trash
 	formerIDs   tree[*Log]       // the logs that have a FormerID, by that
 
-	packs bool // see NewPacked
-
 	// holders has the attachments under which a log has an extent, so that what
 	// adopts logs one by one need not look at all of them each time. The first
 	// adoption makes it, then it follows the logs; nil: it is not made. What a
@@ -285,9 +283,7 @@ func (s *State) putLog(l *Log) {
 
 // putLogByID is putLog without the tree by name.
 func putLogByID(s *State, l *Log) {
-	if s.packs {
-		l.pack()
-	}
+	l.pack()
 	old, replaced := s.logs.ReplaceOrInsert(l)
 	relink(s, old, l)
 	recount(s, old, l)

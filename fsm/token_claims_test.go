@@ -28,7 +28,7 @@ func TestTokenClaims(t *testing.T) {
 	golden, err := os.ReadFile("testdata/token_claims.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	restored, err := Restore(bytes.NewReader(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, r.Tokens(), restored.Tokens())
 }

@@ -29,7 +29,7 @@ func TestRaiseAddsCursorToTheLongestGrants(t *testing.T) {
 	r.do(NewSetFeature(LevelCursorPermission-1, LevelCursorPermission))
 	require.Equal(t, strings.ReplaceAll(allow, "read:", "read,cursor:"), r.Tokens()[0].Allow)
 	r.do(NewSetToken(*r.Tokens()[0]))
-	restored, err := Restore(bytes.NewReader(snapshotOf(t, r.State)))
+	restored, err := Restore(bytes.NewReader(snapshotOf(t, r.State)), nil)
 	require.NoError(t, err)
 	require.Equal(t, r.Tokens(), restored.Tokens())
 }

@@ -47,7 +47,7 @@ func TestTokenLogins(t *testing.T) {
 	golden, err := os.ReadFile("testdata/token_logins.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	restored, err := Restore(bytes.NewReader(snapshot))
+	restored, err := Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	require.Equal(t, r.Tokens(), restored.Tokens())
 }
@@ -74,7 +74,7 @@ func TestLargestLoginsFitIntoARecord(t *testing.T) {
 		x.AppendBytesPerSec, x.LogsMax = anyNumber, anyNumber
 		x.Changes = anyNumber
 		x.State = TokenRevoked
-		_, err := Restore(bytes.NewReader(framed(t, &fsmpb.Record{Record: &fsmpb.Record_Token{Token: x.proto()}})))
+		_, err := Restore(bytes.NewReader(framed(t, &fsmpb.Record{Record: &fsmpb.Record_Token{Token: x.proto()}})), nil)
 		require.ErrorIs(t, err, errOrder, "the record was not even read")
 	}
 }

@@ -24,7 +24,7 @@ func TestTopicDefaults(t *testing.T) {
 	golden, err := os.ReadFile("testdata/topic_defaults.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 	r.recover()
 	require.Equal(t, defaults, r.TopicDefaults())

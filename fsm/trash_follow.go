@@ -116,9 +116,7 @@ func (l *Log) followed(s *State, next *Log) *Log {
 	if adopted && s.checkFacts(followed.Unpacked(), chainsOf(s)) != nil {
 		return nil
 	}
-	if s.packs {
-		followed.pack()
-	}
+	followed.pack()
 	return &followed
 }
 

@@ -28,15 +28,15 @@ func (s snapshotted) seal(e fragment.Epoch) {
 }
 
 func TestItemWithoutATailFollowsItsLog(t *testing.T) {
-	for _, packed := range []bool{false, true} {
+	for _, restored := range []bool{false, true} {
 		s := newTrashing(t)
 		bounded := s.keep(fsm.NewTrim(1, 2, 8), 8)
 		s.upgrade()
-		if packed {
+		if restored {
 			var stored bytes.Buffer
 			require.NoError(t, s.Snapshot(&stored))
 			var err error
-			s.State, err = fsm.RestorePacked(&stored)
+			s.State, err = fsm.Restore(&stored, nil)
 			require.NoError(t, err)
 		}
 		id := s.keep(fsm.NewTrim(1, 5, 8)).ID
@@ -108,7 +108,7 @@ func TestItemKeepsCommits(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, string(golden), stored)
 
-	loaded, err := fsm.Restore(&snapshot)
+	loaded, err := fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 	items := slices.Collect(loaded.Trash())
 	require.False(t, items[0].HasCommit(70, 80, restored), "it may lack a part of the transaction")

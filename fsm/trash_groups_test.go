@@ -47,7 +47,7 @@ func TestARestoreKeepsItsGroups(t *testing.T) {
 		var snapshot bytes.Buffer
 		require.NoError(t, s.Snapshot(&snapshot))
 		stored += hex.EncodeToString(encoded) + "\n" + hex.EncodeToString(snapshot.Bytes()) + "\n"
-		s, err = fsm.Restore(&snapshot)
+		s, err = fsm.Restore(&snapshot, nil)
 		require.NoError(t, err)
 		groups := item().RestoredGroups
 		require.Equal(t, patterns != nil, groups.Covers("app1"))

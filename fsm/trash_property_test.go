@@ -224,7 +224,7 @@ func (c *changing) step() {
 		var stored bytes.Buffer
 		require.NoError(c.t, c.Snapshot(&stored))
 		var err error
-		c.State, err = fsm.RestorePacked(&stored)
+		c.State, err = fsm.Restore(&stored, nil)
 		require.NoError(c.t, err)
 	case 14:
 		if l.Import != nil {

@@ -56,9 +56,7 @@ func (l *loader) flushTrashItem() error {
 		return fmt.Errorf("item %d of the trash has no log", item.ID)
 	}
 	for _, kept := range item.Logs {
-		if l.s.packs {
-			kept.pack()
-		}
+		kept.pack()
 	}
 	l.s.putTrashItem(item)
 	l.item = nil

@@ -210,7 +210,7 @@ func TestTrashInASnapshot(t *testing.T) {
 	require.NoError(t, s.Snapshot(&stored))
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(stored.Bytes()))
 
-	packed, err := fsm.RestorePacked(bytes.NewReader(stored.Bytes()))
+	packed, err := fsm.Restore(bytes.NewReader(stored.Bytes()), nil)
 	require.NoError(t, err)
 	var again bytes.Buffer
 	require.NoError(t, packed.Snapshot(&again))

@@ -238,7 +238,6 @@ func TestTwin(t *testing.T) {
 	const cases = 22
 	for round := 0; round < rounds() || len(accepted) < cases && round < roundsMax; round++ {
 		s := New()
-		s.packs = round%2 == 1
 		w := newTwin()
 		mustApply(t, s, NewInitCluster(fragment.ClusterID{15: 7}, 1))
 		var commands []*fsmpb.Command

@@ -144,7 +144,7 @@ type Log struct {
 	// there), by the chain of the one before. A blank one never becomes the
 	// one before: the next attach says so and replaces it.
 	//
-	// In a State of NewPacked or RestorePacked, these are only the last two.
+	// In a State, these are only the last two: see AllExtents.
 	Extents []Extent
 	First   fragment.LSN // the first LSN left in the extents; starts at 1
 	Created fragment.Micros

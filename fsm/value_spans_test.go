@@ -36,7 +36,7 @@ func TestValueSpans(t *testing.T) {
 	golden, err := os.ReadFile("testdata/value_spans.hex")
 	require.NoError(t, err)
 	require.Equal(t, strings.TrimSpace(string(golden)), hex.EncodeToString(snapshot))
-	r.State, err = Restore(bytes.NewReader(snapshot))
+	r.State, err = Restore(bytes.NewReader(snapshot), nil)
 	require.NoError(t, err)
 
 	fork := r.do(NewForkLog(NewCreateLog("fork", LogConfig{EntryBytesMax: 100}, 1).GetCreateLog(), 1, 40, 1)).Log

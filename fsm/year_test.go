@@ -36,7 +36,7 @@ func TestYear(t *testing.T) {
 	snapshot := snapshotOf(t, y.s)
 	extents := 0
 	for l := range y.s.Logs("") {
-		extents += len(l.Extents)
+		extents += len(l.AllExtents())
 	}
 	cuts := 0
 	for c := range y.s.Chains() {

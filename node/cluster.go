@@ -29,7 +29,6 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	member.FoundingLevel = x.FoundingLevel
 	member.Waiting = n.router.SetWaiting
 	member.Migrated = c.Migrated
-	member.PackExtents = true
 	n.kind.prepareMember(&member)
 	if x.on() {
 		if err := n.openCompany(&member); err != nil {

@@ -139,7 +139,7 @@ func (in *instance) requireFilled(t *testing.T, token wpd.TokenState) {
 func (in *instance) logRecords(t *testing.T) (all []string) {
 	var saved bytes.Buffer
 	require.NoError(t, in.SaveSnapshot(t.Context(), &saved))
-	s, err := fsm.Restore(&saved)
+	s, err := fsm.Restore(&saved, nil)
 	require.NoError(t, err)
 	for l := range s.Logs("") {
 		all = append(all, fmt.Sprint(l.ID, l.Name, l.Generation, l.Config, l.Holds))

@@ -210,7 +210,7 @@ func TestRestoreLogs(t *testing.T) {
 
 func metadataOf(t *testing.T, b []byte) *fsm.State {
 	t.Helper()
-	s, err := fsm.Restore(bytes.NewReader(b))
+	s, err := fsm.Restore(bytes.NewReader(b), nil)
 	require.NoError(t, err)
 	return s
 }

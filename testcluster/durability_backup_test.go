@@ -56,7 +56,7 @@ func TestBackupNamesLogsThatAreOnlyInJournals(t *testing.T) {
 			var incomplete *api.IncompleteError
 			require.ErrorAs(x, save(x.Context(), &snapshot), &incomplete)
 			require.Equal(x, []string{"a"}, incomplete.Logs)
-			_, err = fsm.Restore(&snapshot)
+			_, err = fsm.Restore(&snapshot, nil)
 			require.NoError(x, err, "it is saved all the same")
 		}
 	})

@@ -204,7 +204,7 @@ func (y *years) check(month int) {
 	var snapshot bytes.Buffer
 	require.NoError(y.t, y.Node(0).Node().SaveSnapshot(y.t.Context(), &snapshot))
 	metadata, objects, size := snapshot.Len(), 0, 0
-	state, err := fsm.Restore(&snapshot)
+	state, err := fsm.Restore(&snapshot, nil)
 	require.NoError(y.t, err)
 	for _, key := range y.mem.Keys("") {
 		body, _ := y.mem.Object(key)

@@ -82,7 +82,7 @@ func TestYear(t *testing.T) {
 			}
 		}
 		for l := range s.Logs("") {
-			extents += len(l.Extents)
+			extents += len(l.AllExtents())
 		}
 		t.Logf("%d commands, %d cuts made, %d left, %d chains, %d moves, %d extents: %d bytes a log",
 			s.AppliedIndex(), made, left, chains, y.moves, extents, size/yearLogs)
@@ -173,7 +173,7 @@ func (y *year) metadata() (s *fsm.State, size int) {
 	require.NoError(y, a.SaveSnapshot(y.T.Context(), &b))
 	require.NoError(y, a.Close())
 	size = b.Len()
-	s, err := fsm.Restore(&b)
+	s, err := fsm.Restore(&b, nil)
 	require.NoError(y, err)
 	return s, size
 }

@@ -65,7 +65,7 @@ func (m *metadata) view(identity string, boot uint64) *view {
 
 func newView(m *metadata, identity string, boot uint64) *view {
 	return &view{
-		all: m, identity: identity, boot: boot, state: fsm.NewPacked(), results: make(map[uint64]fsm.Result),
+		all: m, identity: identity, boot: boot, state: fsm.New(), results: make(map[uint64]fsm.Result),
 		changed: make(chan struct{}), held: true, lease: make(chan struct{}),
 	}
 }

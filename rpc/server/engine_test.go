@@ -31,7 +31,7 @@ func newEngine(t testing.TB, c wal.Config) (*engine, *blobtest.Mem) {
 	faults := blobtest.NewFaults(mem)
 	store := blobcore.New(faults, blobcore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1})
 	c.Logger = slog.New(slog.DiscardHandler)
-	member, err := cluster.Open(t.Context(), cluster.Config{Bucket: store, Logger: c.Logger, PackExtents: true})
+	member, err := cluster.Open(t.Context(), cluster.Config{Bucket: store, Logger: c.Logger})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, member.Close()) })
 

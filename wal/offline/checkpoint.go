@@ -154,7 +154,7 @@ func (v *verifier) newestCheckpoints(ctx context.Context, store checkpoint.Store
 		}
 		listed, problems = usable, nil
 		for _, id := range listed {
-			s, err := checkpoint.Read(ctx, store, id)
+			s, err := checkpoint.Read(ctx, store, id, nil)
 			if err == nil {
 				err = v.ownCheckpoint(s)
 			}

@@ -141,7 +141,7 @@ func (w *managed) checkpoint() checkpoint.ID {
 
 // collect writes two checkpoints, deletes all garbage, and returns the newer checkpoint.
 func (w *managed) collect() checkpoint.ID {
-	point, err := checkpoint.Read(w.t.Context(), w.store, w.checkpoint())
+	point, err := checkpoint.Read(w.t.Context(), w.store, w.checkpoint(), nil)
 	require.NoError(w.t, err)
 	newest := w.checkpoint()
 	r, err := collect.Sweep(w.t.Context(), w.store, point, func(context.Context) error { return nil })

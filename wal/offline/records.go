@@ -23,7 +23,7 @@ func (b *Bucket) loadRecords(ctx context.Context) error {
 	if err != nil || !used {
 		return err
 	}
-	s, err := metalog.Load(ctx, b.store)
+	s, err := metalog.Load(ctx, b.store, nil)
 	if err == nil {
 		err = b.ownCheckpoint(s)
 	}
@@ -88,7 +88,7 @@ func (v *verifier) checkLastRecord(ctx context.Context) error {
 	if committed == v.recorded {
 		return nil
 	}
-	s, err := metalog.Load(ctx, v.store) // a node that runs may have added records meanwhile
+	s, err := metalog.Load(ctx, v.store, nil) // a node that runs may have added records meanwhile
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (v *verifier) checkWithoutRecords(ctx context.Context) error {
 	if stateless, err := v.isStateless(ctx); err != nil || !stateless {
 		return err
 	}
-	s, err := metalog.Load(ctx, v.store)
+	s, err := metalog.Load(ctx, v.store, nil)
 	if err != nil || checkpoint.Of(s).Compare(committed) >= 0 {
 		return err
 	}

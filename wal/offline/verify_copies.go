@@ -65,7 +65,7 @@ func (v *verifier) splitByRecovery(ctx context.Context, holders []copies.Holder)
 	v.meta.inState(func(s *fsm.State) { err = s.Snapshot(&snapshot) })
 	state := fsm.New()
 	if err == nil && snapshot.Len() > 0 {
-		state, err = fsm.RestorePacked(&snapshot)
+		state, err = fsm.Restore(&snapshot, nil)
 	}
 	if err != nil {
 		return nil, nil, err

@@ -81,7 +81,7 @@ func (w *managed) clone() *managed {
 	copied.useMem()
 	var snapshot strings.Builder
 	require.NoError(w.t, w.state.Snapshot(&snapshot))
-	state, err := fsm.Restore(strings.NewReader(snapshot.String()))
+	state, err := fsm.Restore(strings.NewReader(snapshot.String()), nil)
 	require.NoError(w.t, err)
 	return &managed{world: &copied, state: state}
 }

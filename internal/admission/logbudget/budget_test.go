@@ -27,7 +27,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, s: fsm.NewPacked()}
+	w := &world{t: t, s: fsm.New()}
 	w.must(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	w.must(fsm.NewRegisterBoot(fsm.Node{Identity: "n1-0", Name: "n1", Boot: 1, Nonce: fragment.Nonce{1}, Feature: fsm.FeatureLevel}))
 	w.must(fsm.NewGrantChain("n1-0", 1, fsm.Grant{Window: 8}))
@@ -107,7 +107,7 @@ func TestUseSurvivesARestoreAndReturnsToZero(t *testing.T) {
 
 	var snapshot bytes.Buffer
 	require.NoError(t, w.s.Snapshot(&snapshot))
-	restored, err := fsm.RestorePacked(&snapshot)
+	restored, err := fsm.Restore(&snapshot, nil)
 	require.NoError(t, err)
 	require.Equal(t, used, inUse(restored))
 

@@ -94,7 +94,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 			return 0, nil, err
 		}
 		var s *fsm.State
-		if s, unreadable = fsm.RestorePacked(bytes.NewReader(snapshot.Bytes())); unreadable != nil {
+		if s, unreadable = fsm.Restore(bytes.NewReader(snapshot.Bytes()), nil); unreadable != nil {
 			break // a newer version may read it, so it is saved
 		}
 		if incomplete = backup.IncompleteLogs(s); len(incomplete) == 0 {
@@ -156,11 +156,11 @@ func prepareReplacing(f *os.File, path string) error {
 		return err
 	}
 	defer old.Close() //nolint:errcheck // it was only read
-	was, err := fsm.RestorePacked(old)
+	was, err := fsm.Restore(old, nil)
 	if err != nil {
 		return refuse("is not a snapshot that this version can read: " + err.Error())
 	}
-	is, err := fsm.RestorePacked(io.NewSectionReader(f, 0, 1<<62))
+	is, err := fsm.Restore(io.NewSectionReader(f, 0, 1<<62), nil)
 	if err != nil {
 		return fmt.Errorf("%s is kept, because this version cannot read the new snapshot: %w", path, err)
 	}

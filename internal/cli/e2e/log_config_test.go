@@ -182,7 +182,7 @@ func TestLogConfigIsStored(t *testing.T) {
 		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
 			var snapshot bytes.Buffer
 			require.NoError(t, s.Snapshot(&snapshot))
-			state, err = fsm.Restore(&snapshot)
+			state, err = fsm.Restore(&snapshot, nil)
 			require.NoError(t, err)
 			before, _ := s.LogByName("topic")
 			after, _ := state.LogByName("topic")

@@ -48,7 +48,7 @@ func TestBucketDescribesLogsAsANodeDoes(t *testing.T) {
 		var snapshot bytes.Buffer
 		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { err = s.Snapshot(&snapshot) })
 		require.NoError(t, err)
-		state, err := fsm.Restore(&snapshot)
+		state, err := fsm.Restore(&snapshot, nil)
 		require.NoError(t, err)
 		w.Stop(0)
 		_, err = checkpoint.Write(ctx, w.bucket, state)

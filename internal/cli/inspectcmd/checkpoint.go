@@ -38,7 +38,7 @@ func (in *inspection) readCheckpoint(ctx context.Context, from checkpoint.Reader
 	if strings.HasPrefix(in.key, checkpoint.InterimPrefix) {
 		from = checkpoint.InterimReader(from)
 	}
-	s, err := checkpoint.Read(ctx, from, id)
+	s, err := checkpoint.Read(ctx, from, id, nil)
 	if err != nil && !errs.Has[*fragment.VersionError](err) && !errs.Damaged(err) {
 		return err
 	}
@@ -59,7 +59,14 @@ func metadataJSON(s *fsm.State) any {
 		Chains     []*fsm.Chain
 		Logs       []*fsm.Log
 		Trash      []fsm.TrashItem
-	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), slices.Collect(s.Unpacked().Logs("")), unpackedTrash(s)}))
+	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), unpackedLogs(s), unpackedTrash(s)}))
+}
+
+func unpackedLogs(s *fsm.State) (all []*fsm.Log) {
+	for l := range s.Logs("") {
+		all = append(all, l.Unpacked())
+	}
+	return all
 }
 
 func unpackedTrash(s *fsm.State) (all []fsm.TrashItem) {

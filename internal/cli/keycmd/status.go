@@ -105,7 +105,7 @@ func withKeysInUse(cmd *cobra.Command, e node.EncryptionConfig, f func(context.C
 		if err := a.SaveSnapshot(ctx, &snapshot); err != nil && !errors.As(err, new(*api.IncompleteError)) {
 			return err
 		}
-		state, err := fsm.RestorePacked(&snapshot)
+		state, err := fsm.Restore(&snapshot, nil)
 		if err != nil {
 			return exit.Advise(fmt.Errorf("read the server's metadata: %v", err), "use the cluster's version of wpd")
 		}

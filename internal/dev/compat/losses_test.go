@@ -30,7 +30,7 @@ func requireEarlierBase(t *testing.T, file string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	require.NoError(t, err)
-	state, err := fsm.Restore(bytes.NewReader(b))
+	state, err := fsm.Restore(bytes.NewReader(b), nil)
 	require.NoError(t, err)
 	table, ok := state.LogByName("damaged-table")
 	require.True(t, ok)

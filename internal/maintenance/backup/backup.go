@@ -274,7 +274,7 @@ func (c *Config) metadata(ctx context.Context) (s *fsm.State, err error) {
 	if c.moment, err = c.save(ctx, &snapshot); err != nil {
 		return nil, err
 	}
-	return fsm.RestoreShared(&snapshot, c.current)
+	return fsm.Restore(&snapshot, c.current)
 }
 
 func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {

@@ -39,7 +39,7 @@ func (c *Config) captureMoment(ctx context.Context) (*fsm.State, error) {
 	case !c.oneMoment():
 		return nil, nil
 	}
-	s, err := fsm.RestoreShared(&snapshot.received, c.current)
+	s, err := fsm.Restore(&snapshot.received, c.current)
 	if err != nil {
 		return nil, err
 	}

@@ -275,7 +275,7 @@ func (v *View) Metadata(ctx context.Context) (*fsm.State, error) {
 }
 
 func (v *View) readCheckpoint(ctx context.Context) (*fsm.State, error) {
-	s, err := checkpoint.Read(ctx, v, v.record.Load().checkpoint())
+	s, err := checkpoint.Read(ctx, v, v.record.Load().checkpoint(), nil)
 	if errors.Is(err, fs.ErrNotExist) && v.pinned {
 		if err := v.checkKept(ctx); err != nil {
 			return nil, err

@@ -54,7 +54,7 @@ func (n *KeptNeeds) find(ctx context.Context, store segment.Store, key string, e
 	}
 	k := n.keys[i]
 	if err == nil && (n.state == nil || n.state.AppliedIndex() != k.index) {
-		n.state, err = checkpoint.Read(ctx, store, n.runs[k.number].checkpoint())
+		n.state, err = checkpoint.Read(ctx, store, n.runs[k.number].checkpoint(), nil)
 	}
 	run := RunInfo{Time: k.time, RaftIndex: k.index}
 	switch {

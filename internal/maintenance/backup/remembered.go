@@ -118,7 +118,7 @@ func OlderThan(ctx context.Context, store segment.Store, recorded time.Time) (ti
 	if !run.Time.Before(recorded.Truncate(time.Millisecond)) {
 		return time.Time{}, nil
 	}
-	s, err := checkpoint.Read(ctx, store, checkpoint.ID{Incarnation: run.Incarnation, Index: run.RaftIndex})
+	s, err := checkpoint.Read(ctx, store, checkpoint.ID{Incarnation: run.Incarnation, Index: run.RaftIndex}, nil)
 	if err != nil && !errs.Damaged(err) {
 		return time.Time{}, err
 	}

@@ -12,7 +12,7 @@ import (
 
 // readCheckpoint reads one of the target's checkpoints. It shares the records of unchanged logs with the last snapshot.
 func (c *Config) readCheckpoint(ctx context.Context, id checkpoint.ID) (*fsm.State, error) {
-	return checkpoint.ReadShared(ctx, c.Target, id, c.current)
+	return checkpoint.Read(ctx, c.Target, id, c.current)
 }
 
 // copiedState returns the metadata of the copy's backup; nil if it has none, or if they are damaged.

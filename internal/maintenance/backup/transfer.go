@@ -261,7 +261,7 @@ func (t *Transfer) copy(ctx context.Context, report *Report) error {
 	if err != nil {
 		return err
 	}
-	if _, err := checkpoint.ReadShared(ctx, t.Target, id, state); err != nil {
+	if _, err := checkpoint.Read(ctx, t.Target, id, state); err != nil {
 		return fmt.Errorf("read back from the target: %w", err)
 	}
 	t.last, err = begun.append(ctx, t.Target, stateRecovered, run.Backup, nil)

@@ -78,7 +78,7 @@ func (w *ageingWorld) sizes() []figure {
 	var snapshot bytes.Buffer
 	require.NoError(w, w.Node(0).Node().SaveSnapshot(w.Context(), &snapshot))
 	metadata := snapshot.Len()
-	state, err := fsm.Restore(&snapshot)
+	state, err := fsm.Restore(&snapshot, nil)
 	require.NoError(w, err)
 	var chains, cuts, keptExtents, shardExtents, otherExtents int
 	for c := range state.Chains() {
@@ -90,11 +90,11 @@ func (w *ageingWorld) sizes() []figure {
 	for l := range state.Logs("") {
 		switch {
 		case slices.Contains(kept, l.Name), l.Name == probe:
-			keptExtents += len(l.Extents)
+			keptExtents += len(l.AllExtents())
 		case strings.HasPrefix(l.Name, "$") && !fsm.IsBase(l.Name):
-			shardExtents += len(l.Extents)
+			shardExtents += len(l.AllExtents())
 		default:
-			otherExtents += len(l.Extents)
+			otherExtents += len(l.AllExtents())
 		}
 	}
 	objects, size := w.bucket.size("")

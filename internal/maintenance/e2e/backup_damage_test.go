@@ -82,7 +82,7 @@ func TestShortTail(t *testing.T) {
 		w := newBackupWorld(t)
 		w.append("a", 1)
 		w.appendTail("a", 3)
-		s, err := fsm.Restore(bytes.NewReader(w.frozen))
+		s, err := fsm.Restore(bytes.NewReader(w.frozen), nil)
 		require.NoError(t, err)
 		l, _ := s.LogByName("a")
 		result, err := s.Apply(s.AppliedIndex()+1, fsm.NewTrim(l.ID, 5, 5))

@@ -206,8 +206,8 @@ func TestMomentOverGRPC(t *testing.T) {
 		var snapshot bytes.Buffer
 		m := must(admin.SaveMoment(w.Context(), &snapshot))
 		require.Empty(w, m.GetFailure())
-		l, _ := must(fsm.Restore(&snapshot)).LogByName("a")
-		require.Positive(w, m.GetLastFragments()[uint64(l.Extents[0].Epoch)])
+		l, _ := must(fsm.Restore(&snapshot, nil)).LogByName("a")
+		require.Positive(w, m.GetLastFragments()[uint64(l.AllExtents()[0].Epoch)])
 	})
 }
 
@@ -218,9 +218,9 @@ func TestAbandonedPauseExpires(t *testing.T) {
 		writes = append(writes, func() { w.create("on-a-new-chain", 0, wpd.LogConfig{Dedicated: true})() })
 		var snapshot bytes.Buffer
 		require.NoError(w, w.Node(0).Node().SaveSnapshot(w.Context(), &snapshot))
-		state := must(fsm.Restore(&snapshot))
+		state := must(fsm.Restore(&snapshot, nil))
 		l, _ := state.LogByName("a")
-		chain, _ := state.Chain(l.Extents[0].Epoch)
+		chain, _ := state.Chain(l.AllExtents()[0].Epoch)
 		peers := peer.New(peer.Config{Dialer: w.Net.Host(testcluster.ClientHost).Dial})
 		defer peers.Close()
 		peers.Introduce(state.Cluster().ID.String(), chain.Node)

@@ -236,7 +236,7 @@ func TestSealFollowsTheAdoptedCuts(t *testing.T) {
 		state, _, err := checkpoint.Newest(w.Context(), w.bucket())
 		require.NoError(w, err)
 		l, _ := state.LogByName("a")
-		chain, _ := state.Chain(l.Extents[0].Epoch)
+		chain, _ := state.Chain(l.AllExtents()[0].Epoch)
 		_, from, _, _, err := fragment.ParseIndexKey(chain.Seal.Index.Key)
 		require.NoError(w, err)
 		require.Equal(w, chain.Cuts[len(chain.Cuts)-1].To, from)

@@ -36,7 +36,7 @@ func (s *Service) read(ctx context.Context, id checkpoint.ID) (*fsm.State, error
 	if err != nil {
 		return nil, err
 	}
-	return checkpoint.ReadShared(ctx, s.cfg.Store, id, known)
+	return checkpoint.Read(ctx, s.cfg.Store, id, known)
 }
 
 // checkpoint writes the metadata to the bucket, under an index that no checkpoint had before.

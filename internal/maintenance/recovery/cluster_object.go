@@ -138,7 +138,7 @@ func (r *Recovery) removeDamagedKeyStoreObject(ctx context.Context) error {
 
 // clusterOfMetadata returns the cluster of the newest checkpoint or of the records; zero if neither can be read.
 func clusterOfMetadata(ctx context.Context, store segment.Store) (fragment.ClusterID, error) {
-	s, err := metalog.Load(ctx, store)
+	s, err := metalog.Load(ctx, store, nil)
 	if errs.Damaged(err) {
 		return fragment.ClusterID{}, nil
 	}

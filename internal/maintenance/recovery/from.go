@@ -161,7 +161,7 @@ func (r *Recovery) loadRunMetadata(ctx context.Context) error {
 	if !isCopy {
 		return nil
 	}
-	_, err := checkpoint.Read(ctx, v, v.Checkpoint())
+	_, err := checkpoint.Read(ctx, v, v.Checkpoint(), nil)
 	if errs.Damaged(err) {
 		r.backupState, err = v.Metadata(ctx)
 	}

@@ -191,7 +191,7 @@ func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 				x.Durable = max(x.Durable, x.End, 1)
 			}
 		}
-		for _, e := range l.Extents {
+		for _, e := range l.AllExtents() {
 			x := unsealed[e.Epoch]
 			// A compacted index has only the last stay of each log. That stay proves that the
 			// chain reaches beyond the earlier ones.

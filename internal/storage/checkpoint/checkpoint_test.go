@@ -80,7 +80,7 @@ func TestGolden(t *testing.T) {
 		require.True(t, ok)
 		require.Equal(t, id, parsed)
 	}
-	back, err := checkpoint.Read(t.Context(), store, id)
+	back, err := checkpoint.Read(t.Context(), store, id, nil)
 	require.NoError(t, err)
 	require.Equal(t, snapshot(t, s), snapshot(t, back))
 	require.Equal(t, s.Collection(), back.Collection())
@@ -109,7 +109,7 @@ func testGoldenOfLevel(t *testing.T, level uint64) {
 		require.NoError(t, err)
 		require.Equal(t, want, got, file)
 	}
-	back, err := checkpoint.Read(t.Context(), store, id)
+	back, err := checkpoint.Read(t.Context(), store, id, nil)
 	require.NoError(t, err)
 	require.Equal(t, snapshot(t, s), snapshot(t, back))
 

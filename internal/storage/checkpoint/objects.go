@@ -77,14 +77,9 @@ func (m manifest) encode() ([]byte, error) {
 	return b, nil
 }
 
-// Read returns the packed state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
+// Read returns the state of a checkpoint. known is that of fsm.Restore. Errors: fs.ErrNotExist if an object of it is
 // missing, *fragment.CorruptError, *fragment.VersionError, or the store's.
-func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
-	return ReadShared(ctx, store, id, nil)
-}
-
-// ReadShared is Read with the sharing of fsm.RestoreShared.
-func ReadShared(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.State, error) {
+func Read(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.State, error) {
 	// The manifest has no checksum, so its damage may show only in a part. The second read therefore begins with it.
 	return checked.Twice(func() (*fsm.State, error) { return readOnce(ctx, store, id, known) })
 }
@@ -98,7 +93,7 @@ func readOnce(ctx context.Context, store Reader, id ID, known *fsm.State) (*fsm.
 		return readPart(ctx, store, id.PartKey(n), m.Parts[n])
 	})
 	defer stop()
-	s, err := fsm.RestoreShared(parts, known)
+	s, err := fsm.Restore(parts, known)
 	switch {
 	case parts.err != nil:
 		return nil, parts.err
@@ -149,7 +144,7 @@ func Newest(ctx context.Context, store Store) (s *fsm.State, skipped, err error)
 		}
 		before, damage = all, nil
 		for _, id := range slices.Backward(all[max(len(all)-2, 0):]) {
-			s, err := Read(ctx, store, id)
+			s, err := Read(ctx, store, id, nil)
 			if err == nil {
 				return s, errors.Join(damage...), nil
 			}

@@ -49,7 +49,7 @@ func readPartsOnce(ctx context.Context, store Reader, id ID) (*fsm.State, error)
 		}
 		return b, nil
 	}}
-	s, err := fsm.RestorePacked(parts)
+	s, err := fsm.Restore(parts, nil)
 	version, otherFormat := errors.AsType[*fsm.VersionError](err)
 	switch {
 	case parts.err != nil && parts.err != io.EOF:

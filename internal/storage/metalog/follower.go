@@ -242,7 +242,7 @@ func (f *Follower) reload(ctx context.Context) error {
 		return f.reloadErr
 	}
 	known := f.machine.Copy()
-	s, err := LoadShared(ctx, f.store, known)
+	s, err := Load(ctx, f.store, known)
 	if errors.Is(err, fragment.ErrCorrupt) {
 		f.reloadErr = err
 		f.reloadAt = time.Now().Add(time.Duration(known.LogCount()/logsPerSecondOfPause) * time.Second)

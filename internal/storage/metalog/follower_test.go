@@ -16,7 +16,7 @@ import (
 func follow(t *testing.T, mem *blobtest.Mem) (*metalog.Follower, *process) {
 	p := connect(t, mem)
 	var err error
-	p.state, err = metalog.Load(t.Context(), p.store)
+	p.state, err = metalog.Load(t.Context(), p.store, nil)
 	require.NoError(t, err)
 	return metalog.NewFollower(p.store, p, p.state, time.Now(), func(context.Context) error { return nil }), p
 }

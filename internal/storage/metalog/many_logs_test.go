@@ -58,7 +58,7 @@ func TestReplayReadsRecordsBesideTheCheckpoint(t *testing.T) {
 		reads := p.faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: metalog.Prefix, Delay: latency})
 		p.faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: checkpoint.PartsPrefix, Delay: time.Second})
 		began := time.Now()
-		s, err := metalog.Load(t.Context(), p.store)
+		s, err := metalog.Load(t.Context(), p.store, nil)
 		require.NoError(t, err)
 		require.Equal(t, logsOf(owner.state), logsOf(s))
 		require.Equal(t, records, reads.Hits())

@@ -150,7 +150,7 @@ func TestFenceStopsTheOwnerForEver(t *testing.T) {
 		require.NoError(t, old.Confirm(t.Context()))
 		started(t, mem, 2).collect("b")
 		require.ErrorIs(t, call(old), metalog.ErrSuperseded, name)
-		s, err := metalog.Load(t.Context(), old.store)
+		s, err := metalog.Load(t.Context(), old.store, nil)
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b"}, logsOf(s))
 	}
@@ -253,11 +253,11 @@ func TestDamagedRecordIsNeverApplied(t *testing.T) {
 		flipped[i] ^= 1
 		for _, bad := range [][]byte{flipped, good[:i]} {
 			mem.Put(key, bad)
-			_, err := metalog.Load(t.Context(), p.store)
+			_, err := metalog.Load(t.Context(), p.store, nil)
 			require.ErrorIs(t, err, fragment.ErrCorrupt, "byte %d", i)
 		}
 	}
 	mem.Lose(key)
-	_, err := metalog.Load(t.Context(), p.store)
+	_, err := metalog.Load(t.Context(), p.store, nil)
 	require.ErrorContains(t, err, "missing")
 }

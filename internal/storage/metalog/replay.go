@@ -37,12 +37,10 @@ const (
 )
 
 // Load returns metadata with all that was committed before the call. They are empty if the bucket
-// has neither a checkpoint nor a record. It writes nothing. Errors: fragment.ErrCorrupt if a
-// record or all usable checkpoints are missing or damaged, *fragment.VersionError, fsm.ErrStop, the store's.
-func Load(ctx context.Context, store Store) (*fsm.State, error) { return LoadShared(ctx, store, nil) }
-
-// LoadShared is Load with the sharing of fsm.RestoreShared.
-func LoadShared(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
+// has neither a checkpoint nor a record. It writes nothing. known is that of fsm.Restore.
+// Errors: fragment.ErrCorrupt if a record or all usable checkpoints are missing or damaged,
+// *fragment.VersionError, fsm.ErrStop, the store's.
+func Load(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
 	for {
 		r, err := begin(ctx, store, known)
 		if err != nil {
@@ -151,11 +149,11 @@ func readAhead(ctx context.Context, store Store, ids []checkpoint.ID) map[checkp
 func (b base) read(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
 	switch {
 	case b == base{}:
-		return fsm.NewPacked(), nil
+		return fsm.New(), nil
 	case b.interim:
-		return checkpoint.ReadShared(ctx, checkpoint.InterimReader(store), b.id, known)
+		return checkpoint.Read(ctx, checkpoint.InterimReader(store), b.id, known)
 	}
-	return checkpoint.ReadShared(ctx, store, b.id, known)
+	return checkpoint.Read(ctx, store, b.id, known)
 }
 
 // listBases returns the bases whose records are not collected, the newest first.

@@ -157,7 +157,7 @@ func (s *Store) needs(ctx context.Context, o object) (why string, err error) {
 	for _, id := range s.checkpoints {
 		newest = id
 		if s.states[id] == nil {
-			state, err := checkpoint.Read(ctx, s.bucket(), id)
+			state, err := checkpoint.Read(ctx, s.bucket(), id, nil)
 			if err != nil {
 				errs = append(errs, err)
 				continue

@@ -156,7 +156,7 @@ func decoded(body []byte) error {
 	if _, err := second.Decode(body); err == nil {
 		return fmt.Errorf("%w by the second decoder", errAccepted)
 	}
-	if _, err := fsm.Restore(bytes.NewReader(body)); err == nil {
+	if _, err := fsm.Restore(bytes.NewReader(body), nil); err == nil {
 		return fmt.Errorf("%w by package fsm", errAccepted)
 	}
 	return nil

@@ -29,7 +29,7 @@ type follower struct {
 func (w *world) newFollower() *follower {
 	var snapshot bytes.Buffer
 	require.NoError(w.t, w.Snapshot(w.t.Context(), &snapshot))
-	state, err := fsm.RestorePacked(&snapshot)
+	state, err := fsm.Restore(&snapshot, nil)
 	require.NoError(w.t, err)
 	f := &follower{leader: w.World}
 	f.old.Store(state)

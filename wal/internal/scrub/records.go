@@ -38,5 +38,5 @@ func (x *Scrubber) loadStored(ctx context.Context) (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return metalog.LoadShared(ctx, x.cfg.Store, frozen.Copy())
+	return metalog.Load(ctx, x.cfg.Store, frozen.Copy())
 }

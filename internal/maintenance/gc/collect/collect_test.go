@@ -26,7 +26,7 @@ const epoch = chaintest.Epoch
 func state(t *testing.T, w *chaintest.World) *fsm.State {
 	var b bytes.Buffer
 	require.NoError(t, w.Snapshot(t.Context(), &b))
-	s, err := fsm.Restore(&b)
+	s, err := fsm.Restore(&b, nil)
 	require.NoError(t, err)
 	return s
 }

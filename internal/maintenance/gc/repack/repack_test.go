@@ -46,7 +46,7 @@ func sweep(t *testing.T, w *chaintest.World) {
 	t.Helper()
 	var b bytes.Buffer
 	require.NoError(t, w.Snapshot(t.Context(), &b))
-	s, err := fsm.Restore(&b)
+	s, err := fsm.Restore(&b, nil)
 	require.NoError(t, err)
 	_, err = collect.Sweep(t.Context(), w.Store, s, func(context.Context) error { return nil })
 	require.NoError(t, err)

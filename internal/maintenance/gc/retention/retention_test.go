@@ -42,7 +42,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{T: t, state: fsm.NewPacked(), open: map[string]fragment.Epoch{}, leads: true, times: map[fragment.LogID][]fragment.Micros{}}
+	w := &world{T: t, state: fsm.New(), open: map[string]fragment.Epoch{}, leads: true, times: map[fragment.LogID][]fragment.Micros{}}
 	w.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	for _, node := range []string{me, other} {
 		w.do(fsm.NewRegisterBoot(fsm.Node{Identity: node, Name: node, Boot: 1, Feature: fsm.FeatureLevel}))

@@ -49,7 +49,7 @@ func TestJobPacesCheckpointsByTheirSize(t *testing.T) {
 		"large, many commands": {kibibytes: 5 << 10, commandsPerLook: 10_000, checkpoints: looks},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			meta := leader{t: t, state: fsm.NewPacked()}
+			meta := leader{t: t, state: fsm.New()}
 			meta.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 			config := fsm.LogConfig{EntryBytesMax: 1, Attributes: strings.Repeat("a", 1<<10)}
 			for i := range c.kibibytes {

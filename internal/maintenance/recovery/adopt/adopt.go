@@ -196,14 +196,14 @@ func (a *adoption) steps(ctx context.Context) []func() error {
 // checkState checks the invariants of the metadata. Earlier steps may have replaced a.state.
 func (a *adoption) checkState() error { return a.state.Check() }
 
-// clone returns a deep, packed copy of a state.
+// clone returns a deep copy of a state.
 func clone(s *fsm.State) (copied *fsm.State, err error) {
 	out, in := io.Pipe()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = in.CloseWithError(s.Snapshot(in)) }) // Restore receives the error
 	defer wg.Wait()
 	defer out.Close() //nolint:errcheck // it never fails
-	return fsm.RestorePacked(out)
+	return fsm.Restore(out, nil)
 }
 
 // apply applies a command at the next index. A refusal is returned as an error.

@@ -154,7 +154,6 @@ func (b *Base) chooseState(ctx context.Context) error {
 	if damage != nil {
 		b.Why += fmt.Sprintf(" (skipped: %v)", damage)
 	}
-	b.State = b.State.Unpacked() // cluster.Recovery.State hands it out
 	return nil
 }
 

@@ -21,7 +21,7 @@ func (b *Base) continueBase(ctx context.Context) (err error) {
 	if err != nil || !b.HasRecords {
 		return err
 	}
-	state := fsm.NewPacked()
+	state := fsm.New()
 	if b.Name != None {
 		if state, err = copyOf(b.State); err != nil {
 			return err
@@ -39,7 +39,7 @@ func (b *Base) continueBase(ctx context.Context) (err error) {
 	}
 	usable := state.AppliedIndex() > from || b.Name == Checkpoint
 	if usable {
-		b.State = state.Unpacked()
+		b.State = state
 		b.Name = Records
 		b.Why = "a stateless node keeps its metadata in the bucket"
 	}
@@ -51,7 +51,7 @@ func copyOf(s *fsm.State) (*fsm.State, error) {
 	if err := s.Snapshot(&b); err != nil {
 		return nil, err
 	}
-	return fsm.RestorePacked(&b)
+	return fsm.Restore(&b, nil)
 }
 
 // FenceRecords ends the instance that writes the base's records, and continues the base up to the

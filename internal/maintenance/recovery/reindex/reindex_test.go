@@ -48,7 +48,7 @@ type model struct {
 func snapshot(t testing.TB, s *fsm.State) *fsm.State {
 	var b bytes.Buffer
 	require.NoError(t, s.Snapshot(&b))
-	copied, err := fsm.Restore(&b)
+	copied, err := fsm.Restore(&b, nil)
 	require.NoError(t, err)
 	return copied
 }
