@@ -295,9 +295,7 @@ func (g *raftBackend) openTransport() {
 		_, g.transport = raft.NewInmemTransport(raft.ServerAddress(g.me.Identity))
 		return
 	}
-	if p, ok := g.config.Peers.(Introducer); ok {
-		p.Introduce(g.me.cluster, g.me.Identity)
-	}
+	g.config.Peers.Introduce(g.me.cluster, g.me.Identity)
 	in := newInbox(g, newGroupTransport(g, g.streams))
 	g.transport = in
 	g.spawn(in.run)

@@ -343,6 +343,8 @@ type fakePeers struct {
 	from string
 }
 
+func (*fakePeers) Introduce(fragment.ClusterID, string) {}
+
 func (p *fakePeers) Propose(ctx context.Context, to health.Callee, command []byte) (index uint64, err error) {
 	return peerCall(ctx, p, to.Addr, func(m *Member) (uint64, error) { return m.ServePropose(ctx, command) })
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // LogLimit returns the lowest limit for logs among the cluster's nodes, because each holds all metadata. A node that is
-// down counts with the last limit that this member has heard of, until it is removed. It is for package node.
-func LogLimit(m *Member) logbudget.NodeLimit {
+// down counts with the last limit that this member has heard of, until it is removed.
+func (m *Member) LogLimit() logbudget.NodeLimit {
 	h := m.leaseHolder
 	h.mu.Lock()
 	limits := maps.Clone(h.logLimits)

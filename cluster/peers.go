@@ -16,6 +16,8 @@ import (
 // from the other member. ErrUnreachable means that the call was certainly not sent. After any
 // other error it may or may not have arrived.
 type Peers interface {
+	// Introduce says who makes the calls. Open calls it before any other method.
+	Introduce(cluster fragment.ClusterID, identity string)
 	// Propose has the leader commit an encoded command. It returns the Raft index at which the
 	// state machine applied or refused it.
 	Propose(ctx context.Context, to health.Callee, command []byte) (index uint64, err error)
@@ -28,12 +30,6 @@ type Peers interface {
 	// Join asks the leader to add a node to the group, or to update its address. A refusal is
 	// returned in Joined, not as an error.
 	Join(ctx context.Context, to health.Callee, r JoinRequest) (Joined, error)
-}
-
-// Introducer is an optional interface of a Peers that identifies the caller in its calls. Open
-// calls Introduce before any method of Peers.
-type Introducer interface {
-	Introduce(cluster fragment.ClusterID, identity string)
 }
 
 // Renewal is a node's request to renew its lease.

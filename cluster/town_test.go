@@ -250,6 +250,8 @@ func (p *townPeers) at(addr string) (*Member, error) {
 	return nil, fmt.Errorf("%w: no such address %s", ErrUnreachable, addr)
 }
 
+func (*townPeers) Introduce(fragment.ClusterID, string) {}
+
 func (p *townPeers) Propose(ctx context.Context, to health.Callee, command []byte) (uint64, error) {
 	m, err := p.at(to.Addr)
 	if err != nil {

@@ -98,18 +98,6 @@ func (s *State) TrashItem(id fragment.LogID) (*TrashItem, bool) {
 	return s.trash.Get(&TrashItem{ID: id})
 }
 
-// TrashPartition returns the item and the partition that an id stands for; see TrashItem.ID.
-func (s *State) TrashPartition(id fragment.LogID) (item *TrashItem, partition int, ok bool) {
-	s.trash.DescendLessOrEqual(&TrashItem{ID: id}, func(t *TrashItem) bool {
-		item = t
-		return false
-	})
-	if item == nil || id-item.ID >= item.ids() {
-		return nil, 0, false
-	}
-	return item, int(id - item.ID), true
-}
-
 // TrashSharing yields the items and partitions that are a copy of a log, share its extents, or have it as their
 // base or as the data of a snapshot. The oldest item comes first.
 func (s *State) TrashSharing(id fragment.LogID) iter.Seq2[*TrashItem, int] {

@@ -147,10 +147,6 @@ func TestRestoreOfATopic(t *testing.T) {
 	partition := s.keep(fsm.NewTrim(first.ID+1, 3, 7), 7)
 	topic := s.keep(fsm.NewDeleteTopic(first.ID))
 	require.Equal(t, []string{"t~1", "t"}, []string{partition.Name(), topic.Name()})
-	item, p, _ := s.TrashPartition(topic.ID + 1)
-	require.Equal(t, []any{topic, 1}, []any{item, p})
-	_, _, ok := s.TrashPartition(topic.ID + 2)
-	require.False(t, ok)
 
 	require.ErrorIs(t, s.try(restoreAt(topic, "l", 1, 9)).Err, fsm.ErrExists)
 	require.ErrorAs(t, s.try(restoreAt(topic, strings.Repeat("n", fsm.NameBytesMax), 1, 9)).Err, new(*fsm.NameError))

@@ -46,7 +46,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = err.Error()
 	}
 	s.MemoryShortage = memlimit.Shortage()
-	s.LogsUsedRatio = limitedMeta{n.member}.logsUsed()
+	s.LogsUsedRatio = logsUsed(n.member)
 	createErr := n.store.CreateFailure()
 	if createErr != nil {
 		s.CreateFailure = createErr.Error()

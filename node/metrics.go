@@ -52,7 +52,7 @@ func (n *Node) registerMetrics() error {
 	set.CounterFunc("wpd_node_memory_refusals_total", "New producers, groups and large atomic appends that the node has refused because its memory was full.", memlimit.Refusals)
 	set.GaugeFunc("wpd_node_searches_waiting", "Filtered reads and other searches that wait for their token's read quota.", func() float64 { return float64(readquota.Waiting()) })
 	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
-	set.All = append(set.All, limits.Gauge("logs", limitedMeta{n.member}.logsUsed))
+	set.All = append(set.All, limits.Gauge("logs", func() float64 { return logsUsed(n.member) }))
 	set.All = append(set.All, limits.OfMetadata(n.member.View)...)
 	return n.register(set.All...)
 }

@@ -228,7 +228,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	}
 	logs.Keys = n.keys
 	logs.Store = n.store
-	logs.Meta = limitedMeta{n.member}
+	logs.Meta = n.member
 	logs.Jobs = c.Jobs
 	logs.Logger = c.Logger
 	logs.Registerer = c.Registerer

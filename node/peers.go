@@ -23,12 +23,11 @@ type peers struct {
 }
 
 var (
-	_ cluster.Peers      = (*peers)(nil)
-	_ cluster.Introducer = (*peers)(nil)
-	_ wal.Peers          = (*peers)(nil)
+	_ cluster.Peers = (*peers)(nil)
+	_ wal.Peers     = (*peers)(nil)
 )
 
-// Introduce implements cluster.Introducer.
+// Introduce implements cluster.Peers.
 func (p *peers) Introduce(id fragment.ClusterID, identity string) {
 	p.client.Introduce(id.String(), identity)
 }

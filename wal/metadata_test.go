@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 )
 
 // metadata is a group's raft log: commands in one order. Each node applies it
@@ -333,6 +334,8 @@ func (v *view) Confirm(ctx context.Context) error {
 	v.all.mu.Unlock()
 	return v.await(ctx, index)
 }
+
+func (*view) LogLimit() logbudget.NodeLimit { return logbudget.NodeLimit{} }
 
 func (v *view) Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error) {
 	r, err := v.Propose(ctx, fsm.NewGrantChain(v.identity, v.boot, g))

@@ -57,9 +57,6 @@ type NodeLimit struct {
 	Node string
 }
 
-// Limiter is metadata that know the lowest Limit of their cluster. LogLimit must not be called during a view of them.
-type Limiter interface{ LogLimit() NodeLimit }
-
 // Used returns how much of the limit the logs and the trash take; 0 without a limit.
 func (l Limit) Used(s *fsm.State) float64 {
 	if l.Bytes == 0 {

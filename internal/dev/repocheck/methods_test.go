@@ -19,7 +19,7 @@ var largeTypes = []struct {
 	folder, name string
 	recorded     methodCount
 }{
-	{"fsm", "State", methodCount{Exported: 65, Unexported: 131}},
+	{"fsm", "State", methodCount{Exported: 64, Unexported: 131}},
 
 	{"cluster", "Member", methodCount{Exported: 48, Unexported: 58}},
 

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -77,6 +78,8 @@ func (n *node) Confirm(context.Context) error {
 	}
 	return n.w.leaderErr
 }
+
+func (*node) LogLimit() logbudget.NodeLimit { return logbudget.NodeLimit{} }
 
 func (n *node) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
 	if err := n.Confirm(ctx); err != nil {

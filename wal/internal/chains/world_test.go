@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -153,6 +154,8 @@ func (s *source) Confirm(ctx context.Context) error {
 	}
 	return ctx.Err()
 }
+
+func (*source) LogLimit() logbudget.NodeLimit { return logbudget.NodeLimit{} }
 
 func (s *source) Grant(ctx context.Context, g fsm.Grant) (fragment.Epoch, error) {
 	r, err := s.Propose(ctx, fsm.NewGrantChain(s.self.Node, s.self.Boot, g))

@@ -12,8 +12,8 @@ import (
 
 // logLimit returns the limit that applies to a command; zero if there is none.
 func (s *Client) logLimit(c *fsmpb.Command) logbudget.NodeLimit {
-	if limiter, ok := s.Source.(logbudget.Limiter); ok && logbudget.MayGrow(c) {
-		return limiter.LogLimit()
+	if logbudget.MayGrow(c) {
+		return s.LogLimit()
 	}
 	return logbudget.NodeLimit{}
 }

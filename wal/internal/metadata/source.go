@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/admission/logbudget"
 )
 
 // Source is the replicated metadata as this package needs it. Safe for concurrent
@@ -44,6 +45,8 @@ type Source interface {
 	// MayAttach says why this node must not take logs now, because of its disk or its
 	// clock; nil if it may.
 	MayAttach() error
+	// LogLimit returns the lowest limit for logs among the nodes. It must not be called within View.
+	LogLimit() logbudget.NodeLimit
 	// CheckRaftIndex returns an error if the object at where was written with
 	// metadata that this node's history does not hold.
 	CheckRaftIndex(ctx context.Context, where string, boot fragment.Nonce, incarnation, applied uint64) error
