@@ -12,6 +12,8 @@ import (
 // Open is the durable part of an unsealed chain. Writer and Follower implement it. It is safe for concurrent use. Its
 // results are shared and must not be changed.
 type Open interface {
+	// Durable returns n such that objects 0..n are known to be durable.
+	Durable() uint64
 	// Rows returns up to most rows of an attachment from the part that is in no committed cut, starting with the row
 	// that holds from. It returns none if from lies before that part, or is not durable.
 	Rows(k Stay, from fragment.LSN, most int) []fragment.Row

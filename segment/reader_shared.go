@@ -237,6 +237,5 @@ const tailFragmentsMax = 8
 // AtTail reports whether a row that Rows found in v is within a window, and at most 8 fragments, of the end of an
 // open chain.
 func (v View) AtTail(row fragment.Row) bool {
-	open, ok := v.Open.(interface{ Durable() uint64 })
-	return ok && row.Job.IsZero() && row.N+min(v.Chain.Window, tailFragmentsMax) > open.Durable()
+	return v.Open != nil && row.Job.IsZero() && row.N+min(v.Chain.Window, tailFragmentsMax) > v.Open.Durable()
 }
