@@ -7,11 +7,12 @@
 package adminv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -109,9 +110,9 @@ type GetStatusResponse struct {
 	LogsUsedRatio float64 `protobuf:"fixed64,212,opt,name=logs_used_ratio,json=logsUsedRatio,proto3" json:"logs_used_ratio,omitempty"`
 	// Absent unless the instance is read-only.
 	ReadOnly *ReadOnly `protobuf:"bytes,70,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	// The cluster's last good backup. Absent below feature level 6.
+	// The cluster's last good backup.
 	LastBackup *LastBackup `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`
-	// The last good backup to each target, sorted by target. Below feature level 7 it has only last_backup.
+	// The last good backup to each target, sorted by target.
 	BackupTargets []*LastBackup `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`
 	// The last copy of the key store to each directory on a mounted volume. It needs feature level 9.
 	KeyCopies []*LastBackup `protobuf:"bytes,201,rep,name=key_copies,json=keyCopies,proto3" json:"key_copies,omitempty"`

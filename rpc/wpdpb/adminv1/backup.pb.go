@@ -7,11 +7,12 @@
 package adminv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -26,7 +27,7 @@ type RecordBackupRequest struct {
 	// The cluster that was backed up. Any other refuses the call.
 	ClusterId string      `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Backup    *LastBackup `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
-	// Remove the record of backup.target instead, if there is one. It needs feature level 7. Leave
+	// Remove the record of backup.target instead, if there is one. Leave
 	// the other fields of backup unset, so that a node which does not know this field refuses the call.
 	ForgetTarget bool `protobuf:"varint,200,opt,name=forget_target,json=forgetTarget,proto3" json:"forget_target,omitempty"`
 	// Record a copy of the key store instead, which counts as no backup. Set it only at feature level 9,

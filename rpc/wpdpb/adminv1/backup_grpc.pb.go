@@ -8,6 +8,7 @@ package adminv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -29,7 +30,7 @@ const (
 // BackupService lets a backup, which runs in its own process, report to the cluster.
 type BackupServiceClient interface {
 	// RecordBackup says that a backup was committed without damage or missing entries. The
-	// cluster keeps the newest of each target. Below feature level 6 it fails with ERROR_REASON_LEVEL.
+	// cluster keeps the newest of each target.
 	RecordBackup(ctx context.Context, in *RecordBackupRequest, opts ...grpc.CallOption) (*RecordBackupResponse, error)
 }
 
@@ -58,7 +59,7 @@ func (c *backupServiceClient) RecordBackup(ctx context.Context, in *RecordBackup
 // BackupService lets a backup, which runs in its own process, report to the cluster.
 type BackupServiceServer interface {
 	// RecordBackup says that a backup was committed without damage or missing entries. The
-	// cluster keeps the newest of each target. Below feature level 6 it fails with ERROR_REASON_LEVEL.
+	// cluster keeps the newest of each target.
 	RecordBackup(context.Context, *RecordBackupRequest) (*RecordBackupResponse, error)
 	mustEmbedUnimplementedBackupServiceServer()
 }

@@ -12,6 +12,7 @@ package adminv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -65,7 +66,7 @@ type ClusterServiceClient interface {
 	// answer, and returns once it is sealed.
 	AcceptJournalLoss(ctx context.Context, in *AcceptJournalLossRequest, opts ...grpc.CallOption) (*AcceptJournalLossResponse, error)
 	// AcceptLoss reads one chain, and records that the entries and objects which
-	// it has lost are given up. It needs feature level 8.
+	// it has lost are given up.
 	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
 }
 
@@ -234,7 +235,7 @@ type ClusterServiceServer interface {
 	// answer, and returns once it is sealed.
 	AcceptJournalLoss(context.Context, *AcceptJournalLossRequest) (*AcceptJournalLossResponse, error)
 	// AcceptLoss reads one chain, and records that the entries and objects which
-	// it has lost are given up. It needs feature level 8.
+	// it has lost are given up.
 	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

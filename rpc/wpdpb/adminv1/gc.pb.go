@@ -5,18 +5,18 @@
 // source: wpd/admin/v1/gc.proto
 
 // Garbage collection, and what the bucket holds. Any node answers for the whole
-// cluster. Errors are those of wpd.log.v1; below feature level 2, every call
-// fails with ERROR_REASON_LEVEL.
+// cluster. Errors are those of wpd.log.v1.
 
 package adminv1
 
 import (
-	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (

@@ -5,13 +5,13 @@
 // source: wpd/admin/v1/gc.proto
 
 // Garbage collection, and what the bucket holds. Any node answers for the whole
-// cluster. Errors are those of wpd.log.v1; below feature level 2, every call
-// fails with ERROR_REASON_LEVEL.
+// cluster. Errors are those of wpd.log.v1.
 
 package adminv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"

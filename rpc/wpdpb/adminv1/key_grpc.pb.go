@@ -10,6 +10,7 @@ package adminv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -37,10 +38,10 @@ type KeyServiceClient interface {
 	// GetKeyStore describes this node's key store. It returns no secret.
 	GetKeyStore(ctx context.Context, in *GetKeyStoreRequest, opts ...grpc.CallOption) (*GetKeyStoreResponse, error)
 	// AdoptKeyStore makes this cluster the only one that may create and erase
-	// keys in its key store. It needs feature level 5.
+	// keys in its key store.
 	AdoptKeyStore(ctx context.Context, in *AdoptKeyStoreRequest, opts ...grpc.CallOption) (*AdoptKeyStoreResponse, error)
 	// AddClusterKey gives this node a cluster key that a rotation has added to
-	// the key store. It needs feature level 5.
+	// the key store.
 	AddClusterKey(ctx context.Context, in *AddClusterKeyRequest, opts ...grpc.CallOption) (*AddClusterKeyResponse, error)
 }
 
@@ -102,10 +103,10 @@ type KeyServiceServer interface {
 	// GetKeyStore describes this node's key store. It returns no secret.
 	GetKeyStore(context.Context, *GetKeyStoreRequest) (*GetKeyStoreResponse, error)
 	// AdoptKeyStore makes this cluster the only one that may create and erase
-	// keys in its key store. It needs feature level 5.
+	// keys in its key store.
 	AdoptKeyStore(context.Context, *AdoptKeyStoreRequest) (*AdoptKeyStoreResponse, error)
 	// AddClusterKey gives this node a cluster key that a rotation has added to
-	// the key store. It needs feature level 5.
+	// the key store.
 	AddClusterKey(context.Context, *AddClusterKeyRequest) (*AddClusterKeyResponse, error)
 	mustEmbedUnimplementedKeyServiceServer()
 }

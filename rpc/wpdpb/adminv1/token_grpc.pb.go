@@ -8,6 +8,7 @@ package adminv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -31,8 +32,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TokenService manages the tokens of a cluster. Any node takes any call. It needs feature
-// level 3. A client sends its token with every call of any service, as the metadata
+// TokenService manages the tokens of a cluster. Any node takes any call.
+// A client sends its token with every call of any service, as the metadata
 // "authorization: Bearer SECRET".
 type TokenServiceClient interface {
 	// CreateToken stores a token. The secret is not sent: the caller makes it.
@@ -44,9 +45,9 @@ type TokenServiceClient interface {
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(ctx context.Context, in *ResumeTokenRequest, opts ...grpc.CallOption) (*ResumeTokenResponse, error)
 	// CreateLogin stores a token for existing certificates, for a user with a password, or for a claim
-	// of OIDC tokens. It needs feature level 6.
+	// of OIDC tokens.
 	CreateLogin(ctx context.Context, in *CreateLoginRequest, opts ...grpc.CallOption) (*CreateLoginResponse, error)
-	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
+	// SetToken changes a token, on all nodes and for its open calls within 5 s.
 	SetToken(ctx context.Context, in *SetTokenRequest, opts ...grpc.CallOption) (*SetTokenResponse, error)
 }
 
@@ -122,8 +123,8 @@ func (c *tokenServiceClient) SetToken(ctx context.Context, in *SetTokenRequest, 
 // All implementations must embed UnimplementedTokenServiceServer
 // for forward compatibility.
 //
-// TokenService manages the tokens of a cluster. Any node takes any call. It needs feature
-// level 3. A client sends its token with every call of any service, as the metadata
+// TokenService manages the tokens of a cluster. Any node takes any call.
+// A client sends its token with every call of any service, as the metadata
 // "authorization: Bearer SECRET".
 type TokenServiceServer interface {
 	// CreateToken stores a token. The secret is not sent: the caller makes it.
@@ -135,9 +136,9 @@ type TokenServiceServer interface {
 	// ResumeToken makes a token valid again that a restore or a recovery suspended.
 	ResumeToken(context.Context, *ResumeTokenRequest) (*ResumeTokenResponse, error)
 	// CreateLogin stores a token for existing certificates, for a user with a password, or for a claim
-	// of OIDC tokens. It needs feature level 6.
+	// of OIDC tokens.
 	CreateLogin(context.Context, *CreateLoginRequest) (*CreateLoginResponse, error)
-	// SetToken changes a token, on all nodes and for its open calls within 5 s. It needs feature level 6.
+	// SetToken changes a token, on all nodes and for its open calls within 5 s.
 	SetToken(context.Context, *SetTokenRequest) (*SetTokenResponse, error)
 	mustEmbedUnimplementedTokenServiceServer()
 }

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -31,7 +32,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// CursorService keeps named, durable positions of consumers. It needs feature level 3. Any
+// CursorService keeps named, durable positions of consumers. Any
 // node takes any call. Metadata and errors are those of LogService.
 //
 // Each request names the log by log, log_id or both, as in EntryService. A cursor's name has
@@ -125,7 +126,7 @@ func (c *cursorServiceClient) ListCursors(ctx context.Context, in *ListCursorsRe
 // All implementations must embed UnimplementedCursorServiceServer
 // for forward compatibility.
 //
-// CursorService keeps named, durable positions of consumers. It needs feature level 3. Any
+// CursorService keeps named, durable positions of consumers. Any
 // node takes any call. Metadata and errors are those of LogService.
 //
 // Each request names the log by log, log_id or both, as in EntryService. A cursor's name has

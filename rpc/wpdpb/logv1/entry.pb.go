@@ -7,11 +7,12 @@
 package logv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -482,7 +483,6 @@ type StreamOpen struct {
 	// Fence all other writers of the log too.
 	Exclusive bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	// Unless 0: like exclusive, but refused as FENCED if the log has seen a higher term.
-	// A term above 32 bits needs feature level 7.
 	Term uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
 	// The newest resume that you got, in StreamOpened or in an error. Leave the other fields as they
 	// were. The open then fences nobody. It fails with FENCED if another writer has taken over or the

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -69,7 +70,7 @@ type EntryServiceClient interface {
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendStreamRequest, AppendStreamResponse], error)
 	// AppendIf appends entries to a log by name, all or none, if its tail is if_tail. It can create
-	// the log, needs no producer, and needs feature level 7.
+	// the log, and needs no producer.
 	//
 	// The same request may be sent again at any time, to any node. The log stores it once, and every
 	// repeat gets the original LSNs. Repeat it after UNCERTAIN, UNAVAILABLE or an error without a
@@ -196,7 +197,7 @@ type EntryServiceServer interface {
 	// Set no deadline. To notice a dead node, let gRPC send keepalive pings, every 10 seconds.
 	AppendStream(grpc.BidiStreamingServer[AppendStreamRequest, AppendStreamResponse]) error
 	// AppendIf appends entries to a log by name, all or none, if its tail is if_tail. It can create
-	// the log, needs no producer, and needs feature level 7.
+	// the log, and needs no producer.
 	//
 	// The same request may be sent again at any time, to any node. The log stores it once, and every
 	// repeat gets the original LSNs. Repeat it after UNCERTAIN, UNAVAILABLE or an error without a

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -30,8 +31,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ImportService fills a new log with entries that keep their LSNs and append times. Any node takes any
-// call, and each is safe to repeat. Metadata and errors are those of LogService. It needs feature level 6,
-// and the permissions create and append on the name.
+// call, and each is safe to repeat. Metadata and errors are those of LogService. It needs
+// the permissions create and append on the name.
 //
 // The batches travel through LogService.Append, in the form that docs/internals/format.md gives under "Imports". Each
 // names its first LSN, its time and its importer. It must begin at the log's tail, and may not be earlier
@@ -45,8 +46,7 @@ type ImportServiceClient interface {
 	CreateImport(ctx context.Context, in *CreateImportRequest, opts ...grpc.CallOption) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(ctx context.Context, in *OpenImportRequest, opts ...grpc.CallOption) (*OpenImportResponse, error)
-	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries, and needs
-	// feature level 7.
+	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries.
 	ImportWriters(ctx context.Context, in *ImportWritersRequest, opts ...grpc.CallOption) (*ImportWritersResponse, error)
 	// PromoteImport makes a log ordinary for good, together with all other partitions of its topic.
 	PromoteImport(ctx context.Context, in *PromoteImportRequest, opts ...grpc.CallOption) (*PromoteImportResponse, error)
@@ -105,8 +105,8 @@ func (c *importServiceClient) PromoteImport(ctx context.Context, in *PromoteImpo
 // for forward compatibility.
 //
 // ImportService fills a new log with entries that keep their LSNs and append times. Any node takes any
-// call, and each is safe to repeat. Metadata and errors are those of LogService. It needs feature level 6,
-// and the permissions create and append on the name.
+// call, and each is safe to repeat. Metadata and errors are those of LogService. It needs
+// the permissions create and append on the name.
 //
 // The batches travel through LogService.Append, in the form that docs/internals/format.md gives under "Imports". Each
 // names its first LSN, its time and its importer. It must begin at the log's tail, and may not be earlier
@@ -120,8 +120,7 @@ type ImportServiceServer interface {
 	CreateImport(context.Context, *CreateImportRequest) (*CreateImportResponse, error)
 	// OpenImport fences the log's importer, and says where the next one goes on.
 	OpenImport(context.Context, *OpenImportRequest) (*OpenImportResponse, error)
-	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries, and needs
-	// feature level 7.
+	// ImportWriters adds to what an importing log remembers of its writers. It follows the log's entries.
 	ImportWriters(context.Context, *ImportWritersRequest) (*ImportWritersResponse, error)
 	// PromoteImport makes a log ordinary for good, together with all other partitions of its topic.
 	PromoteImport(context.Context, *PromoteImportRequest) (*PromoteImportResponse, error)

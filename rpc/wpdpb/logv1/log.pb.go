@@ -7,11 +7,12 @@
 package logv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -1204,7 +1205,7 @@ type Snapshot struct {
 	// The first LSN that the log keeps for it. That is next_lsn, unless a large value may begin before
 	// next_lsn and end after it. In a request, 0 means next_lsn.
 	KeepFromLsn uint64 `protobuf:"varint,7,opt,name=keep_from_lsn,json=keepFromLsn,proto3" json:"keep_from_lsn,omitempty"`
-	// The program's own, at most 1,024 bytes. It is not encrypted, even if the log is. It needs feature level 7.
+	// The program's own, at most 1,024 bytes. It is not encrypted, even if the log is.
 	Metadata      []byte `protobuf:"bytes,8,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2374,12 +2375,12 @@ type OpenProducerRequest struct {
 	// numbers its entries from last_sequence + 1, as with a named one.
 	Reuse bool `protobuf:"varint,7,opt,name=reuse,proto3" json:"reuse,omitempty"`
 	// Like exclusive, but refused as fenced if the log has seen a higher term;
-	// exclusive alone counts as term 0. Needs feature level 4. Leave exclusive
+	// exclusive alone counts as term 0. Leave exclusive
 	// unset, so that a node that does not know terms fences nobody, and check
 	// that the upper 32 bits of the response's generation are the term.
 	Term uint32 `protobuf:"varint,8,opt,name=term,proto3" json:"term,omitempty"`
-	// In place of term, for any term of 64 bits. One above 32 bits needs feature
-	// level 7. Leave exclusive unset here too, and check that the response's
+	// In place of term, for any term of 64 bits.
+	// Leave exclusive unset here too, and check that the response's
 	// term64 is the term.
 	Term64        uint64 `protobuf:"varint,9,opt,name=term64,proto3" json:"term64,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -99,7 +100,7 @@ type LogServiceClient interface {
 	ListProducers(ctx context.Context, in *ListProducersRequest, opts ...grpc.CallOption) (*ListProducersResponse, error)
 	// DeleteProducer removes a named producer; durable on return. Its entries
 	// stay, and its later batches are refused. Opening the name again makes a new
-	// producer, which starts at sequence 1. It needs feature level 6.
+	// producer, which starts at sequence 1.
 	DeleteProducer(ctx context.Context, in *DeleteProducerRequest, opts ...grpc.CallOption) (*DeleteProducerResponse, error)
 	// Append takes batches of any logs and answers each of them once. The
 	// answers of one producer's acknowledged batches come in their order. A
@@ -362,7 +363,7 @@ type LogServiceServer interface {
 	ListProducers(context.Context, *ListProducersRequest) (*ListProducersResponse, error)
 	// DeleteProducer removes a named producer; durable on return. Its entries
 	// stay, and its later batches are refused. Opening the name again makes a new
-	// producer, which starts at sequence 1. It needs feature level 6.
+	// producer, which starts at sequence 1.
 	DeleteProducer(context.Context, *DeleteProducerRequest) (*DeleteProducerResponse, error)
 	// Append takes batches of any logs and answers each of them once. The
 	// answers of one producer's acknowledged batches come in their order. A

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -27,7 +28,6 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // MirrorService keeps with a mirror's copy what must outlast a run of wpd mirror. Any node takes its calls.
-// It needs feature level 7.
 type MirrorServiceClient interface {
 	// SetMirrorState replaces the state of a copy that is not promoted. It needs the permissions create and append.
 	// To remove an override, or to store one that differs from the topic's setting, it also needs admin.
@@ -57,7 +57,6 @@ func (c *mirrorServiceClient) SetMirrorState(ctx context.Context, in *SetMirrorS
 // for forward compatibility.
 //
 // MirrorService keeps with a mirror's copy what must outlast a run of wpd mirror. Any node takes its calls.
-// It needs feature level 7.
 type MirrorServiceServer interface {
 	// SetMirrorState replaces the state of a copy that is not promoted. It needs the permissions create and append.
 	// To remove an override, or to store one that differs from the topic's setting, it also needs admin.

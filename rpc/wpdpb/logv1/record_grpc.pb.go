@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -26,8 +27,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RecordService appends Kafka records, which may be larger than entries. It needs feature level 4,
-// and no Kafka listener. Any node takes the call.
+// RecordService appends Kafka records, which may be larger than entries. It needs
+// no Kafka listener. Any node takes the call.
 type RecordServiceClient interface {
 	// AppendRecords stores one record batch in Kafka's format 2, by the rules of Kafka's Produce. The
 	// client sends it in parts, and then closes its side of the stream.
@@ -62,8 +63,8 @@ type RecordService_AppendRecordsClient = grpc.ClientStreamingClient[AppendRecord
 // All implementations must embed UnimplementedRecordServiceServer
 // for forward compatibility.
 //
-// RecordService appends Kafka records, which may be larger than entries. It needs feature level 4,
-// and no Kafka listener. Any node takes the call.
+// RecordService appends Kafka records, which may be larger than entries. It needs
+// no Kafka listener. Any node takes the call.
 type RecordServiceServer interface {
 	// AppendRecords stores one record batch in Kafka's format 2, by the rules of Kafka's Produce. The
 	// client sends it in parts, and then closes its side of the stream.

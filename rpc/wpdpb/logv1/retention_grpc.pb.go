@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -36,14 +37,14 @@ type RetentionServiceClient interface {
 	// TrimLogByTime drops the entries that were appended before a time; durable on return.
 	TrimLogByTime(ctx context.Context, in *TrimLogByTimeRequest, opts ...grpc.CallOption) (*TrimLogByTimeResponse, error)
 	// TrimLogFenced is TrimLog for an exclusive writer. It fails with ERROR_REASON_FENCED, and trims nothing,
-	// unless the log is still at the writer's generation. It needs feature level 6.
+	// unless the log is still at the writer's generation.
 	TrimLogFenced(ctx context.Context, in *TrimLogFencedRequest, opts ...grpc.CallOption) (*TrimLogFencedResponse, error)
 	// SetHold creates a hold, or moves the one of that name.
 	SetHold(ctx context.Context, in *SetHoldRequest, opts ...grpc.CallOption) (*SetHoldResponse, error)
 	// ReleaseHold removes a hold.
 	ReleaseHold(ctx context.Context, in *ReleaseHoldRequest, opts ...grpc.CallOption) (*ReleaseHoldResponse, error)
 	// SetValueSpan says where a large value lies, so that no trim cuts through it. Open a span before the first
-	// chunk, repeat that at least once an hour, and close it after the final entry. It needs feature level 7.
+	// chunk, repeat that at least once an hour, and close it after the final entry.
 	SetValueSpan(ctx context.Context, in *SetValueSpanRequest, opts ...grpc.CallOption) (*SetValueSpanResponse, error)
 }
 
@@ -115,14 +116,14 @@ type RetentionServiceServer interface {
 	// TrimLogByTime drops the entries that were appended before a time; durable on return.
 	TrimLogByTime(context.Context, *TrimLogByTimeRequest) (*TrimLogByTimeResponse, error)
 	// TrimLogFenced is TrimLog for an exclusive writer. It fails with ERROR_REASON_FENCED, and trims nothing,
-	// unless the log is still at the writer's generation. It needs feature level 6.
+	// unless the log is still at the writer's generation.
 	TrimLogFenced(context.Context, *TrimLogFencedRequest) (*TrimLogFencedResponse, error)
 	// SetHold creates a hold, or moves the one of that name.
 	SetHold(context.Context, *SetHoldRequest) (*SetHoldResponse, error)
 	// ReleaseHold removes a hold.
 	ReleaseHold(context.Context, *ReleaseHoldRequest) (*ReleaseHoldResponse, error)
 	// SetValueSpan says where a large value lies, so that no trim cuts through it. Open a span before the first
-	// chunk, repeat that at least once an hour, and close it after the final entry. It needs feature level 7.
+	// chunk, repeat that at least once an hour, and close it after the final entry.
 	SetValueSpan(context.Context, *SetValueSpanRequest) (*SetValueSpanResponse, error)
 	mustEmbedUnimplementedRetentionServiceServer()
 }

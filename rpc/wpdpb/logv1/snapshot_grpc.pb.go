@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -32,7 +33,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // SnapshotService keeps snapshots of a program's state beside a log. Any node takes any call. Metadata
-// and errors are those of LogService. It needs feature level 6.
+// and errors are those of LogService.
 //
 // A snapshot's bytes are the entries of a data log, whose log id is the snapshot's id. Append and read
 // them with LogService or EntryService, by that id. No entry may be empty, except that an empty snapshot
@@ -50,8 +51,7 @@ type SnapshotServiceClient interface {
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(ctx context.Context, in *DeleteSnapshotRequest, opts ...grpc.CallOption) (*DeleteSnapshotResponse, error)
 	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for 45 to
-	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
-	// feature level 7.
+	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old.
 	PinSnapshot(ctx context.Context, in *PinSnapshotRequest, opts ...grpc.CallOption) (*PinSnapshotResponse, error)
 }
 
@@ -128,7 +128,7 @@ func (c *snapshotServiceClient) PinSnapshot(ctx context.Context, in *PinSnapshot
 // for forward compatibility.
 //
 // SnapshotService keeps snapshots of a program's state beside a log. Any node takes any call. Metadata
-// and errors are those of LogService. It needs feature level 6.
+// and errors are those of LogService.
 //
 // A snapshot's bytes are the entries of a data log, whose log id is the snapshot's id. Append and read
 // them with LogService or EntryService, by that id. No entry may be empty, except that an empty snapshot
@@ -146,8 +146,7 @@ type SnapshotServiceServer interface {
 	// DeleteSnapshot removes a committed snapshot.
 	DeleteSnapshot(context.Context, *DeleteSnapshotRequest) (*DeleteSnapshotResponse, error)
 	// PinSnapshot keeps later commits from replacing a snapshot, and from trimming the entries after it, for 45 to
-	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old. It needs
-	// feature level 7.
+	// 60 seconds. Repeat it until the restore has caught up. A pin ends when the snapshot is a day old.
 	PinSnapshot(context.Context, *PinSnapshotRequest) (*PinSnapshotResponse, error)
 	mustEmbedUnimplementedSnapshotServiceServer()
 }

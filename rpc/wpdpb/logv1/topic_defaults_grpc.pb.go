@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -33,7 +34,7 @@ const (
 type TopicDefaultsServiceClient interface {
 	// GetTopicDefaults needs no permission.
 	GetTopicDefaults(ctx context.Context, in *GetTopicDefaultsRequest, opts ...grpc.CallOption) (*GetTopicDefaultsResponse, error)
-	// ChangeTopicDefaults needs admin on the cluster, and feature level 6.
+	// ChangeTopicDefaults needs admin on the cluster.
 	ChangeTopicDefaults(ctx context.Context, in *ChangeTopicDefaultsRequest, opts ...grpc.CallOption) (*ChangeTopicDefaultsResponse, error)
 }
 
@@ -75,7 +76,7 @@ func (c *topicDefaultsServiceClient) ChangeTopicDefaults(ctx context.Context, in
 type TopicDefaultsServiceServer interface {
 	// GetTopicDefaults needs no permission.
 	GetTopicDefaults(context.Context, *GetTopicDefaultsRequest) (*GetTopicDefaultsResponse, error)
-	// ChangeTopicDefaults needs admin on the cluster, and feature level 6.
+	// ChangeTopicDefaults needs admin on the cluster.
 	ChangeTopicDefaults(context.Context, *ChangeTopicDefaultsRequest) (*ChangeTopicDefaultsResponse, error)
 	mustEmbedUnimplementedTopicDefaultsServiceServer()
 }

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -26,7 +27,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TopicForkService forks whole topics. Names are written as in TopicService. It needs feature level 5.
+// TopicForkService forks whole topics. Names are written as in TopicService.
 type TopicForkServiceClient interface {
 	// ForkTopic creates a topic that shares the records of another, at the same offsets. It creates all
 	// partitions or none, and they hold each transaction whole or not at all. It needs the permissions read on
@@ -56,7 +57,7 @@ func (c *topicForkServiceClient) ForkTopic(ctx context.Context, in *ForkTopicReq
 // All implementations must embed UnimplementedTopicForkServiceServer
 // for forward compatibility.
 //
-// TopicForkService forks whole topics. Names are written as in TopicService. It needs feature level 5.
+// TopicForkService forks whole topics. Names are written as in TopicService.
 type TopicForkServiceServer interface {
 	// ForkTopic creates a topic that shares the records of another, at the same offsets. It creates all
 	// partitions or none, and they hold each transaction whole or not at all. It needs the permissions read on

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -33,7 +34,7 @@ const (
 //
 // TopicService manages the topics that Kafka clients see. Each partition is a log, and every
 // other log is a topic with one partition. Names are written as those of logs: with a slash where
-// Kafka has two dots. Any node takes any call. Changes need feature level 4.
+// Kafka has two dots. Any node takes any call.
 type TopicServiceClient interface {
 	// CreateTopic creates all partitions at once.
 	CreateTopic(ctx context.Context, in *CreateTopicRequest, opts ...grpc.CallOption) (*CreateTopicResponse, error)
@@ -123,7 +124,7 @@ func (c *topicServiceClient) DeleteTopic(ctx context.Context, in *DeleteTopicReq
 //
 // TopicService manages the topics that Kafka clients see. Each partition is a log, and every
 // other log is a topic with one partition. Names are written as those of logs: with a slash where
-// Kafka has two dots. Any node takes any call. Changes need feature level 4.
+// Kafka has two dots. Any node takes any call.
 type TopicServiceServer interface {
 	// CreateTopic creates all partitions at once.
 	CreateTopic(context.Context, *CreateTopicRequest) (*CreateTopicResponse, error)

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -31,14 +32,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TransactionService appends to several logs at once, and shows the transactions of all clients. It needs
-// feature level 5. Any node takes any call. Metadata and errors are those of LogService.
+// TransactionService appends to several logs at once, and shows the transactions of all clients.
+// Any node takes any call. Metadata and errors are those of LogService.
 type TransactionServiceClient interface {
 	// AppendAtomic stores all entries or none. After ERROR_REASON_UNCERTAIN, or an error without a
 	// reason, send the same request again: it is stored once.
 	AppendAtomic(ctx context.Context, in *AppendAtomicRequest, opts ...grpc.CallOption) (*AppendAtomicResponse, error)
 	// AppendAtomicStream is AppendAtomic for a request that is larger than a message, or names an
-	// exclusive writer. Both need feature level 6. The client sends the head, then the entries, and
+	// exclusive writer. The client sends the head, then the entries, and
 	// then closes its side of the stream.
 	AppendAtomicStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[AppendAtomicStreamRequest, AppendAtomicStreamResponse], error)
 	// ListTransactions returns a page of transactional ids, in order.
@@ -127,14 +128,14 @@ func (c *transactionServiceClient) PauseCommits(ctx context.Context, in *PauseCo
 // All implementations must embed UnimplementedTransactionServiceServer
 // for forward compatibility.
 //
-// TransactionService appends to several logs at once, and shows the transactions of all clients. It needs
-// feature level 5. Any node takes any call. Metadata and errors are those of LogService.
+// TransactionService appends to several logs at once, and shows the transactions of all clients.
+// Any node takes any call. Metadata and errors are those of LogService.
 type TransactionServiceServer interface {
 	// AppendAtomic stores all entries or none. After ERROR_REASON_UNCERTAIN, or an error without a
 	// reason, send the same request again: it is stored once.
 	AppendAtomic(context.Context, *AppendAtomicRequest) (*AppendAtomicResponse, error)
 	// AppendAtomicStream is AppendAtomic for a request that is larger than a message, or names an
-	// exclusive writer. Both need feature level 6. The client sends the head, then the entries, and
+	// exclusive writer. The client sends the head, then the entries, and
 	// then closes its side of the stream.
 	AppendAtomicStream(grpc.ClientStreamingServer[AppendAtomicStreamRequest, AppendAtomicStreamResponse]) error
 	// ListTransactions returns a page of transactional ids, in order.

@@ -7,11 +7,12 @@
 package logv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -35,7 +36,7 @@ type WriteSnapshotRequest struct {
 	Keep uint32 `protobuf:"varint,5,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Trim the log up to the oldest of those, as far as holds and pins allow.
 	Trim bool `protobuf:"varint,6,opt,name=trim,proto3" json:"trim,omitempty"`
-	// Your own, for Snapshot.metadata. At most 1,024 bytes, which are not encrypted. It needs feature level 7.
+	// Your own, for Snapshot.metadata. At most 1,024 bytes, which are not encrypted.
 	Metadata []byte `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Of the read that gave you next_lsn; see Level.incarnation. 0: no check.
 	Incarnation uint64 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -47,7 +48,7 @@ const (
 type TransferServiceClient interface {
 	// WriteSnapshot stores the bytes as the log's newest snapshot. The snapshot appears whole, together
 	// with its trim, or not at all. The call is safe to repeat, because a snapshot replaces one with the
-	// same next_lsn. It needs the permissions trim and append, and feature level 6.
+	// same next_lsn. It needs the permissions trim and append.
 	//
 	// Refusals: ERROR_REASON_FENCED; ERROR_REASON_STALE (the log has a newer snapshot);
 	// ERROR_REASON_BEYOND_TAIL (the log lacks entries before next_lsn); ERROR_REASON_TRIMMED (it lacks
@@ -172,7 +173,7 @@ type TransferService_ReadValueClient = grpc.ServerStreamingClient[ReadValueRespo
 type TransferServiceServer interface {
 	// WriteSnapshot stores the bytes as the log's newest snapshot. The snapshot appears whole, together
 	// with its trim, or not at all. The call is safe to repeat, because a snapshot replaces one with the
-	// same next_lsn. It needs the permissions trim and append, and feature level 6.
+	// same next_lsn. It needs the permissions trim and append.
 	//
 	// Refusals: ERROR_REASON_FENCED; ERROR_REASON_STALE (the log has a newer snapshot);
 	// ERROR_REASON_BEYOND_TAIL (the log lacks entries before next_lsn); ERROR_REASON_TRIMMED (it lacks

@@ -8,6 +8,7 @@ package logv1
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -32,7 +33,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // TrashService undoes deletions, trims and changes of settings that release entries. Names are written as in
-// TopicService. Below feature level 6 the trash is off and empty.
+// TopicService.
 type TrashServiceClient interface {
 	// GetTrashWindow needs no permission.
 	GetTrashWindow(ctx context.Context, in *GetTrashWindowRequest, opts ...grpc.CallOption) (*GetTrashWindowResponse, error)
@@ -122,7 +123,7 @@ func (c *trashServiceClient) EmptyTrash(ctx context.Context, in *EmptyTrashReque
 // for forward compatibility.
 //
 // TrashService undoes deletions, trims and changes of settings that release entries. Names are written as in
-// TopicService. Below feature level 6 the trash is off and empty.
+// TopicService.
 type TrashServiceServer interface {
 	// GetTrashWindow needs no permission.
 	GetTrashWindow(context.Context, *GetTrashWindowRequest) (*GetTrashWindowResponse, error)

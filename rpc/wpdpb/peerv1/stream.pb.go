@@ -7,11 +7,12 @@
 package peerv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -163,9 +164,9 @@ type StreamPost struct {
 	Epoch     uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Sequence  uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	IfTailLsn uint64                 `protobuf:"varint,7,opt,name=if_tail_lsn,json=ifTailLsn,proto3" json:"if_tail_lsn,omitempty"`
-	// In the order of their messages. They need feature level 4.
+	// In the order of their messages.
 	Headers []*StreamHeader `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
-	// Of the exclusive writer that sends it; 0: none does. It needs feature level 7.
+	// Of the exclusive writer that sends it; 0: none does.
 	Generation    uint64 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
