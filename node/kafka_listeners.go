@@ -187,13 +187,9 @@ func (n *Node) kafkaStatus() (all []*adminv1.Listener) {
 	if len(n.kafkaListeners) == 0 || n.router.Local() == nil {
 		return nil
 	}
-	service := n.router.Topics()
-	layout := service.Layout(nil)
+	layout := n.router.Topics().Layout(nil)
 	for _, e := range n.kafkaListeners {
 		problem := n.listenerProblem(layout.At(e.name), e.advertise)
-		if err := service.CheckListenerLevel(e.name); err != nil {
-			problem = "it serves no clients: " + err.Error()
-		}
 		all = append(all, &adminv1.Listener{Name: e.label(), Addr: e.socket.Addr().String(), AdvertisedAddr: e.advertise, Problem: problem})
 	}
 	return all

@@ -17,11 +17,10 @@ import (
 )
 
 // TestManyProducersAreRecovered: a stream knows the first of 1,100 producers, also after the loss of
-// the data directory. Their format tells the feature level.
+// the data directory.
 func TestManyProducersAreRecovered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := quietWorld(t, blobtest.NewMem())
-		w.Config.Cluster.FoundingLevel = unrecordedLevel
 		p := start(t, w)
 		api := node.APIHandler(p.Node)
 		do := func(method string, producer, seq int) int {
@@ -58,7 +57,6 @@ func TestStreamStateIsRecovered(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w := quietWorld(t, blobtest.NewMem())
-				w.Config.Cluster.FoundingLevel = unrecordedLevel
 				p := start(t, w)
 				api := node.APIHandler(p.Node)
 				want := func(code int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
@@ -86,11 +84,6 @@ func TestStreamStateIsRecovered(t *testing.T) {
 				recovered(t, w, nil)
 				p = start(t, w)
 				api = node.APIHandler(p.Node)
-				if !compacted { // no checkpoint tells the feature level
-					want(422, "HEAD", "open", "")
-					_, _, err := p.Node.UpgradeCluster(t.Context())
-					require.NoError(t, err)
-				}
 				want(204, "POST", "open", "1", producerHeaders(2, 0, "Stream-Seq", "m")...)
 				want(403, "POST", "open", "9", producerHeaders(1, 0)...)
 				want(409, "POST", "open", "9", "Stream-Seq", "m")
@@ -109,7 +102,6 @@ func TestExpiredStreamOutlastsRecovery(t *testing.T) {
 	for _, checkpoint := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
 			w := quietWorld(t, blobtest.NewMem())
-			w.Config.Cluster.FoundingLevel = unrecordedLevel
 			p := start(t, w)
 			api := node.APIHandler(p.Node)
 			do := func(method string) int {
@@ -130,10 +122,8 @@ func TestExpiredStreamOutlastsRecovery(t *testing.T) {
 			require.Equal(t, []string{"s"}, recovered(t, w, nil).Expired)
 			p = startUntilEnd(t, w)
 			api = node.APIHandler(p.Node)
-			_, _, err := p.Node.UpgradeCluster(t.Context())
-			require.NoError(t, err)
 			require.Equal(t, 200, do("HEAD"))
-			_, err = p.Client().ResumeRetention(t.Context())
+			_, err := p.Client().ResumeRetention(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, 404, do("HEAD"))
 		})

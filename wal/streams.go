@@ -170,8 +170,6 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	limits, generation := l.limits, l.generation
 	codec := l.codec
 	l.mu.Unlock()
-	var level uint64
-	sw.s.meta.View(func(st *fsm.State) { level = st.Cluster().Feature })
 	settled := make(chan error, 1)
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
 	// The limit may have been lowered since an earlier attempt was stored, so it refuses only a post that would be stored.
@@ -183,7 +181,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 			w.err = &api.FencedError{What: "generation", Have: uint64(p.Generation), Want: uint64(l.generation)}
 			return verdictRefuse
 		}
-		result, w.change.Stream = l.protocols.CheckPost(p, l.assigned, level)
+		result, w.change.Stream = l.protocols.CheckPost(p, l.assigned)
 		switch {
 		case result.Verdict != streams.Stored:
 			w.ack.To = l.assigned // so that the answer says how durable that is

@@ -96,11 +96,13 @@ type kafkaWrite struct {
 }
 
 func (t *localTopics) write(b topics.Batch, resumes func() bool, done func(api.Ack, error)) *kafkaWrite {
-	k := &kafkaWrite{write: write{batches: b.Batches, ready: b.ReadyBytes, pipelined: true}, producer: b.Producer, resumes: resumes, answer: done}
+	k := &kafkaWrite{write: write{ready: b.ReadyBytes, pipelined: true}, producer: b.Producer, resumes: resumes, answer: done}
 	k.check, k.done = k.checkBatch, k.settled
 	if b.Refused != nil {
 		k.refused = b.Refused
 		k.check = k.checkRefused
+	} else {
+		k.batches = []fragment.Batch{b.Records}
 	}
 	if b.Producer.ID >= 0 {
 		k.change.Kafka = &k.producer

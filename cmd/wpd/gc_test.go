@@ -147,26 +147,18 @@ func TestGCRefusesAClusterMember(t *testing.T) {
 	})
 }
 
-// On the released data, the commands ask for the upgrade, and work after it.
-func TestGCNeedsUpgrade(t *testing.T) {
+func TestGCOnReleasedData(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		data := compat.ReleasedData(t)
 		commands := [][]string{{"gc", "status"}, {"gc", "pause"}, {"gc", "resume"}, {"gc", "run", "--dry-run"}, {"du"}, {"gc", "run", "--wait"}, {"gc", "run"}}
-		refused := func(w *clitest.World, commands [][]string) {
-			for _, args := range commands {
-				require.Regexp(t, `this needs feature level 2, the cluster is at 1.*\n  try: wpd cluster upgrade`, w.Fails(exit.Conflict, args...))
-			}
-		}
 		// The released node has crashed. A dry run leaves even its open chain as it is.
 		embedded := base.At("--bucket", data.Bucket, "--data-dir", data.DataDir)
 		bucket, dir := filesIn(t, data.Bucket), filesIn(t, data.DataDir)
-		require.Contains(t, embedded.Fails(exit.Conflict, "gc", "run", "--dry-run"), "feature level 2")
+		embedded.OK("gc", "run", "--dry-run")
 		require.Equal(t, bucket, filesIn(t, data.Bucket))
 		require.Equal(t, dir, filesIn(t, data.DataDir))
-		refused(embedded, commands[:2])
+		embedded.OK("gc", "status")
 		w := base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir})
-		refused(w, commands)
-		w.OK("cluster", "upgrade")
 		for _, args := range commands {
 			w.OK(args...)
 		}

@@ -15,9 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/security/auth/secret"
-	"github.com/wpd-io/wpd/node"
 )
 
 // TestTokens uses tokens as docs/operations/tokens.md says, and then looks for the secrets in all output.
@@ -115,16 +113,4 @@ func TestTokens(t *testing.T) {
 	for _, planted := range []string{root, wrong, shopSecret, monitor, payload} {
 		require.NotContains(t, shown.String(), planted)
 	}
-}
-
-func TestRootTokenWorksBeforeTheUpgrade(t *testing.T) {
-	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
-		data, root := compat.ReleasedData(t), clitest.InputFile(t, "0123456789abcdef")
-		w := base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Auth: node.AuthConfig{RootTokenFile: root}})
-		w.Flags = append(w.Flags, "--token-file", root)
-		w.OK("log", "create", "by-root")
-		require.Contains(t, w.Fails(exit.Conflict, "token", "create", "a", "--allow", "admin"), "needs feature level 3")
-		w.OK("cluster", "upgrade")
-		w.OK("token", "create", "a", "--allow", "admin")
-	})
 }

@@ -129,14 +129,10 @@ func TestTrashWindow(t *testing.T) {
 	})
 }
 
-func TestTrashIsOffAfterAnUpgrade(t *testing.T) {
+func TestTrashIsOnAfterTheMigration(t *testing.T) {
 	t.Parallel()
 	data := compat.ReleasedData(t)
 	w := &clitest.World{T: t, Flags: []string{"--bucket", data.Bucket, "--data-dir", data.DataDir}}
-	require.Contains(t, w.Fails(exit.Conflict, "trash", "window", "24h"), "try: wpd cluster upgrade")
-	_, out, said := w.Run("cluster", "upgrade")
-	require.Contains(t, out+said, "the trash is off, so a deletion is final; to turn it on: wpd trash window 24h")
-	w.OK("trash", "window", "24h")
 	createAndDelete(w, "mistake")
 	require.Equal(t, []string{"mistake"}, trashed(w))
 }

@@ -111,8 +111,8 @@ func (x *recordService) topicOf(ctx context.Context, sent topics.Sent) (*topics.
 
 // decode checks a copy of the batch against its topic's settings.
 func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.Config) (topics.Batch, error) {
-	o := records.OptionsOf(c, x.topics.StoresAsSent())
-	limit := records.BatchLimit(c, o.AsSent)
+	o := records.OptionsOf(c)
+	limit := records.BatchLimit(c)
 	limit.Value = uint64(len(sent.Bytes))
 	if limit.Value > limit.Limit {
 		return refusedUnlessStored(sent, &limit)
@@ -126,7 +126,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 			return topics.Batch{}, err
 		}
 		defer turn.Release()
-		o.Large = o.AsSent
+		o.Large = true
 	}
 	builder := fragment.NewKafkaBuilder(len(sent.Bytes))
 	copy(builder.Bytes(), sent.Bytes)
@@ -142,7 +142,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 		return topics.Batch{}, fmt.Errorf("%w: the batch has no producer id; want a random one from 0", api.ErrInvalid)
 	}
 	producer := topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence}
-	return topics.Batch{Log: sent.Log, Batches: d.Batches, Producer: producer, ReadyBytes: d.Bytes}, nil
+	return topics.Batch{Log: sent.Log, Records: d.Batch, Producer: producer, ReadyBytes: d.Batch.Len()}, nil
 }
 
 // refusedUnlessStored leaves a refusal to the log's writer, which may have stored an earlier attempt.

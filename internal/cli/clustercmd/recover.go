@@ -68,10 +68,10 @@ Cursors and holds that are beyond the end of their log are set back to it, and l
 
 With --stateless, the result goes into the bucket, and a stateless node starts on it.
 --data-dir is then optional, and a source of metadata and journals. Except in a dry run, it is
-still opened for writing, so give a copy if it must stay as it is. The feature level rises
-to 6. Logs with durability journal get durability bucket, unless the deployment has used
-journal buckets or --journal-buckets is given. The bucket of a stateless node can be
-recovered with or without --stateless.
+still opened for writing, so give a copy if it must stay as it is. Logs with durability
+journal get durability bucket, unless the deployment has used journal buckets or
+--journal-buckets is given. The bucket of a stateless node can be recovered with or
+without --stateless.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "the recovery cannot know". You can interrupt it at any point and run it again.`

@@ -68,7 +68,7 @@ func TestLogReleaseExclusive(t *testing.T) {
 	})
 }
 
-// At feature level 1, closed writers do not count either. A release needs the upgrade.
+// Closed writers do not count on the data of the first release either.
 func TestWritersOnReleasedData(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		data := compat.ReleasedData(t)
@@ -80,8 +80,6 @@ func TestWritersOnReleasedData(t *testing.T) {
 			w.OK("append", "new", in, "--create")
 		}
 		w.OK("append", "new", in, "--exclusive")
-		require.Contains(t, w.Fails(exit.Conflict, "log", "release", "new", "--exclusive"), "needs feature level 3, the cluster is at 1")
-		w.OK("cluster", "upgrade")
 		w.OK("log", "release", "new", "--exclusive")
 		w.OK("append", "new", in)
 		require.Equal(t, strings.Repeat("x\n", 5), w.OK("read", "new"))

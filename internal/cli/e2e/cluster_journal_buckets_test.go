@@ -157,20 +157,6 @@ func TestAdviceOnChainThatWaitsForJournalBuckets(t *testing.T) {
 	})
 }
 
-func TestJournalBucketsBelowTheirFeatureLevelAreWarnedOf(t *testing.T) {
-	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
-		s := journalSite(t.TempDir())
-		require.NoError(t, os.Mkdir(s.path("main"), 0o700))
-		c := node.Config{Bucket: s.url("main"), Stateless: true, JournalBuckets: strings.Split(s.journals(), ",")}
-		c.Cluster.FoundingLevel = 7
-		server := w.Serve(c)
-		server.OK("log", "create", "fast")
-		require.Contains(t, server.Said("log", "set", "fast", "--durability", "journal"), "wpd cluster upgrade")
-		server.AppendNumbers("fast", 1, 1)
-		require.NotContains(t, server.OK("log", "show", "fast"), "--journal-buckets")
-	})
-}
-
 func TestAppendGivesUpOnAChainThatCannotBeSealed(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, w *clitest.World) {
 		configOf := func(s journalSite) node.Config {

@@ -48,12 +48,10 @@ func TestStatusTellsOfFallback(t *testing.T) {
 	})
 }
 
-func TestDurabilityNeedsAnUpgrade(t *testing.T) {
+func TestDurabilityOnReleasedData(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		data := compat.ReleasedData(t)
 		w := base.Serve(node.Config{Bucket: data.Bucket, DataDir: data.DataDir, JournalCopies: 1})
-		require.Contains(t, w.Fails(exit.Conflict, "log", "create", "new", "--durability", "journal"), "needs feature level 3")
-		w.OK("cluster", "upgrade")
 		w.OK("log", "create", "new", "--durability", "journal")
 		w.OK("append", "new", clitest.InputFile(t, "1\n"))
 		require.Contains(t, w.OK("status", "-o", "json"), `"journal":{"logs":1,"fallback_logs":0,`)

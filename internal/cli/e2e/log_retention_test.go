@@ -90,8 +90,7 @@ func TestLogTrimByTime(t *testing.T) {
 	})
 }
 
-// On the released data, limits and holds ask for the upgrade and work after it.
-func TestRetentionNeedsUpgrade(t *testing.T) {
+func TestRetentionOnReleasedData(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"embedded", "server"} {
 		t.Run(name, func(t *testing.T) {
@@ -108,13 +107,7 @@ func TestRetentionNeedsUpgrade(t *testing.T) {
 					{"log", "hold", log, "audit"},
 					{"log", "release", log, "audit"},
 				}
-				for _, args := range commands {
-					said := w.Fails(exit.Conflict, args...)
-					require.Contains(t, said, "this needs feature level 2, the cluster is at 1")
-					require.Contains(t, said, "try: wpd cluster upgrade")
-				}
 				require.Contains(t, w.OK("log", "set", log, "--zone", "z", "-o", "json"), `"retention_age_seconds":0,`)
-				require.Contains(t, w.OK("cluster", "upgrade", "-o", "json"), `"from":1,`)
 				for _, args := range commands {
 					w.OK(args...)
 				}

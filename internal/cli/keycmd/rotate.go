@@ -182,7 +182,7 @@ func (r *rotation) checkOwner(cmd *cobra.Command, store *keystore.Store) error {
 		err = errors.New("the server uses another key store")
 	}
 	owner, errOwner := store.Owner(ctx)
-	if owner == nil || errOwner != nil { // below feature level 5 there is no record
+	if owner == nil || errOwner != nil { // an earlier release may have left no record
 		return errOwner
 	}
 	whose := fmt.Sprintf("the key store belongs to the cluster on the bucket %s", owner.Bucket)
@@ -229,7 +229,7 @@ func rotateDataKeys(cmd *cobra.Command, store *keystore.Store, to keystore.Maste
 	if err != nil {
 		return err
 	}
-	if c.GetFeatureLevel() < fsm.LevelKeyOwner {
+	if c.GetFeatureLevel() < fsm.LevelKeyOwner { // a server of an earlier release would refuse only after the key store has changed
 		return &wpd.LevelError{Need: fsm.LevelKeyOwner, Have: c.GetFeatureLevel()}
 	}
 	check := func(_ *client.Admin, s *adminv1.GetKeyStoreResponse) error {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/patience"
@@ -24,13 +23,12 @@ func WarnOfZone(cmd *cobra.Command, zone string) {
 	}
 }
 
-// WarnOfTooFewNodes warns if the cluster is too small, or at too low a feature level, for the journals that a log was just given.
+// WarnOfTooFewNodes warns if the cluster is too small for the journals that a log was just given.
 // It says nothing if it cannot list the nodes, for example because the token may not.
 func WarnOfTooFewNodes(ctx context.Context, cmd *cobra.Command, a *client.Admin) {
 	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
 	defer cancel()
 	if status, err := a.Status(ctx); err == nil && len(status.GetJournals().GetBuckets()) > 0 {
-		warnOfFeatureLevel(ctx, cmd, a)
 		return // its journals need no nodes
 	}
 	nodes, err := a.Nodes(ctx)
@@ -45,13 +43,6 @@ func WarnOfTooFewNodes(ctx context.Context, cmd *cobra.Command, a *client.Admin)
 	case copies > len(nodes):
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: journals need %d nodes and the cluster has %s, so appends are acknowledged from the bucket; add nodes, or restart with --journal-copies %d\n",
 			copies, have, len(nodes))
-	}
-}
-
-func warnOfFeatureLevel(ctx context.Context, cmd *cobra.Command, a *client.Admin) {
-	if c, err := a.Cluster(ctx); err == nil && c.GetFeatureLevel() < fsm.LevelJournalBuckets {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: journal buckets need feature level %d and the cluster has %d, so appends are acknowledged from the bucket; run wpd cluster upgrade\n",
-			fsm.LevelJournalBuckets, c.GetFeatureLevel())
 	}
 }
 

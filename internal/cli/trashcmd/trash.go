@@ -24,8 +24,8 @@ func NewCommand() *cobra.Command {
 		Short:      "Undo a deletion, a trim or a change of retention",
 		Long: `The trash keeps a log or topic as it was before it was deleted, before its retention was
 tightened or its compaction turned on or tightened, and before a trim by wpd log trim or the
-console. An item stays for the cluster's window: 24 hours in a new cluster. In an upgraded
-one the trash is off until wpd trash window turns it on.`,
+console. An item stays for the cluster's window: 24 hours, unless wpd trash window
+changes it.`,
 		Example: `  wpd trash list
   wpd trash restore orders
   wpd trash restore orders --as orders-before

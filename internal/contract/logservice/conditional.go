@@ -20,9 +20,6 @@ import (
 // caller's id in a header. Once the tail has passed that LSN, the entry there tells a repeat from a rival. The log's
 // writer therefore remembers nothing, however many calls there are.
 
-// LevelConditional is the feature level of the call. An older writer does not tell when it has stored the entries.
-const LevelConditional uint64 = 7
-
 const (
 	// idKey is the key of the header that has Conditional.ID.
 	idKey      = "wpd.id"

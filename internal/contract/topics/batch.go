@@ -8,10 +8,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// BatchBytesMax bounds the sum of Batch.Batches, which must fit into one fragment. A batch with
-// fragment.CodecKafka comes alone, and has its own limit.
-const BatchBytesMax = fragment.BatchBytesMax
-
 // ErrUnknownProducer refuses the first batch that a log sees of a producer if its sequence is
 // not 0, because an earlier batch may be on its way. Clients then send their oldest batch, and
 // that is accepted. Is api.ErrUnavailable.
@@ -20,9 +16,8 @@ var ErrUnknownProducer = fmt.Errorf("%w: the partition does not know this produc
 // Batch is one Kafka record batch.
 type Batch struct {
 	Log fragment.LogID
-	// Batches hold its records, one entry each. Their BatchMeta has only Codec and KafkaCodec.
-	// If Service.StoresAsSent, there may be one with fragment.CodecKafka instead. Their bytes belong to the service from the call on.
-	Batches  []fragment.Batch
+	// Records has fragment.CodecKafka. Its bytes belong to the service from the call on.
+	Records  fragment.Batch
 	Producer Producer
 	// Join is nil unless the batch belongs to a transaction. Its errors become those of the append.
 	Join txn.Join
@@ -30,7 +25,7 @@ type Batch struct {
 	ReadyBytes int
 	// GivesUp reports whether the client drops the batch after an error. If it is nil, the client never does.
 	GivesUp func(error) bool
-	// Refused takes the place of Batches if the topic's settings do not admit the batch; nil: they do.
+	// Refused takes the place of Records if the topic's settings do not admit the batch; nil: they do.
 	Refused *Refused
 }
 
@@ -49,21 +44,13 @@ type Producer struct {
 	Sequence int32 // of the first record
 }
 
-// Size returns the bytes of a batch, or why no log could take it.
-func (b Batch) Size() (size int, _ error) {
-	for _, x := range b.Batches {
-		if x.Len() == 0 || x.Producer() != 0 {
-			return 0, fmt.Errorf("%w: a part of the batch has no entries, or has a producer of its own", api.ErrInvalid)
-		}
-		size += x.Len()
-	}
+// Check returns why no log could take a batch.
+func (b Batch) Check() error {
 	switch p := b.Producer; {
-	case size == 0 && b.Refused == nil:
-		return 0, fmt.Errorf("%w: a batch without records", api.ErrInvalid)
-	case size > BatchBytesMax && (len(b.Batches) > 1 || b.Batches[0].Codec() != fragment.CodecKafka):
-		return 0, &api.LimitError{What: "batch bytes", Limit: BatchBytesMax, Value: uint64(size)}
+	case b.Records.Len() == 0 && b.Refused == nil:
+		return fmt.Errorf("%w: a batch without records", api.ErrInvalid)
 	case p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0):
-		return 0, fmt.Errorf("%w: producer %d has epoch %d and sequence %d, want neither below 0", api.ErrInvalid, p.ID, p.Epoch, p.Sequence)
+		return fmt.Errorf("%w: producer %d has epoch %d and sequence %d, want neither below 0", api.ErrInvalid, p.ID, p.Epoch, p.Sequence)
 	}
-	return size, nil
+	return nil
 }

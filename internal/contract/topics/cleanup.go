@@ -48,8 +48,8 @@ func (c *Config) followPolicy(policy string) {
 	}
 }
 
-// WithoutCleaning returns c for a cluster or a client that knows no cleaning. It keeps the policy, and undoes
-// what Store concluded from that.
+// WithoutCleaning returns c for a client that knows no cleaning. It keeps the policy, and undoes what
+// Store concluded from that.
 func (c Config) WithoutCleaning() Config {
 	if c.cleansByPolicy {
 		v := ValuesOf(c)

@@ -23,7 +23,7 @@ type DefaultsAdmin interface {
 	// Defaults returns a copy, as fresh as Admin.Describe. Admin.Create does not apply them: see Config.Inherit.
 	Defaults(ctx context.Context) (Defaults, error)
 	// ChangeDefaults calls change with a copy, perhaps several times, and stores and returns the result.
-	// Errors: that of change, api.ErrInvalid, *api.LimitError, *api.LevelError, api.ErrUncertain.
+	// Errors: that of change, api.ErrInvalid, *api.LimitError, api.ErrUncertain.
 	ChangeDefaults(ctx context.Context, change func(Defaults) error, checkOnly bool) (Defaults, error)
 }
 

@@ -26,8 +26,6 @@ type Local interface {
 	// Drop deletes a topic. It returns the partitions that other nodes write. Those nodes may
 	// acknowledge appends until they hear of it.
 	Drop(ctx context.Context, name string) (map[fragment.LogID]*api.ElsewhereError, error)
-	// CheckLevel returns an *api.LevelError if the cluster has no topics yet.
-	CheckLevel() error
 	// Layout counts the nodes with the sick identities as down, unless they write one of the logs.
 	Layout(sick []string, logs []fragment.LogID) Layout
 	// Settings returns the Config.Settings of a log's topic, as this node knows them.
@@ -37,8 +35,6 @@ type Local interface {
 	Advertise(address, named string)
 	// Advertised returns an error between Advertise and its success.
 	Advertised() error
-	// ListenersAdvertised is Advertised for the named listeners.
-	ListenersAdvertised() error
 	// MayAttach reports whether this node takes logs that have no writer.
 	MayAttach() bool
 	// Append may wait for the log. After an error nothing was stored, and done is not called.

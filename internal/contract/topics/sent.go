@@ -17,7 +17,6 @@ type Sent struct {
 // comment are those of Service.
 type Forwarder interface {
 	Describe(ctx context.Context, name string) (*Topic, error)
-	StoresAsSent() bool
 	// AppendAtWriter stores a batch, and returns its first LSN. If this node writes the log, it appends the
 	// result of decode, which it calls for each attempt. Errors: those of decode and of Service.Append.
 	AppendAtWriter(ctx context.Context, s Sent, decode func() (Batch, error)) (fragment.LSN, error)

@@ -17,13 +17,13 @@ const PartitionsMax = 1024
 
 // Service is the cluster's topics, as one node serves them. It checks no permissions. Safe for
 // concurrent use. Any call may fail with api.ErrUnavailable or api.ErrClosed, and any change with
-// api.ErrUncertain or an *api.LevelError.
+// api.ErrUncertain.
 type Service interface {
 	Admin
 
-	// Ready says why the Kafka clients of a listener cannot be served yet: an *api.LevelError or
-	// api.ErrUnavailable. It waits a short time for the listener's registration.
-	Ready(listener string) error
+	// Ready returns api.ErrUnavailable while Kafka clients cannot be served yet. It waits a short time for the
+	// registration of this node's listeners.
+	Ready() error
 	// Find returns a topic as this node knows it, cheaply enough for every request. It asks
 	// the cluster's leader only before it reports api.ErrNotFound. Further errors: ErrName.
 	Find(ctx context.Context, name string) (*Topic, error)
@@ -36,8 +36,6 @@ type Service interface {
 	// changed. Errors: api.ErrMoved (another node writes the log), api.ErrNotFound.
 	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
 
-	// StoresAsSent reports whether the cluster's feature level allows fragment.CodecKafka.
-	StoresAsSent() bool
 	// Append stores a Kafka batch completely or not at all, on this node: it forwards nothing.
 	// It attaches a log that has no writer. Batches of one log are decided in the order of the
 	// calls. Append waits only for buffer space, and ctx bounds that and the time that the batch is queued.

@@ -14,7 +14,6 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 )
 
@@ -29,17 +28,6 @@ const (
 	LZ4
 	Zstd
 )
-
-// stored is the codec of wpd that is closest in speed and ratio.
-func (c Codec) stored() fragment.Codec {
-	switch c {
-	case Snappy, LZ4:
-		return fragment.CodecS2
-	case Gzip, Zstd:
-		return fragment.CodecZstd
-	}
-	return fragment.CodecNone
-}
 
 // coders is the memory of one compression. Each part is made on first use.
 type coders struct {

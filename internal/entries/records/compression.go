@@ -38,40 +38,40 @@ func (o Options) NeedsCoder(b []byte) bool {
 	return Compressed(b) || o.Compression != nil && o.Compression.Codec != None
 }
 
-// convert returns the records of a checked batch in this compression, or nothing if they stay as they
-// are. sent is the batch's record batch. c may be nil.
-func (c *Compression) convert(b fragment.Batch, sent []byte, found fragment.KafkaFindings, o fragment.KafkaOptions) ([]fragment.Batch, error) {
+// convert returns the records of a checked batch in this compression, or the zero Batch if they stay as
+// they are. sent is the batch's record batch. c may be nil.
+func (c *Compression) convert(b fragment.Batch, sent []byte, found fragment.KafkaFindings, o fragment.KafkaOptions) (none fragment.Batch, _ error) {
 	have := Codec(b.KafkaCodec())
 	switch {
 	case c == nil, have == c.Codec && !found.Unusual:
-		return nil, nil
+		return none, nil
 	case have != None && b.RawLen() > convertedBytesMax:
-		return nil, nil
+		return none, nil
 	case c.Codec == None && headerLen+b.RawLen() > c.BytesMax:
-		return nil, nil
+		return none, nil
 	case c.Codec != None && b.RawLen() > BytesMax && !o.Large:
-		return nil, errLarge
+		return none, errLarge
 	}
 	plain := sent
 	if have != None || found.Unusual {
 		var err error
 		if plain, _, err = (Range{Batch: b, To: b.To()}).Append(nil, None, math.MaxInt); err != nil {
-			return nil, err
+			return none, err
 		}
 		copy(plain[offProducer:offCount], sent[offProducer:])
 	}
 	encoded, err := c.encode(plain)
 	if err != nil || len(encoded) > c.BytesMax {
-		return nil, err
+		return none, err
 	}
 	builder := fragment.NewKafkaBuilder(len(encoded))
 	copy(builder.Bytes(), encoded)
 	o.Large = len(plain)-headerLen > BytesMax
 	converted, _, err := builder.Finish(o)
 	if errs.Has[*fragment.LimitError](err) { // the format bounds the records for each stored byte
-		return nil, nil
+		return none, nil
 	}
-	return []fragment.Batch{converted}, err
+	return converted, err
 }
 
 // encode returns an uncompressed record batch in this compression, with a right checksum.

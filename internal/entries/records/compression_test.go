@@ -22,7 +22,7 @@ func optionsWith(t testing.TB, settings ...string) Options {
 	}
 	var c topics.Config
 	v.Store(&c)
-	return OptionsOf(c, true)
+	return OptionsOf(c)
 }
 
 // clicks returns records that compress as JSON events do.
@@ -47,7 +47,7 @@ func TestTopicsCompressionReplacesTheProducers(t *testing.T) {
 			d, err := decode(recordtest.Seal(b), o)
 			require.NoError(t, err)
 			require.Equal(t, []any{int64(7), int16(2), int32(40), true}, []any{d.Producer, d.ProducerEpoch, d.Sequence, d.Transactional})
-			got, attributes := fetch(t, d.Batches...)
+			got, attributes := fetch(t, d.Batch)
 			require.Equal(t, want, got, "%d as %s", sent, name)
 			require.Equal(t, []int16{int16(codec)}, attributes, "%d as %s", sent, name)
 		}
@@ -55,7 +55,7 @@ func TestTopicsCompressionReplacesTheProducers(t *testing.T) {
 	for sent := range int16(2) {
 		d, err := decode(recordtest.Encode(sent, clicks(2)...), optionsWith(t, topics.CompressionType, "lz4", topics.TimestampType, topics.LogAppendTime))
 		require.NoError(t, err)
-		got, attributes := fetch(t, d.Batches...)
+		got, attributes := fetch(t, d.Batch)
 		require.Equal(t, []int16{int16(LZ4) | appendTimeBit}, attributes)
 		require.EqualValues(t, appendedAt, got[1].Time)
 	}
@@ -69,9 +69,9 @@ func TestCompressionLevels(t *testing.T) {
 		for _, level := range levels {
 			d, err := decode(sent, optionsWith(t, topics.CompressionType, name, "compression."+name+".level", level))
 			require.NoError(t, err)
-			got, _ := fetch(t, d.Batches...)
+			got, _ := fetch(t, d.Batch)
 			require.Equal(t, want, got)
-			sizes = append(sizes, d.Bytes)
+			sizes = append(sizes, d.Batch.Len())
 		}
 		require.Less(t, sizes[0], len(sent)/2, name)
 		require.Less(t, sizes[1], sizes[0], name)
@@ -83,7 +83,7 @@ func TestDefaultLevelOfLZ4IsTheFastCompressor(t *testing.T) {
 	stored := func(settings ...string) int {
 		d, err := decode(sent, optionsWith(t, append(settings, topics.CompressionType, "lz4")...))
 		require.NoError(t, err)
-		return d.Bytes
+		return d.Batch.Len()
 	}
 	require.Equal(t, stored(), stored("compression.lz4.level", "9"))
 	for _, level := range []string{"1", "8", "10", "17"} {
@@ -106,7 +106,7 @@ func TestBatchThatCannotBeConvertedStaysAsSent(t *testing.T) {
 	} {
 		d, err := decode(x.sent, x.o)
 		require.NoError(t, err, why)
-		require.Equal(t, x.sent[offAttributes:], d.Batches[0].AppendKafka(nil)[offAttributes:], why)
+		require.Equal(t, x.sent[offAttributes:], d.Batch.AppendKafka(nil)[offAttributes:], why)
 	}
 }
 
@@ -119,8 +119,8 @@ func TestCompressingALargeBatchNeedsTheTurn(t *testing.T) {
 	o.Large = true
 	d, err := decode(sent, o)
 	require.NoError(t, err)
-	require.Less(t, d.Bytes, len(sent)/10)
-	got, _ := fetch(t, d.Batches...)
+	require.Less(t, d.Batch.Len(), len(sent)/10)
+	got, _ := fetch(t, d.Batch)
 	require.True(t, bytes.Equal(value, got[0].Value))
 }
 
@@ -134,7 +134,7 @@ func BenchmarkCompressionType(b *testing.B) {
 			for b.Loop() {
 				d, err := decode(sent, o)
 				require.NoError(b, err)
-				b.ReportMetric(float64(d.Bytes), "stored-B")
+				b.ReportMetric(float64(d.Batch.Len()), "stored-B")
 			}
 		})
 	}

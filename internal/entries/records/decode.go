@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
-	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -21,15 +20,11 @@ type Options struct {
 	Timestamps *Window
 	// Compression is nil if the producer's stays.
 	Compression *Compression
-	// AsSent keeps the record batch. Otherwise its records become entries, within Limits.
-	AsSent bool
-	Limits fragment.Limits
 }
 
 // Decoded is a record batch as it is stored.
 type Decoded struct {
-	Batches       []fragment.Batch
-	Bytes         int // of Batches
+	Batch         fragment.Batch
 	Producer      int64
 	ProducerEpoch int16
 	Sequence      int32
@@ -86,16 +81,11 @@ func Decode(sent fragment.KafkaBuilder, o Options) (Decoded, error) {
 	case err != nil:
 	case found.Keyless && o.NeedKeys:
 		err = keyless(b)
-	case !o.AsSent:
-		d.Batches, err = asEntries(b, o)
 	default:
-		d.Batches, err = asRecords(b, h, found, o)
+		d.Batch, err = stored(b, h, found, o)
 	}
 	if err != nil {
 		return Decoded{}, refusal(err)
-	}
-	for _, b := range d.Batches {
-		d.Bytes += b.Len()
 	}
 	return d, nil
 }
@@ -150,73 +140,28 @@ func keyless(b fragment.Batch) error {
 	return numbers
 }
 
-// asRecords returns the one batch that is stored for a checked batch. sent is its record batch.
-func asRecords(b fragment.Batch, sent []byte, found fragment.KafkaFindings, o Options) ([]fragment.Batch, error) {
+// stored returns what is stored for a checked batch. sent is its record batch.
+func stored(b fragment.Batch, sent []byte, found fragment.KafkaFindings, o Options) (fragment.Batch, error) {
 	converted, err := o.Compression.convert(b, sent, found, o.KafkaOptions)
 	switch {
-	case err != nil || converted != nil:
+	case err != nil || converted.Len() > 0:
 		return converted, err
 	case found.Unusual:
 		return encodeAgain(b, o.KafkaOptions)
 	}
-	return []fragment.Batch{b}, nil
+	return b, nil
 }
 
 // encodeAgain returns the same records in a form that every consumer reads.
-func encodeAgain(b fragment.Batch, o fragment.KafkaOptions) ([]fragment.Batch, error) {
+func encodeAgain(b fragment.Batch, o fragment.KafkaOptions) (fragment.Batch, error) {
 	g := Range{Batch: b, To: b.To()}
 	encoded, _, err := g.Append(nil, g.Codec(), math.MaxInt)
 	if err != nil {
-		return nil, err
+		return fragment.Batch{}, err
 	}
 	again := fragment.NewKafkaBuilder(len(encoded))
 	copy(again.Bytes(), encoded)
 	o.Large = o.Large || b.RawLen() > BytesMax/2 // right offsets may take more bytes than wrong ones
 	b, _, err = again.Finish(o)
-	return []fragment.Batch{b}, err
-}
-
-// asEntries converts records for a cluster that cannot store them as sent yet.
-func asEntries(b fragment.Batch, o Options) ([]fragment.Batch, error) {
-	entries, err := b.Entries()
-	if err != nil {
-		return nil, err
-	}
-	codec, limits := Codec(b.KafkaCodec()), o.Limits
-	if o.Compression != nil && o.Compression.Codec != None {
-		codec = o.Compression.Codec
-	}
-	if codec != None {
-		// As in Kafka, the topic's limit is for compressed bytes. But the stored codec may compress
-		// less than the producer's did; the records are then split as if they were not compressed.
-		all, err := convert(entries, codec, fragment.Limits{EntryBytesMax: fragment.EntryBytesMax})
-		if !slices.ContainsFunc(all, func(b fragment.Batch) bool { return b.Len() > limits.BatchBytesMax() }) {
-			return all, err
-		}
-	}
-	return convert(entries, codec, limits)
-}
-
-func convert(entries fragment.Entries, codec Codec, limits fragment.Limits) (all []fragment.Batch, _ error) {
-	builder, finished := fragment.BatchBuilder{Limits: limits}, 0
-	finish := func() {
-		finished += builder.Len()
-		all = append(all, builder.Finish(fragment.BatchMeta{Codec: codec.stored(), KafkaCodec: uint8(codec)}))
-	}
-	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
-		if !builder.Fits(e.Headers, e.Data) {
-			finish()
-		}
-		if err := builder.Add(e.Headers, e.Data); err != nil {
-			return nil, err
-		}
-		if n := finished + builder.Len(); n > fragment.BatchBytesMax {
-			return nil, &api.LimitError{What: "bytes of a batch as entries", Limit: fragment.BatchBytesMax, Value: uint64(n)}
-		}
-	}
-	if err := entries.Err(); err != nil {
-		return nil, err
-	}
-	finish()
-	return all, nil
+	return b, err
 }

@@ -99,23 +99,19 @@ func TestFramings(t *testing.T) {
 		b := recordtest.Batch(0, want...)
 		b.Attributes, b.Records = int16(c.codec), c.body
 		sent := recordtest.Seal(b)
-		for _, asSent := range []bool{false, true} {
-			d, err := decode(sent, Options{AsSent: asSent})
-			require.NoError(t, err, name)
-			got, attributes := fetch(t, d.Batches...)
-			require.Equal(t, want, got, name)
-			require.Equal(t, []int16{int16(c.codec)}, attributes, name)
-			if asSent {
-				require.Equal(t, c.kept, bytes.Equal(sent, d.Batches[0].AppendKafka(nil)), name)
-			}
-		}
+		d, err := decode(sent, Options{})
+		require.NoError(t, err, name)
+		got, attributes := fetch(t, d.Batch)
+		require.Equal(t, want, got, name)
+		require.Equal(t, []int16{int16(c.codec)}, attributes, name)
+		require.Equal(t, c.kept, bytes.Equal(sent, d.Batch.AppendKafka(nil)), name)
 	}
 
 	damaged := lz4Frame(raw, lz4.BlockChecksumOption(true), lz4.ChecksumOption(false))
 	damaged[len(damaged)-5] ^= 1
 	b := recordtest.Batch(0, want...)
 	b.Attributes, b.Records = int16(LZ4), damaged
-	_, err = decode(recordtest.Seal(b), Options{AsSent: true})
+	_, err = decode(recordtest.Seal(b), Options{})
 	require.ErrorContains(t, err, "block checksum")
 }
 
@@ -127,10 +123,10 @@ func TestWrongOffsetsAreCorrected(t *testing.T) {
 		b := recordtest.Batch(0, recordtest.Values("a", "a")[:count]...)
 		want := recordtest.Seal(b)
 		b.Records = records
-		d, err := decode(recordtest.Seal(b), Options{AsSent: true})
+		d, err := decode(recordtest.Seal(b), Options{})
 		require.NoError(t, err)
-		fetch(t, d.Batches...)
-		require.Equal(t, want, d.Batches[0].AppendKafka(nil))
+		fetch(t, d.Batch)
+		require.Equal(t, want, d.Batch.AppendKafka(nil))
 	}
 }
 
@@ -151,11 +147,11 @@ func TestLargeZstdFrameGetsItsSize(t *testing.T) {
 		require.NoError(t, sent.Decode(b.Records))
 		require.False(t, sent.HasFCS)
 
-		d, err := decode(recordtest.Seal(b), Options{AsSent: true})
+		d, err := decode(recordtest.Seal(b), Options{})
 		require.NoError(t, err)
-		got, _ := fetch(t, d.Batches...)
+		got, _ := fetch(t, d.Batch)
 		require.Equal(t, want, got)
-		fetched := d.Batches[0].AppendKafka(nil)[headerLen:]
+		fetched := d.Batch.AppendKafka(nil)[headerLen:]
 		require.NoError(t, stored.Decode(fetched))
 		require.Equal(t, sized, stored.HasFCS)
 		if sized {
@@ -172,9 +168,9 @@ func TestLargeLZ4BatchStaysSmall(t *testing.T) {
 	want := recordtest.Values(strings.Repeat(string(noise), 50))
 	b := recordtest.Batch(0, want...)
 	b.Attributes, b.Records = int16(LZ4), append(recordtest.Compress(int16(LZ4), b.Records[:1]), recordtest.Compress(int16(LZ4), b.Records[1:])...)
-	d, err := decode(recordtest.Seal(b), Options{AsSent: true})
+	d, err := decode(recordtest.Seal(b), Options{})
 	require.NoError(t, err)
-	got, _ := fetch(t, d.Batches...)
+	got, _ := fetch(t, d.Batch)
 	require.Equal(t, want, got)
-	require.Less(t, d.Bytes, 5*len(noise))
+	require.Less(t, d.Batch.Len(), 5*len(noise))
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"runtime"
 	"testing"
 
@@ -51,23 +50,44 @@ func TestEveryCodecKeepsEveryField(t *testing.T) {
 		want = append(want, recordtest.Record{Offset: int64(i), Time: int64(3000 - i), Value: fmt.Append(nil, i)})
 	}
 	for codec := range int16(5) {
-		d, err := decode(recordtest.Encode(codec, want...), Options{})
+		sent := recordtest.Encode(codec, want...)
+		d, err := decode(sent, Options{})
 		require.NoError(t, err)
-		got, attributes := fetch(t, d.Batches...)
+		got, attributes := fetch(t, d.Batch)
+		require.Equal(t, want, got, "codec %d", codec)
+		require.Equal(t, []int16{codec}, attributes)
+		require.True(t, bytes.Equal(sent, d.Batch.AppendKafka(nil)), "codec %d", codec)
+
+		old, err := asEntries(t, d.Batch)
+		require.NoError(t, err)
+		got, attributes = fetch(t, old...)
 		require.Equal(t, want, got, "codec %d", codec)
 		require.Equal(t, []int16{codec, codec, codec}, attributes)
 
-		sent := recordtest.Encode(codec, want...)
-		d, err = decode(sent, Options{AsSent: true})
-		require.NoError(t, err)
-		fetch(t, d.Batches...)
-		require.True(t, bytes.Equal(sent, d.Batches[0].AppendKafka(nil)), "codec %d", codec)
-		cut, _, err := Range{Batch: d.Batches[0], From: 2, To: 2000}.Append(nil, Codec(codec), math.MaxInt)
+		cut, _, err := Range{Batch: d.Batch, From: 2, To: 2000}.Append(nil, Codec(codec), math.MaxInt)
 		require.NoError(t, err)
 		got, _, err = recordtest.Decode(cut)
 		require.NoError(t, err)
 		require.Equal(t, want[1:1999], got, "codec %d", codec)
 	}
+}
+
+// asEntries returns the records of a batch as releases stored them below feature level 5.
+func asEntries(t testing.TB, b fragment.Batch) (all []fragment.Batch, _ error) {
+	entries, err := b.Entries()
+	require.NoError(t, err)
+	meta := fragment.BatchMeta{Codec: fragment.CodecS2, KafkaCodec: b.KafkaCodec()}
+	var builder fragment.BatchBuilder
+	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
+		if !builder.Fits(e.Headers, e.Data) {
+			all = append(all, builder.Finish(meta))
+		}
+		if err := builder.Add(e.Headers, e.Data); err != nil {
+			return nil, err
+		}
+	}
+	require.NoError(t, entries.Err())
+	return append(all, builder.Finish(meta)), nil
 }
 
 func TestEntriesOfOtherClients(t *testing.T) {
@@ -118,15 +138,9 @@ func TestBadBatches(t *testing.T) {
 	} {
 		_, err := decode(c.batch, Options{})
 		require.ErrorIs(t, err, c.want, name)
-		_, err = decode(c.batch, Options{AsSent: true})
-		require.ErrorIs(t, err, c.want, name)
 	}
 	_, err := decode(good, Options{NeedKeys: true})
 	require.ErrorContains(t, err, "no key")
-	for _, r := range []recordtest.Record{{Key: make([]byte, 17<<10)}, {Headers: make([]kmsg.Header, 500_000)}, {Value: make([]byte, 1<<20)}} {
-		_, err = decode(recordtest.Encode(0, r), Options{})
-		require.ErrorAs(t, err, new(*api.LimitError))
-	}
 }
 
 func TestBombsAreRefused(t *testing.T) {
@@ -142,12 +156,9 @@ func TestBombsAreRefused(t *testing.T) {
 		require.ErrorAs(t, err, new(*api.LimitError), "codec %d", codec)
 		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(6*BytesMax), "codec %d", codec)
 		require.True(t, IsLarge(err))
-		_, err = decode(bomb, Options{AsSent: true, KafkaOptions: fragment.KafkaOptions{Large: true}})
+		_, err = decode(bomb, Options{KafkaOptions: fragment.KafkaOptions{Large: true}})
 		require.ErrorContains(t, err, "67108864", "codec %d", codec)
 	}
-	// Half a million empty records fit, but not with the header that each entry gets.
-	_, err := decode(recordtest.Encode(4, make([]recordtest.Record, 500_000)...), Options{})
-	require.ErrorAs(t, err, new(*api.LimitError))
 }
 
 // FuzzDecode mends the checksum, so that the fuzzer gets to the records.
@@ -158,32 +169,19 @@ func FuzzDecode(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, attributes int16, count int32, records []byte) {
 		b := &kmsg.RecordBatch{Magic: 2, Attributes: attributes, NumRecords: count, LastOffsetDelta: count - 1, ProducerID: -1, Records: records}
-		d, err := decode(recordtest.Seal(b), Options{AsSent: true})
+		d, err := decode(recordtest.Seal(b), Options{})
 		if err != nil {
 			_, _ = decode(records, Options{}) // only a panic counts
 			return
 		}
-		first, _ := fetch(t, d.Batches...)
+		first, _ := fetch(t, d.Batch)
 		require.Len(t, first, int(count))
-		if d, err = decode(recordtest.Seal(b), Options{}); err != nil {
-			require.ErrorAs(t, err, new(*api.LimitError), "entries have lower limits")
+		old, err := asEntries(t, d.Batch)
+		if err != nil {
+			require.ErrorAs(t, err, new(*fragment.LimitError), "entries have lower limits")
 			return
 		}
-		second, _ := fetch(t, d.Batches...)
+		second, _ := fetch(t, old...)
 		require.Equal(t, first, second)
 	})
-}
-
-// The stored form must fit the log's limit, however well the producer's codec did.
-func TestBatchIsSplitIfItCompressesBadly(t *testing.T) {
-	random, noise := rand.NewChaCha8([32]byte{}), make([]byte, 900_000)
-	var values []string
-	for range 5 {
-		_, err := random.Read(noise)
-		require.NoError(t, err)
-		values = append(values, string(noise))
-	}
-	d, err := decode(recordtest.Encode(int16(Snappy), recordtest.Values(values...)...), Options{})
-	require.NoError(t, err)
-	require.Equal(t, 2, len(d.Batches))
 }

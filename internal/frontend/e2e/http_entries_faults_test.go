@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -21,11 +22,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// faultyLogs serves the log "a" of a node, at a feature level and with a loss that a test chooses.
+// faultyLogs serves the log "a" of a node, with a loss that a test chooses.
 type faultyLogs struct {
 	httpapi.Logs
 	a     *linesAPI
-	level uint64
 	lost  fragment.LSN // the first of ten lost entries, at the start of a slice; 0: none
 	reads atomic.Int64
 
@@ -33,7 +33,7 @@ type faultyLogs struct {
 }
 
 func (l *faultyLogs) Find(context.Context, string, bool) (streams.Log, error) {
-	return streams.Log{ID: l.a.log.ID(), First: 1, Level: l.level}, nil
+	return streams.Log{ID: l.a.log.ID(), First: 1, Level: fsm.FeatureLevel}, nil
 }
 
 func (l *faultyLogs) Do(ctx context.Context, r streams.Request) (streams.Result, error) {
@@ -110,13 +110,4 @@ func TestEntriesLoss(t *testing.T) {
 	code, text, _ := do("GET", "from=3", "")
 	require.Equal(t, 410, code)
 	require.Contains(t, text, httpapi.Offset(13))
-}
-
-func TestEntriesWithHeadersNeedAnUpgrade(t *testing.T) {
-	do := (&faultyLogs{a: newLinesAPI(t, node.Config{}), level: 3}).serve(t, 64<<20)
-	code, text, _ := do("POST", "", `{"headers":{"k":"v"},"data":1}`)
-	require.Equal(t, 422, code)
-	require.Contains(t, text, "feature level 4")
-	code, _, _ = do("POST", "", `{"data":1}`)
-	require.Equal(t, 200, code)
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/node"
 )
@@ -155,24 +154,22 @@ func TestEntriesPositionsBelongToOneLog(t *testing.T) {
 	}
 }
 
-// Below and at the feature level that stores Kafka's batches as sent, each record is one element.
+// Each record is one element.
 func TestKafkaRecordsInJSONStream(t *testing.T) {
-	for _, level := range []uint64{fsm.LevelKafkaBatches - 1, fsm.LevelKafkaBatches} {
-		var c node.Config
-		c.Cluster.FoundingLevel, c.Kafka.Listen = level, "127.0.0.1:0"
-		a := newLinesAPI(t, c)
-		a.want(201, "PUT", "stream/j", "", "Content-Type", "application/json")
-		producer, err := kgo.NewClient(kgo.SeedBrokers(a.KafkaAddr().String()), kgo.DefaultProduceTopic("j"))
-		require.NoError(t, err)
-		t.Cleanup(producer.Close)
-		var records []*kgo.Record
-		for _, value := range []string{`{"a":1}`, "1,2", "", "\ufeff[]"} {
-			records = append(records, kgo.StringRecord(value))
-		}
-		require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
-		text, _ := a.want(200, "GET", "stream/j", "")
-		require.Equal(t, `[{"a":1},"1,2","",[]]`, text)
+	var c node.Config
+	c.Kafka.Listen = "127.0.0.1:0"
+	a := newLinesAPI(t, c)
+	a.want(201, "PUT", "stream/j", "", "Content-Type", "application/json")
+	producer, err := kgo.NewClient(kgo.SeedBrokers(a.KafkaAddr().String()), kgo.DefaultProduceTopic("j"))
+	require.NoError(t, err)
+	t.Cleanup(producer.Close)
+	var records []*kgo.Record
+	for _, value := range []string{`{"a":1}`, "1,2", "", "\ufeff[]"} {
+		records = append(records, kgo.StringRecord(value))
 	}
+	require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+	text, _ := a.want(200, "GET", "stream/j", "")
+	require.Equal(t, `[{"a":1},"1,2","",[]]`, text)
 }
 
 func TestEntriesPost(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -186,14 +185,6 @@ func TestBrowsersMayBePrimaries(t *testing.T) {
 	require.Contains(t, a.header("Access-Control-Allow-Headers", 204, "OPTIONS", "trim/a", "", "Origin", origin), "Wpd-Writer")
 	exposed := a.header("Access-Control-Expose-Headers", 204, "POST", "writer/a", "", "Origin", origin)
 	require.Subset(t, strings.Split(exposed, ", "), []string{"Wpd-Writer", "Wpd-Fenced"})
-}
-
-func TestPrimaryNeedsLevel(t *testing.T) {
-	var config node.Config
-	config.Cluster.FoundingLevel = fsm.LevelTerms64 - 1
-	a := newLinesAPI(t, config)
-	a.says(422, "POST", "writer/a?term=1", "", "feature level 7")
-	a.want(204, "POST", "stream/a", "1")
 }
 
 // The HTTP listener needs real sockets, and so real time.

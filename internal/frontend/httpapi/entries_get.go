@@ -125,7 +125,7 @@ func (q entriesRequest) read(st stream, state streams.Result) api.FilterRequest 
 
 // setLife names the log that the LSNs of a response belong to.
 func (st stream) setLife(h http.Header) {
-	h.Set("Log-Life", life{st.lifeOf(st.ID), st.life().incarnation}.String())
+	h.Set("Log-Life", st.life().String())
 	st.setPartitions(h)
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // postEntries appends the JSON Lines of wpd append, all or none.
@@ -44,9 +43,6 @@ func (s *Server) postEntries(w http.ResponseWriter, r *http.Request) error {
 	return s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (err error) {
 		if post.Generation, err = st.writerGeneration(r.Header); err != nil {
 			return err
-		}
-		if post.Headers != nil && st.Level < streams.LevelPostHeaders {
-			return fmt.Errorf("entries with headers: %w", &api.LevelError{Need: streams.LevelPostHeaders, Have: st.Level})
 		}
 		for i, data := range post.Messages {
 			if st.isJSON() && !(json.Valid(data) && utf8.Valid(data)) {

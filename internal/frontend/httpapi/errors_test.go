@@ -16,7 +16,7 @@ import (
 
 // TestLastingErrorsAreFinal: clients repeat a request for ever after 429 and 5xx.
 func TestLastingErrorsAreFinal(t *testing.T) {
-	st := stream{Log: streams.Log{ID: 7, Level: streams.LevelLives}}
+	st := stream{Log: streams.Log{ID: 7}}
 	lost := st.explain(fmt.Errorf("read: %w", &api.DataLossError{Log: 7, From: 3, To: 9, Object: "x"}))
 	require.Equal(t, http.StatusGone, StatusOf(lost))
 	require.ErrorContains(t, lost, "continues at offset 0000000000000000_0000000000000008_000000007")

@@ -30,11 +30,14 @@ func FuzzOffset(f *testing.F) {
 			require.Equal(t, http.StatusBadRequest, StatusOf(err))
 		}
 		a, b := fragment.LSN(x%(1<<63)+1), fragment.LSN(y%(1<<63)+1)
-		st := stream{Log: streams.Log{ID: fragment.LogID(y), Level: x % 6, Incarnation: y}}
+		st := stream{Log: streams.Log{ID: fragment.LogID(y), Incarnation: y}}
 		require.Equal(t, a < b, st.offset(a) < st.offset(b))
 		back, err := parsePosition(st.offset(a))
 		require.NoError(t, err)
 		require.Equal(t, position{next: a, life: st.life()}, back)
+		back, err = parsePosition(Offset(a)) // as releases gave it out below feature level 4
+		require.NoError(t, err)
+		require.Equal(t, position{next: a}, back)
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -94,24 +93,12 @@ func (st stream) lifeOf(log fragment.LogID) string {
 	return fmt.Sprintf("%x%x", st.Cluster[:4], uint64(log))
 }
 
-// life returns what the stream's offsets end in. It leaves out each part while the cluster may
-// have nodes that would refuse it.
-func (st stream) life() (l life) {
-	if st.Level >= streams.LevelLives {
-		l.log = st.lifeOf(st.ID)
-	}
-	if st.Level >= streams.LevelIncarnations {
-		l.incarnation = st.Incarnation
-	}
-	return l
-}
+// life returns what the stream's offsets end in.
+func (st stream) life() life { return life{log: st.lifeOf(st.ID), incarnation: st.Incarnation} }
 
 // offset returns the offset in front of an LSN. The life comes last, so that offsets sort by position.
 func (st stream) offset(next fragment.LSN) string {
-	if life := st.life().String(); life != "" {
-		return Offset(next) + "_" + life
-	}
-	return Offset(next)
+	return Offset(next) + "_" + st.life().String()
 }
 
 // setPosition tells where a response ends.

@@ -47,7 +47,7 @@ const (
 type Logs interface {
 	streams.Writer
 	// Find returns a log by its name. Unless fresh is set, the log may have been deleted
-	// through another node. Errors: api.ErrNotFound, streams.ErrGone, *api.LevelError.
+	// through another node. Errors: api.ErrNotFound, streams.ErrGone.
 	Find(ctx context.Context, name string, fresh bool) (streams.Log, error)
 	Create(ctx context.Context, c streams.Creation) (streams.Log, error)
 	// Digest returns what Attributes.Content is if the log was created with that digest.

@@ -90,9 +90,6 @@ func (v *valuePost) append(ctx context.Context, e fragment.Entry, ifTail fragmen
 // check asks whether a large value would be stored. It posts under a condition that no log meets, which the
 // log's writer looks at last.
 func (v *valuePost) check(ctx context.Context) error {
-	if v.stream.Level < streams.LevelPostHeaders {
-		return fmt.Errorf("a large value: %w", &api.LevelError{Need: streams.LevelPostHeaders, Have: v.stream.Level})
-	}
 	_, err := v.append(ctx, fragment.Entry{Data: []byte("null")}, noTail)
 	onlyTheTail := err == errVerdict && v.result.Verdict == streams.TailMoved
 	meetsCondition := v.post.IfTail == 0 || v.post.IfTail == v.result.Tail

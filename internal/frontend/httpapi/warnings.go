@@ -104,8 +104,5 @@ func (w *warner) controlFields(held bool, state streams.Result) (fields string) 
 // offset is stream.offset for this read. While a read from the start is in the cleaned part, its
 // offsets say which tombstones it needs. Otherwise each further page would look like a late reader.
 func (w *warner) offset(st stream, next fragment.LSN) string {
-	if st.Level < streams.LevelTombstones {
-		return st.offset(next)
-	}
 	return st.offset(next) + w.deletions.Ending(next)
 }

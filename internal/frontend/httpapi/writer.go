@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -62,9 +61,6 @@ func (x writerRoutes) take(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	return x.serve(w, r, func(ctx context.Context, st stream) error {
-		if err := st.requireWriters(); err != nil {
-			return err
-		}
 		opened, err := x.writers.OpenProducer(ctx, api.OpenRequest{Log: st.ID, Exclusive: true, Term64: term})
 		if err != nil {
 			return err
@@ -143,14 +139,6 @@ func (x writerRoutes) serve(w http.ResponseWriter, r *http.Request, f func(conte
 	return nil
 }
 
-// requireWriters fails while the log's writer may be a node that would ignore the generation of a post.
-func (st stream) requireWriters() error {
-	if st.Level < fsm.LevelTerms64 {
-		return fmt.Errorf("exclusive writers over HTTP: %w", &api.LevelError{Need: fsm.LevelTerms64, Have: st.Level})
-	}
-	return nil
-}
-
 // writerGeneration returns the generation of the exclusive writer that makes a request; 0: none does.
 func (st stream) writerGeneration(header http.Header) (fragment.Generation, error) {
 	h := headers{Header: header}
@@ -166,9 +154,6 @@ func (st stream) writerGeneration(header http.Header) (fragment.Generation, erro
 	}
 	if taken.log != st.lifeOf(st.ID) {
 		return 0, errOtherWriter
-	}
-	if err := st.requireWriters(); err != nil {
-		return 0, err
 	}
 	if taken.incarnation != st.Incarnation {
 		fenced := &api.FencedError{What: "incarnation", Have: taken.incarnation, Want: st.Incarnation}

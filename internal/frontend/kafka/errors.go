@@ -118,7 +118,7 @@ func codeOf(key kmsg.Key, err error) *kerr.Error {
 	case produce && errs.Has[*api.LimitError](err):
 		return kerr.MessageTooLarge
 	case fenced != nil, errors.Is(err, api.ErrLogClosed), errors.Is(err, api.ErrForbidden), errors.Is(err, api.ErrKey), errors.Is(err, api.ErrArchived),
-		errs.Has[*api.HeldError](err), errs.Has[*api.LimitError](err), errs.Has[*api.LevelError](err):
+		errs.Has[*api.HeldError](err), errs.Has[*api.LimitError](err):
 		return kerr.PolicyViolation
 	case errors.Is(err, records.ErrInvalid), produce && errors.Is(err, api.ErrInvalid):
 		return kerr.InvalidRecord

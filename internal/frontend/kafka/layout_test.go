@@ -132,9 +132,7 @@ func FuzzRequest(f *testing.F) {
 // sink has one topic of each name and id, and takes every batch.
 type sink struct{ topics.Service }
 
-func (sink) Ready(string) error { return nil }
-
-func (sink) StoresAsSent() bool { return true }
+func (sink) Ready() error { return nil }
 
 func (sink) Find(_ context.Context, name string) (*topics.Topic, error) {
 	return &topics.Topic{Name: name, Partitions: make([]topics.Partition, 2)}, nil

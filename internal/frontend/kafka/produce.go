@@ -132,7 +132,7 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 	} else {
 		out.name = in.string()
 	}
-	o := records.Options{AsSent: h.topics.StoresAsSent()}
+	var o records.Options
 	limit := api.LimitError{}
 	if refused == nil && in.err == nil {
 		t, refused = p.writable(out, in.x.version)
@@ -140,10 +140,10 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 	if t != nil {
 		journal := t.Config.Durability == api.DurabilityJournal
 		in.x.frame.SetOwner(listenerbudget.Owner{Tenant: p.r.call.Tenant(), Flow: t.Name, Journal: journal})
-		o = records.OptionsOf(t.Config, o.AsSent)
+		o = records.OptionsOf(t.Config)
 		o.InTransaction = p.txn != ""
 		out.appendTime = o.AppendTime
-		limit = records.BatchLimit(t.Config, o.AsSent)
+		limit = records.BatchLimit(t.Config)
 	}
 	for n := in.length(4); n > 0 && in.element(); n-- {
 		result := &outcome{partition: in.int32(), err: refused}
@@ -220,7 +220,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	}
 	defer leave()
 	d, err := records.Decode(sent, o)
-	if records.IsLarge(err) && o.AsSent {
+	if records.IsLarge(err) {
 		leave()
 		var turn largebatch.Turn
 		if err := turn.Take(c.waiting); err != nil {
@@ -247,7 +247,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 		}
 		return in.err
 	}
-	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
+	if d.Batch.Len() <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
 		leave()
 	}
 	if err := h.checkUnmarked(c, d); errs.Has[*api.FencedError](err) {
@@ -257,7 +257,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 		return err
 	}
 	batch := topics.Batch{
-		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left,
+		Log: log, Records: d.Batch, ReadyBytes: d.Batch.Len() + in.left,
 		Producer: topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence},
 	}
 	if d.Transactional {

@@ -47,7 +47,7 @@ func (c *conn) begin(e *endpoint) (*auth.Call, error) {
 		return nil, nil
 	}
 	// No response can say this, and the client tries another node after the connection is closed.
-	if err := c.server.cfg.Topics.Ready(c.listener.name); err != nil {
+	if err := c.server.cfg.Topics.Ready(); err != nil {
 		c.server.warn("cannot serve Kafka clients", "listener", c.listener.name, "peer", c.peer, "err", err)
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
@@ -95,12 +96,8 @@ func (x *large) each(f func(fragment.LogID) error) {
 }
 
 func (x *large) send(node int, log fragment.LogID, p topics.Producer, done func(api.Ack, error)) {
-	var builder fragment.BatchBuilder
-	err := builder.Add(nil, []byte("a record"))
-	if err == nil {
-		batch := topics.Batch{Log: log, Producer: p, Batches: []fragment.Batch{builder.Finish(fragment.BatchMeta{})}}
-		err = x.Node(node).Node().Logs().Topics().Append(x.Context(), batch, func() bool { return false }, done)
-	}
+	batch := topics.Batch{Log: log, Producer: p, Records: kafkatest.Stored("a record")}
+	err := x.Node(node).Node().Logs().Topics().Append(x.Context(), batch, func() bool { return false }, done)
 	if err != nil {
 		done(api.Ack{}, err)
 	}

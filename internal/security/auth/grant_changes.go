@@ -7,9 +7,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// AboutDescribing reports whether the grant has the permission Describe.
-func (g Grant) AboutDescribing() bool { return g.permissions&Describe != 0 }
-
 // AboutCursors reports whether the grant has the permission Cursor.
 func (g Grant) AboutCursors() bool { return g.permissions&Cursor != 0 }
 

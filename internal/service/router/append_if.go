@@ -82,7 +82,7 @@ type conditionalAppend struct {
 func (a *conditionalAppend) try(ctx context.Context) (api.Ack, error) {
 	ack, err := a.attempt(ctx)
 	justDeleted := errors.Is(err, api.ErrDeleted) || a.Creates() && errors.Is(err, api.ErrNotFound)
-	mayBeOutdated := justDeleted || errors.Is(err, errNotEncrypted) || errs.Has[*api.LevelError](err)
+	mayBeOutdated := justDeleted || errors.Is(err, errNotEncrypted)
 	if !mayBeOutdated {
 		return ack, err
 	}
@@ -136,15 +136,8 @@ func (a *conditionalAppend) answerRefusal(ctx context.Context, log fragment.LogI
 // findOrCreate returns the log of the request.
 func (a *conditionalAppend) findOrCreate(ctx context.Context) (fragment.LogID, error) {
 	s := a.router
-	var level uint64
 	var known bool
-	s.meta.View(func(st *fsm.State) {
-		level = st.Cluster().Feature
-		_, known = st.FindLog(a.Name)
-	})
-	if level < logservice.LevelConditional {
-		return 0, &api.LevelError{Need: logservice.LevelConditional, Have: max(level, 1)}
-	}
+	s.meta.View(func(st *fsm.State) { _, known = st.FindLog(a.Name) })
 	// Lookup confirms that a name is free, which takes a stateless node a read of the bucket. The commit does that too.
 	if !known && a.Creates() && s.single() {
 		return a.create(ctx)

@@ -48,7 +48,7 @@ func (s *Streams) outlivesChain(log fragment.LogID) (can bool) {
 func (s *Streams) identify(log fragment.LogID, p *streams.Post) (_ *streams.Post, done func()) {
 	identity, boot := s.router.meta.Identity(), uint64(0)
 	s.router.meta.View(func(st *fsm.State) {
-		if n, ok := st.Node(identity); ok && st.Cluster().Feature >= streams.LevelLentProducers {
+		if n, ok := st.Node(identity); ok {
 			boot = n.Boot
 		}
 	})

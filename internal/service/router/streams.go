@@ -114,15 +114,13 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 		switch {
 		case m != nil && !fresh && importing.IsRestoring(m.Import) && s.reachesLeader(ctx): // the restore may just have finished
 			continue
-		case m != nil && level >= fsm.LevelStreams:
+		case m != nil:
 			l, err := streamLogOf(m)
 			l.Cluster = cluster
 			l.Level = level
 			l.Incarnation = s.router.incarnation
 			return l, err
 		case !fresh:
-		case level < fsm.LevelStreams:
-			return streams.Log{}, &api.LevelError{Need: fsm.LevelStreams, Have: max(level, 1)}
 		case gone:
 			return streams.Log{}, streams.ErrGone
 		case first != nil:

@@ -40,8 +40,6 @@ type Topics struct {
 	queues  queues
 	joining queues // see queueOf
 	refused refusedBatches
-	atLevel atomic.Bool   // the feature level never falls
-	asSent  atomic.Bool   // likewise
 	stalls  atomic.Uint64 // counts the queued batches that got no buffer space
 
 	mu             sync.Mutex
@@ -53,8 +51,8 @@ var _ topics.Service = (*Topics)(nil)
 // Topics returns the calls of the Kafka front end.
 func (s *Router) Topics() *Topics { return s.topics }
 
-// Advertise makes this node a broker at an address, as soon as the cluster's feature level allows
-// it. The arguments are those of topics.Local.Advertise. It does not wait. Call it at most once.
+// Advertise makes this node a broker at an address. The arguments are those of topics.Local.Advertise.
+// It does not wait. Call it at most once.
 func (t *Topics) Advertise(address, named string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,42 +72,22 @@ func (t *Topics) start(open func()) {
 	}
 }
 
-// local returns this node's topics, once it has started and the cluster has them.
+// local returns this node's topics, once it has started.
 func (t *Topics) local() (topics.Local, error) {
 	logs := t.router.Local()
 	if logs == nil {
 		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, t.router.Starting())
 	}
-	if !t.atLevel.Load() {
-		if err := logs.Topics().CheckLevel(); err != nil {
-			return nil, err
-		}
-		t.atLevel.Store(true)
-	}
 	return logs.Topics(), nil
 }
 
 // Ready implements topics.Service.
-func (t *Topics) Ready(listener string) error {
+func (t *Topics) Ready() error {
 	l, err := t.local()
 	if err != nil {
 		return err
 	}
-	if listener == topics.DefaultListener {
-		return l.Advertised()
-	}
-	return t.own.ListenersAdvertised()
-}
-
-// CheckListenerLevel returns an error if the cluster's feature level is too low for a Kafka listener.
-// It may be called only after Start.
-func (t *Topics) CheckListenerLevel(listener string) (err error) {
-	level := fsm.LevelListeners
-	if listener == topics.DefaultListener {
-		level = fsm.LevelTopics
-	}
-	t.router.meta.View(func(m *fsm.State) { err = m.Require(level) })
-	return err
+	return l.Advertised()
 }
 
 // Create implements topics.Admin.
@@ -226,15 +204,6 @@ func (t *Topics) Erase(ctx context.Context, topic *topics.Topic) (outcome error)
 	return err
 }
 
-// StoresAsSent implements topics.Service.
-func (t *Topics) StoresAsSent() (ok bool) {
-	if ok = t.asSent.Load(); !ok && t.router.Local() != nil {
-		t.router.meta.View(func(m *fsm.State) { ok = m.Require(fsm.LevelKafkaBatches) == nil })
-		t.asSent.CompareAndSwap(false, ok)
-	}
-	return ok
-}
-
 // Append implements topics.Service.
 func (t *Topics) Append(ctx context.Context, b topics.Batch, done func(api.Ack, error)) {
 	log, producer := b.Log, b.Producer // a refusal that waits for its confirmation must not keep the records
@@ -260,8 +229,7 @@ func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool
 	if err != nil {
 		return err
 	}
-	size, err := b.Size()
-	if err != nil {
+	if err := b.Check(); err != nil {
 		return err
 	}
 	queues, key := t.queueOf(b)
@@ -272,7 +240,7 @@ func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool
 	}
 	deadline := time.Now().Add(queuedTimeout)
 	stalls := t.stalls.Load()
-	return queues.put(ctx, key, size, func() {
+	return queues.put(ctx, key, b.Records.Len(), func() {
 		// A busy log's queue may never empty, and then moves at the pace of the link. The deadline is not for that wait.
 		if t.stalls.Load() == stalls && t.appendIfReady(ctx, l, b, resumes, done) {
 			return

@@ -109,23 +109,26 @@ func TestNodeReadsAnEntryWhileItIsStored(t *testing.T) {
 
 func TestLostPartLosesOnlyItsEntry(t *testing.T) {
 	for lost := fragment.LSN(2); lost <= 4; lost++ {
-		w := newWorld(t, 16)
-		writer := w.node()
-		for _, more := range []string{"a", strings.Repeat("b", 40), strings.Repeat("c", 40)} {
-			require.NoError(t, w.add(writer, more))
-		}
-		require.EqualValues(t, 8, w.tail())
-		w.lost = lost
-		want := "a" + strings.Repeat("c", 40)
-		w.requireText(want)
+		inWorld(t, func(t *testing.T, w *world) {
+			PartBytes = 16
+			w.move("a")
+			writer := w.node()
+			for _, more := range []string{"a", strings.Repeat("b", 40), strings.Repeat("c", 40)} {
+				require.NoError(t, w.add(writer, more))
+			}
+			require.EqualValues(t, 8, w.tail())
+			w.lose(lost)
+			want := "a" + strings.Repeat("c", 40)
+			w.requireText(want)
 
-		// The snapshot that follows a loss has no base until its last part.
-		w.refused = w.tail() + 1
-		require.ErrorContains(t, w.add(w.node(), "d"), errRefused.Error())
-		w.requireText(want)
-		w.refused = 0
-		require.NoError(t, w.add(w.node(), "d"))
-		w.requireText(want + "d")
+			// The snapshot that follows a loss has no base until its last part.
+			w.refused = w.tail() + 1
+			require.ErrorContains(t, w.add(w.node(), "d"), errRefused.Error())
+			w.requireText(want)
+			w.refused = 0
+			require.NoError(t, w.add(w.node(), "d"))
+			w.requireText(want + "d")
+		})
 	}
 }
 

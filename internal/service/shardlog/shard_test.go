@@ -187,11 +187,14 @@ func TestNodesLoadFromTheNewestSnapshot(t *testing.T) {
 func TestLossLeavesTheRestAndEndsWithASnapshot(t *testing.T) {
 	for lost, rest := range map[fragment.LSN]string{1: "bc", 2: "ac", 3: "ab"} {
 		inWorld(t, func(t *testing.T, w *world) {
+			w.move("a")
 			writer := w.node()
 			for _, more := range []string{"a", "b", "c"} {
 				require.NoError(t, w.add(writer, more))
 			}
 			w.lost = lost
+			require.ErrorIs(t, w.add(w.node(), "early"), ErrAwaitsLoss)
+			w.lose(lost)
 			sh := w.node()
 			salvaged := w.load(sh)
 			require.Equal(t, rest, salvaged.stored)

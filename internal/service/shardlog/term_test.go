@@ -411,10 +411,12 @@ func TestTermThatIsNotStoredStartsNothing(t *testing.T) {
 // The lost entry has the term of a successor, so the last number that can be read is the old coordinator's own.
 func TestLossFencesTheCoordinator(t *testing.T) {
 	inBothNumberings(t, func(t *testing.T, w *world, numbering Numbering) {
-		old := w.peer("a", numbering).coordinator()
+		a := w.peer("a", numbering)
+		old := a.coordinator()
 		w.move("b")
 		w.peer("b", numbering).coordinator()
-		w.lost = w.tail() - 1
+		w.lose(w.tail() - 1)
+		a.catchUp() // its watcher has not heard of the move yet
 		require.Equal(t, errNotCoordinator, old.add("fenced"))
 		requireEnded(t, old)
 	})

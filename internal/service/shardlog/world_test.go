@@ -130,6 +130,15 @@ func (w *world) move(node string) {
 	w.apply(fsm.NewAttach(shardID, w.epoch, w.tail(), previous, false))
 }
 
+// lose loses an entry, and accepts that.
+func (w *world) lose(lsn fragment.LSN) {
+	w.lost = lsn
+	l, _ := w.state.Log(shardID)
+	x, ok := l.ExtentAt(lsn)
+	require.True(w.t, ok, "the log has had no writer")
+	w.apply(fsm.NewAcceptLoss(x.Epoch, nil, []fsm.LostEntries{{Attachment: x.Attachment, From: lsn, To: lsn + 1}}))
+}
+
 // node returns the shard at a node that has not read it yet.
 func (w *world) node() *Shard {
 	s := New(w.t.Context(), Config{Noun: "text", Meta: w, Logs: w, NewTable: func() Table { return newText() }, Logger: slog.New(slog.DiscardHandler)})

@@ -16,7 +16,7 @@ import (
 type Attributes struct {
 	ContentType string `json:"type,omitempty"`
 	// Retyped says that the content type was set after the log could have got entries. Those
-	// that were posted before were not checked against it. It needs feature level 4.
+	// that were posted before were not checked against it.
 	Retyped bool `json:"retyped,omitempty"`
 	// TTL is after how many seconds without a read or an append the stream expires; nil: never.
 	TTL *int64 `json:"ttl,omitempty"`

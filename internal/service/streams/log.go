@@ -11,16 +11,6 @@ import (
 // ErrGone means that a log was deleted and forks of it remain. The protocol reserves its name.
 var ErrGone = errors.New("the stream was deleted, and forks of it remain")
 
-// The feature levels of what older nodes would refuse or misread.
-const (
-	LevelLives         uint64 = 4 // offsets that name their log
-	LevelLentProducers uint64 = 4 // see LentPrefix
-	LevelPostHeaders   uint64 = 4 // Post.Headers, which an older writer would drop
-	LevelManyProducers uint64 = 4 // see fragment.StreamState.Floor
-	LevelIncarnations  uint64 = 5 // offsets that name the cluster's incarnation
-	LevelTombstones    uint64 = 6 // offsets that name the first tombstone that their reader needs
-)
-
 // Log is what the metadata say of a log.
 type Log struct {
 	ID            fragment.LogID

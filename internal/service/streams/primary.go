@@ -26,13 +26,13 @@ func Taken(g fragment.Generation) *Post {
 }
 
 // decideTaken is Decide for the post of Taken. It stores nothing if there is no producer to inherit.
-func decideTaken(state *fragment.StreamState, p *Post, level uint64) (Verdict, *fragment.StreamState) {
+func decideTaken(state *fragment.StreamState, p *Post) (Verdict, *fragment.StreamState) {
 	taken := findProducer(state, takenName)
 	repeated := taken != nil && taken.Epoch == p.Epoch
 	if repeated || len(state.Producers) == 0 || state.Closed != 0 {
 		return Duplicate, nil
 	}
-	change := &fragment.StreamState{Version: state.Version + 1, Floor: floorAfter(state, level)}
+	change := &fragment.StreamState{Version: state.Version + 1, Floor: floorAfter(state)}
 	change.Producers = []fragment.StreamProducer{{Name: takenName, Epoch: p.Epoch, Version: change.Version}}
 	return Stored, change
 }

@@ -12,10 +12,10 @@ const (
 
 // floorAfter returns the Floor of a change that has a producer. A stream stays without one, and
 // so in the older format, until that is about to forget a producer.
-func floorAfter(state *fragment.StreamState, level uint64) uint64 {
+func floorAfter(state *fragment.StreamState) uint64 {
 	switch n := len(state.Producers); {
 	case state.Floor != 0:
-	case level < LevelManyProducers || n < fragment.StreamProducersFew-1:
+	case n < fragment.StreamProducersFew-1:
 		return 0
 	case n < fragment.StreamProducersFew:
 		return 1

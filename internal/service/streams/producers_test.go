@@ -14,30 +14,28 @@ import (
 func TestProducersThatAreRemembered(t *testing.T) {
 	const posts = 3600
 	for name, c := range map[string]struct {
-		upgradeAt, remembered int
-		oldest                Verdict
-	}{"level 3": {posts, 1024, Gap}, "level 4": {0, 3484, Forgotten}, "upgraded when full": {2000, 1024 + 1600, Forgotten}} {
+		withoutFloor, remembered int // the first changes are as releases stored them below feature level 4
+	}{"new": {0, 3484}, "upgraded when full": {2000, 1024 + 1600}} {
 		t.Run(name, func(t *testing.T) {
 			var state *fragment.StreamState
 			var changes []*fragment.StreamState
-			level := uint64(3)
 			decide := func(producer int, sequence uint64) (Result, *fragment.StreamState) {
-				return Decide(state, 1, &Post{Producer: fmt.Sprintf("%0250d", producer), Sequence: sequence}, level)
+				return Decide(state, 1, &Post{Producer: fmt.Sprintf("%0250d", producer), Sequence: sequence})
 			}
 			for i := range posts {
-				if i == c.upgradeAt {
-					level = LevelManyProducers
-				}
 				_, change := decide(i, 0)
+				if i < c.withoutFloor {
+					change.Floor = 0
+				}
 				state, changes = state.Merge(change), append(changes, change)
 			}
 			require.Len(t, state.Producers, c.remembered)
 			require.LessOrEqual(t, state.EncodedMax(), producersBytesMax)
-			require.Equal(t, level == 3, state.Floor == 0, "released nodes must be able to read it")
+			require.NotZero(t, state.Floor)
 			r, _ := decide(posts-c.remembered, 0)
 			require.Equal(t, Duplicate, r.Verdict)
 			r, _ = decide(posts-c.remembered-1, 1)
-			require.Equal(t, c.oldest, r.Verdict)
+			require.Equal(t, Forgotten, r.Verdict)
 
 			// Sealers and readers merge the changes in other groups.
 			var parts [30]*fragment.StreamState

@@ -94,20 +94,20 @@ type Result struct {
 	// Partitions are those of the log's topic. They are 0 for a Post, and from a writer of 0.8.0.
 	Partitions int
 	// Time is when a Post was stored, and Durability where the entries before Tail are. Only the answer to a Post
-	// has them, and only from a writer that knows feature level 7.
+	// has them.
 	Time       fragment.Micros
 	Durability api.Durability
 }
 
 // Decide applies the protocol's rules to a post. state may be nil. For a post that is to be
-// stored, change is what it adds to the state; nil: nothing. level is the cluster's feature level.
-func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint64) (r Result, change *fragment.StreamState) {
+// stored, change is what it adds to the state; nil: nothing.
+func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, change *fragment.StreamState) {
 	if state == nil {
 		state = &fragment.StreamState{}
 	}
 	r = Result{Tail: tail, Closed: state.Closed != 0, Epoch: p.Epoch}
 	if p.Producer == takenName {
-		r.Verdict, change = decideTaken(state, p, level)
+		r.Verdict, change = decideTaken(state, p)
 		return r, change
 	}
 	var last *fragment.StreamProducer
@@ -137,7 +137,7 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint6
 		r.Verdict = Duplicate
 	case p.Epoch > r.Epoch && p.Sequence != 0:
 		r.Verdict = EpochStart
-	case last == nil && p.Sequence != 0 && floorAfter(state, level) > 1:
+	case last == nil && p.Sequence != 0 && floorAfter(state) > 1:
 		r.Verdict = Forgotten
 	case p.Epoch == r.Epoch && p.Sequence != r.Next:
 		r.Verdict = Gap
@@ -163,7 +163,7 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint6
 	}
 	if p.Producer != "" {
 		change.Producers = append(change.Producers, fragment.StreamProducer{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version})
-		change.Floor = floorAfter(state, level)
+		change.Floor = floorAfter(state)
 	}
 	if lent {
 		change.Producers[0].Sequence = uint64(r.Tail)

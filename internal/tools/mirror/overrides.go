@@ -178,8 +178,8 @@ func storedOverrides(copied *logv1.Topic) topics.Values {
 	return importing.ParseOverrides(copied.GetMirror().GetOverrides())
 }
 
-// guessOverrides is for a copy without a state, which may have got overrides from an earlier release or below
-// fsm.LevelMirrorState. Whatever makes it keep more than its source counts as one.
+// guessOverrides is for a copy without a state, which may have got overrides from an earlier release.
+// Whatever makes it keep more than its source counts as one.
 func (t *topic) guessOverrides(s sides, a *attachment, copied *logv1.Topic) topics.Values {
 	have := settingsOf(copied)
 	guessed := make(topics.Values)

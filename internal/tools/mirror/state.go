@@ -17,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A copy stores the stops that come from its records, because the source can grow, and be cleaned or trimmed, until
@@ -192,5 +191,5 @@ func (t *topic) describeCopy(ctx context.Context, a *attachment, known *logv1.To
 
 // refusesState reports whether wpd would refuse a state again.
 func refusesState(err error) bool {
-	return errs.Has[*api.LevelError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrNotAllowed)
+	return errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrNotAllowed)
 }

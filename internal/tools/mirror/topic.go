@@ -208,7 +208,7 @@ func (t *topic) settle(ctx context.Context, err error) {
 func lasting(err error) bool {
 	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrMissed) || errors.Is(err, ErrCopyLost) || errors.Is(err, wpd.ErrExists) ||
 		errors.Is(err, ErrTrashed) || errors.Is(err, ErrOverride) || errors.Is(err, batches.ErrTooLarge) ||
-		errors.Is(err, topics.ErrName) || errors.Is(err, topics.ErrPartitions) || errs.Has[*fragment.LimitError](err)
+		errors.Is(err, topics.ErrName) || errors.Is(err, topics.ErrPartitions) || errs.Has[*fragment.LimitError](err) || errs.Has[*wpd.LevelError](err)
 }
 
 // promotedMeanwhile reports whether wpd has refused a batch because of a promotion that no view has shown yet.

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,12 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A source that is wpd may have large values. The mirror records their spans in the copy as their writers did in the
@@ -116,11 +113,7 @@ func (p *partition) closeValueSpans(ctx context.Context) error {
 
 func (p *partition) setValueSpan(ctx context.Context, x largevalue.Span) error {
 	logs := p.t.m.cfg.Client.Service()
-	err := call(ctx, p.t.m.calls, func() error { return logs.SetValueSpan(ctx, x) })
-	switch {
-	case errs.Has[*api.LevelError](err) || errors.Is(err, api.ErrInvalid):
-		p.t.warnOnce("a trim of the copy can cut a large value that has other records between its chunks, because the cluster is below feature level 7")
-	case err != nil:
+	if err := call(ctx, p.t.m.calls, func() error { return logs.SetValueSpan(ctx, x) }); err != nil {
 		return fmt.Errorf("protect a large value from trims: %w", err)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -12,44 +11,23 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// CheckLevel returns an *api.LevelError if the cluster has no topics yet.
-func (c *Catalog) CheckLevel() error { return c.require(fsm.LevelTopics) }
-
-func (c *Catalog) require(level uint64) (err error) {
-	c.Meta.View(func(s *fsm.State) { err = s.Require(level) })
-	return metadata.Refusal(err)
-}
-
-// Advertise implements topics.Local. It works in the background, once the feature level allows it.
-// The address does not wait for the level of named listeners.
+// Advertise implements topics.Local. It works in the background.
 func (c *Catalog) Advertise(address, named string) {
-	c.advertising.begin()
-	c.advertisingNamed.begin()
+	registered := make(chan struct{})
+	c.advertising.Store(&registered)
 	self := c.Meta.Self
 	c.Meta.Tasks.Go(func() {
-		addressFirst := address != "" && (named == "" || c.require(fsm.LevelListeners) != nil)
-		if addressFirst && c.register(fsm.LevelTopics, fsm.NewRegisterBroker(self.Node, self.Boot, address)) {
-			c.advertising.end()
-		}
-		if named != "" && c.register(fsm.LevelListeners, fsm.NewRegisterListeners(self.Node, self.Boot, address, named)) {
-			c.advertising.end()
-			c.advertisingNamed.end()
+		if c.register(fsm.NewRegisterListeners(self.Node, self.Boot, address, named)) {
+			c.advertising.Store(nil)
+			close(registered)
 		}
 	})
 }
 
-// register waits for a feature level, and commits a registration. It reports false if the node stops first.
-func (c *Catalog) register(level uint64, command *fsmpb.Command) bool {
-	for changed := c.Meta.Changed(); c.require(level) != nil; changed = c.Meta.Changed() {
-		select {
-		case <-changed:
-		case <-c.Meta.Tasks.Context().Done():
-			return false
-		}
-	}
+// register commits a registration. It reports false if the node stops first.
+func (c *Catalog) register(command *fsmpb.Command) bool {
 	for n := 0; ; n++ {
 		_, err := c.Meta.ProposeUntilKnown(command)
 		if err == nil || !c.Meta.Tasks.Pause(n) {
@@ -60,36 +38,12 @@ func (c *Catalog) register(level uint64, command *fsmpb.Command) bool {
 	}
 }
 
-// registration holds a channel from begin until end, which closes it.
-type registration struct{ pending atomic.Pointer[chan struct{}] }
-
-func (r *registration) begin() { r.pending.Store(new(make(chan struct{}))) }
-
-func (r *registration) end() {
-	if done := r.pending.Swap(nil); done != nil {
-		close(*done)
-	}
-}
-
 // registrationWait lets a client that connects as soon as the node has started be served.
 const registrationWait = 2 * time.Second
 
 // Advertised waits a short time for Advertise to succeed, and returns an error if it has not.
-func (c *Catalog) Advertised() error { return c.await(&c.advertising) }
-
-// ListenersAdvertised implements topics.Local.
-func (c *Catalog) ListenersAdvertised() error {
-	if c.advertisingNamed.pending.Load() == nil {
-		return nil
-	}
-	if err := c.require(fsm.LevelListeners); err != nil {
-		return fmt.Errorf("named Kafka listeners: %w", err)
-	}
-	return c.await(&c.advertisingNamed)
-}
-
-func (c *Catalog) await(r *registration) error {
-	registered := r.pending.Load()
+func (c *Catalog) Advertised() error {
+	registered := c.advertising.Load()
 	if registered == nil {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -39,7 +40,7 @@ type Catalog struct {
 	// buckets: a dead node then takes no records with it, so Kafka's clients see the replicas of any other topic.
 	JournalCopies int
 
-	advertising, advertisingNamed registration // of the default Kafka listener, and of the named ones
+	advertising atomic.Pointer[chan struct{}] // set while the Kafka listeners are registered, and closed after that
 
 	mu    sync.RWMutex
 	cache map[fragment.LogID]*topics.Topic // by partition 0, whose version every change raises

@@ -27,9 +27,6 @@ func (c *Catalog) Create(ctx context.Context, name string, partitions int, given
 	if err := cmp.Or(err, topics.CheckUnreserved(name)); err != nil {
 		return nil, err
 	}
-	if c.require(fsm.LevelCleaning) != nil {
-		c.Meta.CatchUp(ctx) // the level may just have been raised
-	}
 	config, err := c.checked(topics.Config{}, given, partitions)
 	if err != nil {
 		return nil, err
@@ -137,30 +134,13 @@ func (c *Catalog) stored(given topics.Config, partitions int) (fsm.LogConfig, er
 	if partitions < 1 || partitions > topics.PartitionsMax {
 		return fsm.LogConfig{}, fmt.Errorf("%w: %d, want 1 to %d", topics.ErrPartitions, partitions, topics.PartitionsMax)
 	}
-	if err := c.require(fsm.LevelCleaning); err != nil {
-		if given.NoCleanup() { // an older node would take it for delete
-			return fsm.LogConfig{}, fmt.Errorf("an empty %s: %w", topics.CleanupPolicy, err)
-		}
-		given = given.WithoutCleaning()
-	}
 	config, err := c.ConfigOf(given.LogConfig)
 	config.Topic.Partitions = uint32(partitions)
 	if err != nil || len(given.Settings) == 0 {
 		return config, err
 	}
-	if _, paused := given.Settings[topics.PausedUntil]; paused {
-		if err := c.require(fsm.LevelImports); err != nil { // an older node would go on trimming
-			return config, fmt.Errorf("%s: %w", topics.PausedUntil, err)
-		}
-	}
-	var level uint64
-	if config.Topic.Settings, level, err = encodeSettings(given.Settings); err != nil {
-		return config, err
-	}
-	if err := c.require(level); err != nil {
-		return config, fmt.Errorf("store %d settings of a topic: %w", len(given.Settings), err)
-	}
-	return config, nil
+	config.Topic.Settings, err = encodeSettings(given.Settings)
+	return config, err
 }
 
 // commit proposes a command, and returns the topic that results. With checkOnly it only returns

@@ -179,33 +179,21 @@ func TestCheckOnlyShowsTheResultAndStoresNothing(t *testing.T) {
 	n.requireAlike(n.describe("t"), topics.Config{})
 }
 
-func TestSettingsThatNeedAHigherFeatureLevel(t *testing.T) {
+func TestUnusualSettingsAreStored(t *testing.T) {
 	many := make(map[string]string) // they fit only under short keys
 	for _, s := range topics.Settings {
 		if s.Name != topics.CleanupPolicy && s.Name != topics.PausedUntil {
 			many[s.Name] = "1"
 		}
 	}
-	for name, settings := range map[string]map[string]string{"many": many, "empty policy": {topics.CleanupPolicy: ""}} {
-		w, n := newWorld(t, fsm.LevelTopics)
+	for name, settings := range map[string]map[string]string{"many": many, "empty policy": {topics.CleanupPolicy: ""}, "paused": {topics.PausedUntil: "2031-01-02T03:04:05Z"}} {
+		_, n := newWorld(t, fsm.FeatureLevel)
 		config := topics.Config{Settings: settings}
-		_, err := n.Create(t.Context(), "t", 2, config, forReal)
-		require.ErrorAs(t, err, new(*api.LevelError), name)
-		w.node("n2").must(fsm.NewSetFeature(fsm.LevelTopics, fsm.LevelCleaning))
 		n.requireAlike(n.create("t", 2, config), config)
 
-		_, err = n.Configure(t.Context(), "t", setting("flush.ms", strings.Repeat("1", topics.SettingsBytesMax)), forReal)
+		_, err := n.Configure(t.Context(), "t", setting("flush.ms", strings.Repeat("1", topics.SettingsBytesMax)), forReal)
 		require.ErrorAs(t, err, new(*api.LimitError), name)
 	}
-}
-
-func TestPauseOfRetentionNeedsItsFeatureLevel(t *testing.T) {
-	config := topics.Config{Settings: map[string]string{topics.PausedUntil: "2031-01-02T03:04:05Z"}}
-	_, n := newWorld(t, fsm.LevelCleaning)
-	_, err := n.Create(t.Context(), "t", 1, config, forReal)
-	require.ErrorAs(t, err, new(*api.LevelError))
-	n.must(fsm.NewSetFeature(fsm.LevelCleaning, fsm.LevelImports))
-	n.requireAlike(n.create("t", 1, config), config)
 }
 
 func TestDropDeletesAllPartitionsOrNone(t *testing.T) {

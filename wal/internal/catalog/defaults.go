@@ -56,9 +56,6 @@ func (c *Catalog) changeDefaults(ctx context.Context, change func(topics.Default
 
 // checkDefaults refuses defaults with which a topic without settings of its own could not be created.
 func (c *Catalog) checkDefaults(d topics.Defaults) error {
-	if err := c.require(fsm.LevelTopicDefaults); err != nil {
-		return err
-	}
 	if n := len(d.String()); n > topics.DefaultsBytesMax {
 		return &api.LimitError{What: "bytes of the defaults for topics", Limit: topics.DefaultsBytesMax, Value: uint64(n)}
 	}

@@ -29,9 +29,6 @@ func (c *Catalog) CreateImport(ctx context.Context, spec importing.Spec) (import
 	if err := c.Meta.Confirm(ctx); err != nil {
 		return importing.Created{}, err
 	}
-	if err := c.require(fsm.LevelImports); err != nil {
-		return importing.Created{}, err
-	}
 	switch found, err := c.findImport(spec); {
 	case err != nil:
 		return found, err

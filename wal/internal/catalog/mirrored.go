@@ -74,9 +74,6 @@ func (c *Catalog) SetMirrorState(ctx context.Context, id fragment.LogID, version
 	if err := c.Meta.Confirm(ctx); err != nil {
 		return err
 	}
-	if err := c.require(fsm.LevelMirrorState); err != nil {
-		return err
-	}
 	first, err := c.Meta.Log(id)
 	if err != nil {
 		return err

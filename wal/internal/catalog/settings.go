@@ -7,16 +7,12 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Every partition's record repeats its topic's settings, so they have little room. The names of
 // all settings alone would nearly fill it. Settings that do not fit are stored under short keys.
-
-// levelShortKeys is the feature level from which all nodes read them.
-const levelShortKeys = fsm.LevelKafkaBatches
 
 // shortKeys and longKeys map a setting's name to its short key and back; docs/internals/format.md defines it.
 var shortKeys, longKeys = func() (short, long map[string]string) {
@@ -38,23 +34,23 @@ func renamed(settings, keys map[string]string) map[string]string {
 	return out
 }
 
-// encodeSettings returns settings as the metadata keep them, and the feature level that this needs.
-func encodeSettings(settings map[string]string) (_ string, level uint64, _ error) {
+// encodeSettings returns settings as the metadata keep them.
+func encodeSettings(settings map[string]string) (string, error) {
 	for key, value := range settings {
 		for _, r := range key + value {
 			if r < ' ' || r > '~' {
-				return "", 0, fmt.Errorf("%w: the setting %.100q has the character %q, want printable ASCII", api.ErrInvalid, key, r)
+				return "", fmt.Errorf("%w: the setting %.100q has the character %q, want printable ASCII", api.ErrInvalid, key, r)
 			}
 		}
 	}
 	text, err := json.Marshal(settings)
 	if err != nil || len(text) <= topics.SettingsBytesMax {
-		return string(text), fsm.LevelTopics, err
+		return string(text), err
 	}
 	if text, err = json.Marshal(renamed(settings, shortKeys)); len(text) > topics.SettingsBytesMax {
 		err = &api.LimitError{What: "bytes of a topic's settings", Limit: topics.SettingsBytesMax, Value: uint64(len(text))}
 	}
-	return string(text), levelShortKeys, err
+	return string(text), err
 }
 
 func decodeSettings(text string) (settings map[string]string, _ error) {

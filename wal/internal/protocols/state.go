@@ -59,8 +59,8 @@ func (s *State) Merge(record fragment.LogState) {
 }
 
 // CheckPost applies the rules of package streams to a post at the log's tail, and returns Change.Stream for it.
-func (s *State) CheckPost(p *streams.Post, tail fragment.LSN, level uint64) (streams.Result, *fragment.StreamState) {
-	return streams.Decide(s.stream, tail, p, level)
+func (s *State) CheckPost(p *streams.Post, tail fragment.LSN) (streams.Result, *fragment.StreamState) {
+	return streams.Decide(s.stream, tail, p)
 }
 
 // CheckKafka applies Kafka's rules to a batch of count records. See producers.Kafka.Check.

@@ -164,7 +164,7 @@ func newWriter(ctx context.Context, log *wpd.Log) (w writer, err error) {
 	if w.Writer, err = log.Writer(ctx); err != nil {
 		return w, err
 	}
-	for { // a new cluster may need a moment to reach the feature level
+	for { // a new cluster may need a moment until it has journals
 		if err := w.append(ctx); !errors.Is(err, errFallback) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return w, err
 		}

@@ -38,12 +38,7 @@ func TestPolicyTurnsCleaningOnAndOff(t *testing.T) {
 }
 
 func TestOlderCompactedTopicIsCleanedOnlyOnRequest(t *testing.T) {
-	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
-		require.NoError(t, replaceSettings(conn, cleanerSettings))
-		require.ErrorContains(t, replaceSettings(conn, described(conn)), "level 5", "older nodes do not read short keys")
-		_, _, err := c.Node(0).Node().UpgradeCluster(t.Context())
-		require.NoError(t, err)
-
+	onRecorded(t, "uncleaned", func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		require.NoError(t, replaceSettings(conn, described(conn)))
 		require.NoError(t, reassign(conn, []int32{1}))
 		for _, policy := range []string{"compact,delete", "compact"} {

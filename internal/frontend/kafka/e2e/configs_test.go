@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/node"
 )
 
 const (
@@ -110,36 +109,34 @@ func TestEverySettingIsSetDescribedAndUnset(t *testing.T) {
 }
 
 func TestTimestampLimits(t *testing.T) {
-	for _, level := range []func(*node.Config){nil, beforeUpgrade} {
-		onOneNode(t, 1, level, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
-			const hour, gzip = 3_600_000, 1
-			now, limit := time.Now().UnixMilli(), strconv.Itoa(hour)
-			var all []recordtest.Record
-			for _, at := range []int64{now, now - 2*hour, now + 2*hour, -1, now + hour, now - hour/2} {
-				all = append(all, recordtest.Record{Time: at})
+	onOneNode(t, 1, nil, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+		const hour, gzip = 3_600_000, 1
+		now, limit := time.Now().UnixMilli(), strconv.Itoa(hour)
+		var all []recordtest.Record
+		for _, at := range []int64{now, now - 2*hour, now + 2*hour, -1, now + hour, now - hour/2} {
+			all = append(all, recordtest.Record{Time: at})
+		}
+		for _, x := range []struct {
+			settings map[string]string
+			blamed   []int32
+		}{
+			{map[string]string{"message.timestamp.after.max.ms": limit}, []int32{2}},
+			{map[string]string{"message.timestamp.before.max.ms": limit}, []int32{1}},
+			{map[string]string{"message.timestamp.difference.max.ms": limit}, []int32{1, 2}},
+			{map[string]string{"message.timestamp.difference.max.ms": strconv.FormatInt(math.MaxInt64-1, 10)}, nil},
+			{map[string]string{"message.timestamp.difference.max.ms": "0", "message.timestamp.type": "LogAppendTime"}, nil},
+		} {
+			require.NoError(t, replaceSettings(conn, x.settings))
+			out := kafkatest.Ask[*kmsg.ProduceResponse](conn, kafkatest.ProduceRequest("t", 0, recordtest.Encode(gzip, all...))).Topics[0].Partitions[0]
+			var blamed []int32
+			for _, r := range out.ErrorRecords {
+				require.Equal(t, kerr.InvalidTimestamp.Code, out.ErrorCode)
+				blamed = append(blamed, r.RelativeOffset)
 			}
-			for _, x := range []struct {
-				settings map[string]string
-				blamed   []int32
-			}{
-				{map[string]string{"message.timestamp.after.max.ms": limit}, []int32{2}},
-				{map[string]string{"message.timestamp.before.max.ms": limit}, []int32{1}},
-				{map[string]string{"message.timestamp.difference.max.ms": limit}, []int32{1, 2}},
-				{map[string]string{"message.timestamp.difference.max.ms": strconv.FormatInt(math.MaxInt64-1, 10)}, nil},
-				{map[string]string{"message.timestamp.difference.max.ms": "0", "message.timestamp.type": "LogAppendTime"}, nil},
-			} {
-				require.NoError(t, replaceSettings(conn, x.settings))
-				out := kafkatest.Ask[*kmsg.ProduceResponse](conn, kafkatest.ProduceRequest("t", 0, recordtest.Encode(gzip, all...))).Topics[0].Partitions[0]
-				var blamed []int32
-				for _, r := range out.ErrorRecords {
-					require.Equal(t, kerr.InvalidTimestamp.Code, out.ErrorCode)
-					blamed = append(blamed, r.RelativeOffset)
-				}
-				require.Equal(t, x.blamed, blamed, x.settings)
-			}
-			require.EqualValues(t, 2*len(all), conn.Offset("t", 0, -1).Offset)
-		})
-	}
+			require.Equal(t, x.blamed, blamed, x.settings)
+		}
+		require.EqualValues(t, 2*len(all), conn.Offset("t", 0, -1).Offset)
+	})
 }
 
 func TestDeleteRecordsNeedsThePolicyDelete(t *testing.T) {

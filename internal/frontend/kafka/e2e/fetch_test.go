@@ -28,12 +28,8 @@ func deleteRecords(conn *kafkatest.Conn, offset int64) kmsg.DeleteRecordsRespons
 }
 
 func TestWhereAFetchStarts(t *testing.T) {
-	onOneNode(t, 2, beforeUpgrade, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+	onRecorded(t, "sizes", func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
 		large := strings.Repeat("x", 100_000)
-		for p := range int32(2) {
-			produce(t, conn, p, batchOf("a", "b", "c"))
-			produce(t, conn, p, batchOf(large, "d"))
-		}
 		limited := func(partitionBytes, bytes int32, offsets ...int64) (all [][]string) {
 			req := kafkatest.FetchRequest("t", 0, offsets...)
 			req.MaxBytes = bytes
@@ -67,15 +63,12 @@ func TestWhereAFetchStarts(t *testing.T) {
 }
 
 func TestCompressedBatchesKeepTheLimit(t *testing.T) {
-	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+	onRecorded(t, "codecs", func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
 		var want, got []string
-		for codec := range int16(5) {
-			var values []string
+		for codec := range 5 {
 			for i := range 300 {
-				values = append(values, fmt.Sprint(codec, i*i*7919))
+				want = append(want, fmt.Sprint(codec, i*i*7919))
 			}
-			produce(t, conn, 0, recordtest.Encode(codec, recordtest.Values(values...)...))
-			want = append(want, values...)
 		}
 		for _, limit := range []int32{100, 2500} {
 			for got = nil; len(got) < len(want); {

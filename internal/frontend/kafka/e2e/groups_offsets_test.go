@@ -3,7 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,23 +53,18 @@ func TestTheEmptyGroupCommitsInEveryVersion(t *testing.T) {
 	})
 }
 
-func TestBelowFeatureLevel5(t *testing.T) {
-	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = 4 }, func(w *world) {
-		m, c := w.member("g"), w.consumer("g", "c")
-		offered := func(client string) bool {
-			apis := kafkatest.Ask[*kmsg.ApiVersionsResponse](m.Conn, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: client, ClientSoftwareVersion: "1"})
-			return slices.ContainsFunc(apis.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.ConsumerGroupHeartbeat.Int16() })
-		}
-		w.settle(m)
-		refused := c.ask(c.request())
-		require.Equal(w, kerr.UnsupportedVersion.Code, refused.ErrorCode)
-		require.Contains(w, *refused.ErrorMessage, "group.protocol=classic")
-		require.Equal(w, []bool{true, false}, []bool{offered("librdkafka"), offered("kgo")})
-		require.EqualValues(w, -1, m.commitAndFetch(8).LeaderEpoch)
+func TestGroupWithEntriesOfTheFirstVersionGoesOn(t *testing.T) {
+	onRecorded(t, "group", func(t *testing.T, c *kafkatest.Cluster, _ *kafkatest.Conn) {
+		w := &world{t, c}
+		m := w.member("g")
+		stored := m.fetch(7)
+		require.EqualValues(w, 7, stored.Offset)
+		require.EqualValues(w, -1, stored.LeaderEpoch)
+		m.id = w.show(w.admin(0), "g").Members[0].Id
+		m.generation = 1
+		require.NoError(w, m.heartbeat())
 
-		_, _, err := w.Node(0).Node().UpgradeCluster(w.Context())
-		require.NoError(w, errors.Join(err, c.beat()))
-		require.True(w, offered("kgo"))
+		require.NoError(w, w.consumer("g", "c").beat())
 		m.commitAndFetch(8)
 		w.pass(time.Second)
 		require.EqualValues(w, 7, m.at(0).fetch(7).LeaderEpoch)

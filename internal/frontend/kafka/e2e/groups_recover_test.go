@@ -187,7 +187,7 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 		require.InDelta(w, testlevel.Scale(0.66, 0.5), used["group_offsets"], 0.01)
 		require.Equal(w, 0.002, used["group_members"])
 
-		w.gc() // its checkpoint tells the recovery the feature level
+		w.gc()
 		w.Kill(0)
 		_, logs, admin := w.recovered(w.Store.(*blobtest.Mem).Clone())
 		_, err := logs.RunGC(w.Context())
@@ -200,10 +200,10 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 	})
 }
 
-// The shard's log still has the offsets in the deleted topics, and no entry could hold them all.
+// The shard's log still has the offsets in the deleted topics.
 func TestOffsetsOfDeletedTopicsDoNotBlockARecovery(t *testing.T) {
 	t.Parallel()
-	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelShardParts - 1 }, func(w *world) {
+	inWorld(t, 1, nil, func(w *world) {
 		m, metadata := w.member("g"), strings.Repeat("m", 4096)
 		for i := range 5 {
 			if i > 0 {

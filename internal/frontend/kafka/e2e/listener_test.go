@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
@@ -114,24 +113,6 @@ func TestClientsAreToldTheirListener(t *testing.T) {
 		require.Equal(t, []any{kerr.ListenerNotFound.Code, int32(-1), 3}, []any{p.ErrorCode, p.Leader, len(p.Replicas)})
 		old := kafkatest.Ask[*kmsg.MetadataResponse](outside, &kmsg.MetadataRequest{Version: 5})
 		require.Equal(t, kerr.LeaderNotAvailable.Code, old.Topics[0].Partitions[0].ErrorCode)
-	})
-}
-
-func TestNamedListenersWaitForTheUpgrade(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := kafkatest.Start(t, 1, func(c *node.Config) {
-			c.Cluster.FoundingLevel = fsm.LevelListeners - 1
-			listenOutside(c, 1)
-		})
-		_, err := connectOutside(t, c, 0).Do(&kmsg.MetadataRequest{Version: 12})
-		require.Error(t, err)
-		require.Contains(t, outsideStatus(t, c, 0).GetProblem(), "wpd cluster upgrade")
-
-		_, _, err = c.Node(0).Node().UpgradeCluster(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, map[int32]string{1: "n1.example:1"}, brokersAt(connectOutside(t, c, 0)))
-		require.Equal(t, map[int32]string{1: "n1:9092"}, brokersAt(c.Conn(0)))
-		require.Empty(t, outsideStatus(t, c, 0).GetProblem())
 	})
 }
 

@@ -125,7 +125,7 @@ func TestMirrorWarnsIfNoRecordIsShared(t *testing.T) {
 }
 
 func TestMirrorStoresAWarningOfManyPartitionsOnce(t *testing.T) {
-	test := func(w *mirrorWorld, want []string) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
 		const partitions = 3
 		w.from.CreateTopic("t", partitions)
 		for i := range partitions {
@@ -140,11 +140,9 @@ func TestMirrorStoresAWarningOfManyPartitionsOnce(t *testing.T) {
 		require.NoError(w, err)
 		warnings := strings.Join(s.Topics[0].Warnings, "\n")
 		assert.Equal(w, 1, strings.Count(warnings, "no shared record"), warnings)
-		assert.Equal(w, want, w.to.stateOf("t").GetWarnings())
-		assert.Equal(w, want == nil, strings.Contains(warnings, "will not repeat the warning"))
-	}
-	t.Run("level 6", func(t *testing.T) { atLevel6(t, func(w *mirrorWorld) { test(w, nil) }) })
-	t.Run("present level", func(t *testing.T) { inMirrorWorld(t, func(w *mirrorWorld) { test(w, []string{"unshared"}) }) })
+		assert.Equal(w, []string{"unshared"}, w.to.stateOf("t").GetWarnings())
+		assert.NotContains(w, warnings, "will not repeat the warning")
+	})
 }
 
 func TestMirrorStopsAfterCleaningALostTombstone(t *testing.T) {

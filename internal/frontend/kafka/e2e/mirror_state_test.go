@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/node"
@@ -90,13 +89,6 @@ func (w *mirrorWorld) copyOne(topic string, c mirror.Config) mirror.TopicStatus 
 	return w.copy(c).Topics[0]
 }
 
-func atLevel6(t *testing.T, test func(*mirrorWorld)) {
-	bubble.Test(t, func(t *testing.T) {
-		old := kafkatest.Start(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = 6 })
-		test(&mirrorWorld{t, newMirrorSide(t, 1), mirrorSideOf(t, old)})
-	})
-}
-
 func TestMirrorStaysStopped(t *testing.T) {
 	inMirrorWorld(t, func(w *mirrorWorld) {
 		w.from.CreateTopic("t", 1, "cleanup.policy", "compact")
@@ -132,7 +124,7 @@ func TestMirrorStaysStopped(t *testing.T) {
 // No run sees the source while it is short, and the cleaning leaves nothing in which the two could differ.
 func TestMirrorNeedsProofOfACleanedOverlap(t *testing.T) {
 	t.Parallel()
-	test := func(w *mirrorWorld) {
+	inMirrorWorld(t, func(w *mirrorWorld) {
 		cases := map[string]struct{ lost, regrown, want string }{
 			"key":       {keyed(0, 100, "lost"), keyed(20, 120, "1") + keyed(20, 120, "2"), "neither the copy's record at offset 2 nor a later one with its key (keys in all: 20)"},
 			"tombstone": {"a", "x=1 x=2", "neither the copy's record at offset 2"},
@@ -156,13 +148,10 @@ func TestMirrorNeedsProofOfACleanedOverlap(t *testing.T) {
 			assert.ErrorIs(w, s.Err, mirror.ErrDiverged, s.Name)
 			assert.Contains(w, s.Error, cases[s.Name].want, s.Name)
 			assert.Zero(w, s.Records, s.Name)
-			stored := w.to.stateOf(s.Name) != nil
-			assert.Equal(w, stored, strings.Contains(s.Error, "stays stopped"), "the promotion has not stored the stop")
-			assert.Equal(w, !stored, strings.Contains(fmt.Sprint(s.Warnings), "has not stored that the copy has stopped"))
+			assert.Contains(w, s.Error, "stays stopped", "the promotion has not stored the stop")
+			assert.NotContains(w, fmt.Sprint(s.Warnings), "has not stored that the copy has stopped")
 		}
-	}
-	t.Run("level 6", func(t *testing.T) { atLevel6(t, test) })
-	t.Run("present level", func(t *testing.T) { inMirrorWorld(t, test) })
+	})
 }
 
 func TestMirrorGoesOnAfterCompaction(t *testing.T) {
@@ -283,25 +272,18 @@ func TestOverrideHoldsUntilItIsTakenBack(t *testing.T) {
 	})
 }
 
-// A copy from level 6 is what the release before has made.
+// The copies were made by archive: "longer" with 86400000 and -1, "unlimited" with -1 twice, and "same" with 86400000 twice.
 func TestCopyWithoutAStateLosesNoRecords(t *testing.T) {
-	atLevel6(t, func(w *mirrorWorld) {
-		assert.Regexp(w, "has not stored the overrides.*feature level 7", w.archive("longer", "86400000", "-1").Warnings)
-		w.archive("unlimited", "-1", "-1")
-		w.archive("same", "86400000", "86400000")
-		guessed := func() {
-			for _, name := range []string{"longer", "unlimited"} {
-				assert.Regexp(w, "retention.ms=-1 counts as one; wpd mirror --delete-config retention.ms", w.copyOne(name, mirror.Config{}).Warnings)
-				require.Equal(w, 3, w.to.retained(name))
-			}
+	bubble.Test(t, func(t *testing.T) {
+		side := func(history string) *mirrorSide { return mirrorSideOf(t, loadRecording(t, history).start(t, nil)) }
+		w := &mirrorWorld{t, side("mirror-source"), side("mirror-copy")}
+		for _, name := range []string{"longer", "unlimited"} {
+			assert.Regexp(w, "retention.ms=-1 counts as one; wpd mirror --delete-config retention.ms", w.copyOne(name, mirror.Config{}).Warnings)
+			require.Equal(w, 3, w.to.retained(name))
 		}
-		guessed()
 		assert.Regexp(w, "the trash has them", w.copyOne("same", mirror.Config{}).Warnings)
 		assert.Equal(w, 1, w.to.trashed("same"))
 
-		_, _, err := w.to.Node(0).Node().UpgradeCluster(w.Context())
-		require.NoError(w, err)
-		guessed()
 		assert.Equal(w, []string{"retention.ms=-1"}, w.to.stateOf("longer").GetOverrides())
 		assert.Empty(w, w.copyOne("longer", mirror.Config{}).Warnings)
 		w.copyOne("longer", mirror.Config{DeleteSettings: []string{"retention.ms"}})

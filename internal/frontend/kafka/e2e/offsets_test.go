@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -232,23 +233,22 @@ func TestSearchByTimeAgainstAModel(t *testing.T) {
 				if seed%4 >= 2 {
 					nodes, durability = 3, []string{"journal", "journal", "bucket"}[seed/4%3]
 				}
-				opts := []testcluster.Option{testcluster.WithSeed(seed)}
-				if encrypt {
-					opts = append(opts, testcluster.WithEncryption())
+				m := &searchModel{t: t, r: rand.New(rand.NewPCG(seed, 0))}
+				history := loadRecording(t, fmt.Sprint("random", seed%2))
+				m.Cluster = history.start(t, func(c *node.Config) { c.Log.CutFragments = 3 }, testcluster.WithSeed(seed))
+				for range nodes - 1 {
+					m.Add()
 				}
-				m := &searchModel{t: t, r: rand.New(rand.NewPCG(seed, 0)), names: []string{"t"}}
-				m.Cluster = kafkatest.Start(t, nodes, func(c *node.Config) {
-					beforeUpgrade(c)
-					c.Log.CutFragments = 3
-				}, opts...)
-				m.CreateTopic("t", 1, "wpd.encrypt", fmt.Sprint(encrypt), "wpd.durability", durability)
-				m.produce("t")
-				upgradeAt := m.r.IntN(25)
-				for i := range 100 {
-					if i == upgradeAt {
-						_, _, err := m.Node(m.Leader()).Node().UpgradeCluster(t.Context())
-						require.NoError(t, err)
-					}
+				m.Await("a vote for each node", func() bool {
+					all := must(m.Node(0).Node().Nodes(t.Context()))
+					return !slices.ContainsFunc(all, func(n *adminv1.Node) bool { return n.GetRole() != "leader" && n.GetRole() != "voter" })
+				})
+				m.AwaitBrokers()
+				for _, topic := range kafkatest.Ask[*kmsg.MetadataResponse](m.Conn(0), &kmsg.MetadataRequest{Version: 12}).Topics {
+					m.names = append(m.names, *topic.Topic)
+				}
+				require.NoError(t, alter(m.Conn(0), opSet, "wpd.durability", durability))
+				for range 90 {
 					m.step()
 				}
 				if nodes == 1 && !encrypt {
@@ -264,8 +264,8 @@ func TestSearchByTimeAgainstAModel(t *testing.T) {
 }
 
 // countGets counts the reads of entries and indexes.
-func countGets() (testcluster.Option, *blobtest.Faults, *atomic.Int64) {
-	store, gets := blobtest.NewFaults(blobtest.NewMem()), new(atomic.Int64)
+func countGets(bucket *blobtest.Mem) (testcluster.Option, *blobtest.Faults, *atomic.Int64) {
+	store, gets := blobtest.NewFaults(bucket), new(atomic.Int64)
 	store.Hook(func(_ context.Context, op blobtest.Op) error {
 		if folder, _, _ := strings.Cut(op.Key, "/"); op.Kind == blobtest.Read && slices.Contains([]string{"chains", "index", "packs"}, folder) {
 			gets.Add(1)
@@ -293,7 +293,7 @@ func TestSearchByTimeNeedsFewGets(t *testing.T) {
 		{name: "restarts", cuts: 10, chains: testlevel.Pick[int64](20, 64)},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			store, _, gets := countGets()
+			store, _, gets := countGets(blobtest.NewMem())
 			onOneNode(t, 1, func(c *node.Config) { c.Log.CutFragments = uint64(fragments / x.cuts) }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 				log, times := openLog(t, c, "t"), make([]int64, fragments)
 				produce(t, conn, 0, timed(1<<50))
@@ -340,15 +340,10 @@ func TestSearchByTimeNeedsFewGets(t *testing.T) {
 // Records from before the upgrade have no bounds. The store is too slow to read them all within one request.
 func TestSlowSearchGoesOnAfterATimeout(t *testing.T) {
 	const n = 60
-	store, faults, gets := countGets()
-	onOneNode(t, 1, func(c *node.Config) {
-		beforeUpgrade(c)
-		c.Log.CacheBytes, c.Log.PrefetchBytes = -1, 1
-	}, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
-		for i := range int64(n) {
-			produce(t, conn, 0, timed(i))
-		}
-		conn = restart(c)
+	bubble.Test(t, func(t *testing.T) {
+		history := loadRecording(t, "unbounded")
+		store, faults, gets := countGets(history.bucket)
+		conn := history.start(t, func(c *node.Config) { c.Log.CacheBytes, c.Log.PrefetchBytes = -1, 1 }, store).Conn(0)
 		slow := faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: "chains/", Delay: 2 * time.Second})
 		p, attempts := conn.Offset("t", 0, n-1), 1
 		for ; p.ErrorCode != 0 && attempts < n; attempts++ {
@@ -363,30 +358,18 @@ func TestSlowSearchGoesOnAfterATimeout(t *testing.T) {
 		require.Equal(t, hit{3, 3}, search(t, conn, "t", 3))
 		require.Equal(t, noHit, search(t, conn, "t", n))
 		require.Less(t, gets.Load()-before, int64(n/2))
-	}, store)
+	})
 }
 
 func TestSearchByTimeDoesNotSkipALoss(t *testing.T) {
-	store, faults, _ := countGets()
-	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
-		var times []int64
-		var keys []string
-		for range 3 {
-			time.Sleep(time.Second)
-			times = append(times, time.Now().UnixMilli())
-			produce(t, conn, 0, timed(times[len(times)-1]))
-			keys = append(keys, slices.Max(faults.Below().(*blobtest.Mem).Keys("chains/")))
-		}
-		c.Stop(0)
-		require.NoError(t, faults.Delete(t.Context(), keys[1]))
-		c.Start(0)
-		c.AwaitBrokers()
-		conn = c.Conn(0)
+	onRecorded(t, "loss", func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+		first := recordedAt.Add(10 * time.Second).UnixMilli()
+		times := []int64{first, first + 1000, first + 2000}
 		require.Equal(t, hit{1, times[0] + 500}, search(t, conn, "t", times[0]+500))
 		require.Equal(t, kerr.CorruptMessage.Code, conn.Fetch("t", 0, 1).ErrorCode)
 		require.Equal(t, hit{2, times[2]}, search(t, conn, "t", times[2]), "the loss was appended earlier")
 		require.Equal(t, hit{2, times[2]}, search(t, conn, "t", largestTimestamp))
-	}, store)
+	})
 }
 
 func TestListOffsetsVersion0(t *testing.T) {

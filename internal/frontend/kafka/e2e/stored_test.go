@@ -17,18 +17,13 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
 )
-
-// beforeUpgrade makes a cluster that stores records as entries.
-func beforeUpgrade(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelKafkaBatches - 1 }
 
 // at returns a batch as a consumer gets it at an offset.
 func at(offset int64, batch []byte) []byte {
@@ -108,30 +103,23 @@ func TestAppendTimeIsFetched(t *testing.T) {
 // also after a trim and a fork inside a batch, a compaction and a restart.
 func TestBothKindsOfBatch(t *testing.T) {
 	t.Parallel()
-	for _, encrypt := range []string{"false", "true"} {
-		onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+	for _, topic := range []string{"plain", "encrypted"} {
+		onRecorded(t, "batches", func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 			const n = 1200
-			c.CreateTopic("both", 1, "wpd.encrypt", encrypt)
-			log, ctx := openLog(t, c, "both"), t.Context()
+			log, ctx := openLog(t, c, topic), t.Context()
 			records := append(numbered(n-7), recordtest.Awkward()...)
 			send := func(sequence int32) (int64, []byte) {
 				b := recordtest.Batch(3, records...)
 				b.ProducerID, b.ProducerEpoch, b.FirstSequence = 7, 0, sequence
-				offset, err := conn.Produce("both", 0, recordtest.Seal(b))
+				offset, err := conn.Produce(topic, 0, recordtest.Seal(b))
 				require.NoError(t, err)
 				return offset, at(offset, recordtest.Seal(b))
 			}
-			_, sent := send(0)
-			require.NotEqual(t, sent, conn.Fetch("both", 0, 0).RecordBatches)
-			_, err := conn.Produce("both", 0, recordtest.Encode(0, recordtest.Record{Key: make([]byte, 24_000)}))
-			require.ErrorIs(t, err, kerr.MessageTooLarge)
-
-			_, _, err = c.Node(0).Node().UpgradeCluster(ctx)
-			require.NoError(t, err)
-			offset, _ := send(0)
+			offset, sent := send(0)
 			require.Zero(t, offset, "it is stored already")
+			require.NotEqual(t, sent, conn.Fetch(topic, 0, 0).RecordBatches)
 			_, sent = send(n)
-			require.Equal(t, sent, conn.Fetch("both", 0, n).RecordBatches)
+			require.Equal(t, sent, conn.Fetch(topic, 0, n).RecordBatches)
 
 			want := entriesOf(t, log)
 			require.Equal(t, want[:n], want[n:])
@@ -148,7 +136,7 @@ func TestBothKindsOfBatch(t *testing.T) {
 					require.Equal(t, want, r)
 				}
 			}
-			requireRead("both", 0, 2*n)
+			requireRead(topic, 0, 2*n)
 			reader, err := log.Reader(ctx, wpd.From(n+1))
 			require.NoError(t, err)
 			batch, err := reader.NextBatch(ctx)
@@ -159,17 +147,17 @@ func TestBothKindsOfBatch(t *testing.T) {
 			_, err = log.Fork(ctx, "fork", wpd.ForkOptions{At: n + 601})
 			require.NoError(t, err)
 			require.NoError(t, log.Trim(ctx, n+101))
-			requireRead("both", n+100, 2*n)
+			requireRead(topic, n+100, 2*n)
 			_, err = c.Client().RunGC(ctx)
 			require.NoError(t, err)
 			c.Kill(0)
 			c.Start(0)
 			c.AwaitBrokers()
 			conn = c.Conn(0)
-			requireRead("both", n+100, 2*n)
+			requireRead(topic, n+100, 2*n)
 			requireRead("fork", 0, n+600)
 			requireWholeBucket(t, c)
-		}, testcluster.WithEncryption())
+		})
 	}
 }
 
@@ -187,7 +175,7 @@ func TestLargeHeadersAreTaken(t *testing.T) {
 }
 
 func TestMessageLimitIsNotLowered(t *testing.T) {
-	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		refusal := func(limit string, size int) error {
 			require.NoError(t, alter(conn, kmsg.IncrementalAlterConfigOpSet, "max.message.bytes", limit))
 			require.Equal(t, limit, changed(conn, kmsg.ConfigResourceTypeTopic, "t")["max.message.bytes"])
@@ -195,9 +183,6 @@ func TestMessageLimitIsNotLowered(t *testing.T) {
 			require.ErrorIs(t, err, kerr.MessageTooLarge)
 			return err
 		}
-		require.ErrorContains(t, refusal("9000000", 8<<20+1), "wpd cluster upgrade")
-		_, _, err := c.Node(0).Node().UpgradeCluster(t.Context())
-		require.NoError(t, err)
 		require.ErrorContains(t, refusal("9000000", 9_000_001), "(max.message.bytes)")
 		require.ErrorContains(t, refusal("20000000", 16_000_001), "the most that wpd stores")
 		require.NoError(t, openLog(t, c, "t").Configure(t.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 5000 }))

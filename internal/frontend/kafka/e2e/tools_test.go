@@ -42,7 +42,7 @@ func sizesAt(t *testing.T, conn *kafkatest.Conn, asked ...kmsg.DescribeLogDirsRe
 
 func TestReplicationFactorComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := kafkatest.Start(t, 3, beforeUpgrade)
+		c := kafkatest.Start(t, 3, nil)
 		conn := c.Conn(0)
 		requireFactor := func(topic string, factor, brokers int) {
 			t.Helper()

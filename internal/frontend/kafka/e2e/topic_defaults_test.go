@@ -79,9 +79,6 @@ func TestDefaultsThatAreRefused(t *testing.T) {
 		require.NoError(t, alterDefault(tenant, opDelete, "leader.replication.throttled.rate", ""))
 		require.Equal(t, map[string]string{"log.cleaner.max.compaction.lag.ms": "5"}, changed(tenant, kmsg.ConfigResourceTypeBroker, ""))
 	}, testcluster.WithSecurity())
-	onOneNode(t, 1, beforeUpgrade, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
-		require.ErrorContains(t, alterDefault(conn, opSet, "log.retention.ms", "1"), "wpd cluster upgrade")
-	})
 }
 
 func TestQuotaNamesTheDefaultPartitions(t *testing.T) {

@@ -7,10 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -79,7 +77,6 @@ func TestTopicsAreRecovered(t *testing.T) {
 				w.warm(0, plain.Partitions[0].Log, api.DurabilityBucket)
 
 				w.recover(withCheckpoint)
-				require.NoError(w, w.at(0).CheckLevel())
 				var all []*topics.Topic
 				require.NoError(w, w.at(0).Walk(ctx, topics.Listing{}, func(t *topics.Topic) bool {
 					all = append(all, t)
@@ -97,41 +94,6 @@ func TestTopicsAreRecovered(t *testing.T) {
 				require.Empty(w, w.values(ctx, "again~2", 1))
 				require.EqualValues(w, 1, w.store(0, all[0].Partitions[1].Log, producer, 2).From, "a retry")
 				require.EqualValues(w, 1, w.store(0, all[0].Partitions[2].Log, producer, 2).From)
-			})
-		})
-	}
-}
-
-// An idempotent producer on a plain log is all that tells the feature level.
-func TestRecoveryFindsTheLevel(t *testing.T) {
-	inTopicWorld(t, 1, func(w *topicWorld) {
-		log, err := w.Node(0).Client().Create(w.Context(), "plain", api.LogConfig{})
-		require.NoError(w, err)
-		require.NoError(w, w.store(0, log.ID(), topics.Producer{ID: 7}, 1).err)
-		w.recover(false)
-		require.NoError(w, w.at(0).CheckLevel())
-	})
-}
-
-func TestRecoveryFindsTheLevelOfKafkaBatches(t *testing.T) {
-	for name, later := range map[string]int{"in the last slice": 0, "before other entries": 2} {
-		t.Run(name, func(t *testing.T) {
-			inTopicWorld(t, 1, func(w *topicWorld) {
-				sent := recordtest.Encode(0, recordtest.Values("a")...)
-				builder := fragment.NewKafkaBuilder(len(sent))
-				copy(builder.Bytes(), sent)
-				b, _, err := builder.Finish(fragment.KafkaOptions{})
-				require.NoError(w, err)
-				log, producer := w.create("t", 1, api.DurabilityBucket).Partitions[0].Log, topics.Producer{ID: -1}
-				require.NoError(w, w.send(0, topics.Batch{Log: log, Batches: []fragment.Batch{b}, Producer: producer})().err)
-				for range later {
-					require.NoError(w, w.store(0, log, producer, 1).err)
-				}
-				w.recover(false)
-				membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { require.NoError(w, s.Require(fsm.LevelKafkaBatches)) })
-				values := w.values(w.Context(), "t", 1)
-				require.Len(w, values, 1+later)
-				require.Equal(w, "a", values[0])
 			})
 		})
 	}

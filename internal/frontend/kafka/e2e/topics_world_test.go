@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -43,17 +44,11 @@ func (w *topicWorld) create(name string, partitions int, d api.Durability) *topi
 
 // records returns a batch whose values tell its producer and their sequences.
 func records(log fragment.LogID, p topics.Producer, count int) topics.Batch {
-	b := topics.Batch{Log: log, Producer: p}
-	var builder fragment.BatchBuilder
-	for i := range count {
-		if err := builder.Add(nil, []byte(value(p, i))); err != nil {
-			panic(err)
-		}
-		if i+1 == count || builder.Count() == fragment.BatchEntriesMax {
-			b.Batches = append(b.Batches, builder.Finish(fragment.BatchMeta{}))
-		}
+	values := make([]string, count)
+	for i := range values {
+		values[i] = value(p, i)
 	}
-	return b
+	return topics.Batch{Log: log, Producer: p, Records: kafkatest.Stored(values...)}
 }
 
 func value(p topics.Producer, i int) string {

@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -235,21 +234,5 @@ func TestWriterStopsIfTheOutcomeStaysUnknown(t *testing.T) {
 		require.ErrorIs(w, <-done, wpd.ErrUncertain)
 		_, err := later.Wait(ctx)
 		require.ErrorIs(w, err, wpd.ErrStopped)
-	})
-}
-
-func TestWritersAndLargeAppendsNeedFeatureLevel6(t *testing.T) {
-	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = 5 }, func(w *world) {
-		c := w.Client()
-		must(c.AppendAtomic(w.Context(), w.transfer(c, "small")))
-		large := w.transfer(c, string(make([]byte, 500_000)))
-		require.ErrorAs(w, w.refusal(large), new(*api.LevelError))
-		exclusive := byWriters(1, "exclusive", w.exclusive("t~0"))
-		require.ErrorAs(w, w.refusal(exclusive), new(*api.LevelError))
-
-		_, _, err := w.Node(0).Node().UpgradeCluster(w.Context())
-		w.ok(err)
-		must(c.AppendAtomic(w.Context(), exclusive))
-		require.Equal(w, "small exclusive", w.committed("t~0"))
 	})
 }

@@ -9,31 +9,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/wal/api"
 )
-
-func TestRefusedBelowFeatureLevel5(t *testing.T) {
-	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = 4 }, func(w *world) {
-		c := w.Client()
-		_, err := c.AppendAtomic(w.Context(), w.transfer(c, "early"))
-		require.ErrorAs(w, err, new(*api.LevelError))
-		p := &producer{w: w, Producer: txn.Producer{ID: -1, Epoch: -1}, name: "x", version: 2, timeout: time.Minute}
-		err = p.init()
-		require.ErrorAs(w, err, new(*kerr.Error))
-		require.False(w, kerr.IsRetriable(err), err)
-
-		_, _, err = w.Node(0).Node().UpgradeCluster(w.Context())
-		w.ok(err, p.init(), p.write(1), p.end(true))
-		w.agree(1)
-	})
-}
 
 // Transactions interleave on a compacted topic, between cleanings and kills. Each key ends with its last
 // committed value.

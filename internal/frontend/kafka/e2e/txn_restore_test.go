@@ -10,9 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -35,14 +34,11 @@ func TestRestoreAbortsOpenTransactions(t *testing.T) {
 }
 
 func TestRestoreNamesTransactionsThatHaveCommittedWithoutIt(t *testing.T) {
-	belowLevel7 := func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelTrash }
-	inWorld(t, 1, belowLevel7, func(w *world) {
-		committed, aborted := w.producer("x", 1), w.producer("y", 1)
-		w.ok(committed.write(1), aborted.send(0, "aborted"))
-		w.deleteTopicWithRetries()
-		w.ok(committed.end(true), aborted.end(false))
+	onRecorded(t, "missed-commit", func(t *testing.T, c *kafkatest.Cluster, _ *kafkatest.Conn) {
+		w := &world{t, c}
 		require.Regexp(w, `^[^\n]* may have committed in other topics: "x"\.$`, w.restoreWarnings(""))
-		require.Empty(w, w.committed("t~0"))
+		require.Equal(w, "remembered", w.committed("t~0"))
+		committed := w.producer("x", 1)
 		w.ok(committed.write(2), committed.end(true))
 	})
 }

@@ -31,17 +31,29 @@ func init() {
 	copy(sent.Bytes(), b)
 	d, err := records.Decode(sent, records.Options{})
 	if err == nil {
-		_, _, err = records.Range{Batch: d.Batches[0], To: 1}.Append(nil, records.Zstd, 0)
+		_, _, err = records.Range{Batch: d.Batch, To: 1}.Append(nil, records.Zstd, 0)
 	}
 	if err == nil { // a topic's default level has a coder of its own
 		b = recordtest.Encode(0, recordtest.Values("x")...)
 		sent = fragment.NewKafkaBuilder(len(b))
 		copy(sent.Bytes(), b)
-		_, err = records.Decode(sent, records.Options{AsSent: true, Compression: &records.Compression{Codec: records.Zstd}})
+		_, err = records.Decode(sent, records.Options{Compression: &records.Compression{Codec: records.Zstd}})
 	}
 	if err != nil {
 		panic(err)
 	}
+}
+
+// Stored returns an uncompressed batch of values as a node stores it.
+func Stored(values ...string) fragment.Batch {
+	b := recordtest.Encode(0, recordtest.Values(values...)...)
+	sent := fragment.NewKafkaBuilder(len(b))
+	copy(sent.Bytes(), b)
+	d, err := records.Decode(sent, records.Options{})
+	if err != nil {
+		panic(err)
+	}
+	return d.Batch
 }
 
 // Listen gives a node of a testcluster.Cluster a listener at Addr. Call it in testcluster.WithConfig.

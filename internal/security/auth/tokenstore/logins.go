@@ -58,12 +58,11 @@ func (s *Store) SetToken(ctx context.Context, name string, verifier []byte, c ap
 		return api.Token{}, err
 	}
 	given, _ := parseGrants(slices.Concat(c.Allow, c.Add)) // change reports a bad grant
-	level := max(fsm.LevelLogins, levelOf(given))
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for {
-		if err := s.require(ctx, level); err != nil {
-			return api.Token{}, err
+		if err := s.member.Confirm(ctx); err != nil {
+			return api.Token{}, fmt.Errorf("%w: ask the leader for the token: %w", api.ErrUnavailable, err)
 		}
 		t, ok := s.find(name)
 		if !ok {
@@ -72,7 +71,7 @@ func (s *Store) SetToken(ctx context.Context, name string, verifier []byte, c ap
 		if err := change(&t, verifier, c); err != nil {
 			return api.Token{}, err
 		}
-		err := s.propose(ctx, name, fsm.NewSetToken(t))
+		err := s.propose(ctx, name, fsm.NewSetToken(t), levelOf(given))
 		if errors.As(err, new(*fsm.StaleError)) {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,18 +127,13 @@ func (s *Store) create(ctx context.Context, t fsm.Token, c api.TokenConfig) (api
 	if err != nil {
 		return api.Token{}, err
 	}
-	if level := levelOf(grants); level != 0 {
-		if err := s.require(ctx, level); err != nil {
-			return api.Token{}, err
-		}
-	}
 	now := time.Now()
 	t.Allow = joinGrants(grants)
 	t.Created = fragment.Micros(now.UnixMicro())
 	t.Expires = expiryOf(now, c.Lifetime)
 	t.AppendBytesPerSec = c.AppendBytesPerSec
 	t.LogsMax = c.LogsMax
-	if err := s.propose(ctx, t.Name, fsm.NewCreateToken(t)); err != nil {
+	if err := s.propose(ctx, t.Name, fsm.NewCreateToken(t), levelOf(grants)); err != nil {
 		return api.Token{}, err
 	}
 	// A token that takes the name of a revoked one continues its versions.
@@ -147,23 +143,13 @@ func (s *Store) create(ctx context.Context, t fsm.Token, c api.TokenConfig) (api
 	return s.describe(&t), nil
 }
 
-// levelOf returns the feature level at which all nodes know the grants; 0: that of tokens.
-func levelOf(grants []auth.Grant) (level uint64) {
-	for _, g := range grants {
-		if g.AboutGroups() {
-			level = max(level, fsm.LevelGroups)
-		}
-		if g.AboutTransactions() {
-			level = max(level, fsm.LevelTransactions)
-		}
-		if g.AboutDescribing() {
-			level = max(level, fsm.LevelLogins)
-		}
-		if g.AboutCursors() {
-			level = max(level, fsm.LevelCursorPermission)
-		}
+// levelOf returns the feature level at which all nodes know the grants. An older node would ignore a grant as a whole.
+// A node also gets calls about tokens while it waits for the migration.
+func levelOf(grants []auth.Grant) uint64 {
+	if slices.ContainsFunc(grants, auth.Grant.AboutCursors) {
+		return fsm.LevelCursorPermission
 	}
-	return level
+	return fsm.LevelServed
 }
 
 // ListTokens implements api.Tokens.
@@ -190,26 +176,12 @@ func (s *Store) RevokeToken(ctx context.Context, name string) error {
 	if name == "root" {
 		return fmt.Errorf("%w: the root token is not stored: replace it in the root token file of every node", api.ErrInvalid)
 	}
-	return s.propose(ctx, name, fsm.NewRevokeToken(name))
+	return s.propose(ctx, name, fsm.NewRevokeToken(name), anyLevel)
 }
 
 // ResumeToken implements api.Tokens.
 func (s *Store) ResumeToken(ctx context.Context, name string) error {
-	return s.propose(ctx, name, fsm.NewResumeToken(name))
-}
-
-// require refuses a grant that an older node would ignore as a whole.
-func (s *Store) require(ctx context.Context, level uint64) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
-	if err := s.member.Confirm(ctx); err != nil {
-		return fmt.Errorf("%w: ask the leader for the feature level: %w", api.ErrUnavailable, err)
-	}
-	s.member.View(func(st *fsm.State) { err = st.Require(level) })
-	if e, ok := errors.AsType[*fsm.LevelError](err); ok {
-		return &api.LevelError{Need: e.Need, Have: e.Have}
-	}
-	return err
+	return s.propose(ctx, name, fsm.NewResumeToken(name), anyLevel)
 }
 
 func checkName(name string) error {
@@ -222,7 +194,11 @@ func checkName(name string) error {
 	return nil
 }
 
-func (s *Store) propose(ctx context.Context, name string, c *fsmpb.Command) error {
+// anyLevel is the feature level of a command that stores no grants.
+const anyLevel = 0
+
+// propose commits a command about a token, if the cluster has a feature level.
+func (s *Store) propose(ctx context.Context, name string, c *fsmpb.Command, level uint64) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
@@ -230,6 +206,9 @@ func (s *Store) propose(ctx context.Context, name string, c *fsmpb.Command) erro
 	defer cancel()
 	// The feature level may just have been raised through another node.
 	err := s.member.Confirm(ctx)
+	if err == nil {
+		s.member.View(func(st *fsm.State) { err = st.Require(level) })
+	}
 	if err == nil {
 		_, err = s.member.Propose(ctx, c)
 	}

@@ -224,12 +224,9 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 		s.warn("Kafka clients keep this name, but wpd's grants and other clients call it %s", log)
 	}
 	imports := r.Client.Service().Imports()
-	// wpd checks the permissions and its version first, and then refuses an import without partitions.
+	// wpd checks the permissions first, and then refuses an import without partitions.
 	_, err = imports.Create(ctx, importing.Spec{Name: log, Topic: true})
-	_, tooOld := errors.AsType[*wpd.LevelError](err)
 	switch {
-	case tooOld:
-		s.block("wpd cannot take a mirror until wpd cluster upgrade has run: %v", err)
 	case errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated):
 		s.block("in wpd: %v; a mirror needs create,append,read:%s", err, log)
 		return nil
@@ -241,9 +238,6 @@ func (r *run) checkTarget(ctx context.Context, s subject, clusterID string, t km
 		s.warn("the token lacks admin:%s, so the copy gets no new settings, and its retention does not stay paused; make sure that it has read and trim", log)
 	}
 	existing, _, err := r.Admin.Topic(ctx, log)
-	if errors.Is(err, wpd.ErrNotFound) && tooOld {
-		return nil
-	}
 	if errors.Is(err, wpd.ErrNotFound) {
 		return r.checkTrash(ctx, s, log)
 	}

@@ -90,7 +90,6 @@ export interface Overview {
   /** A topic is listed once, but each of its partitions counts for its writer. */
   logCounts: { listed: number; byWriter: Record<string, number> };
   cost: Priced & { requestsPerHour: number };
-  /** Absent below feature level 6. */
   lastBackup?: LastBackup;
   journalBuckets?: JournalBucket[];
 }
