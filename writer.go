@@ -92,7 +92,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	}
 	service := l.client.service
 	reuse := o.name == ""
-	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Term64: o.term, Reuse: reuse, Generation: o.generation})
+	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Term: o.term, Reuse: reuse, Generation: o.generation})
 	if err != nil {
 		return nil, err
 	}

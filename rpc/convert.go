@@ -158,29 +158,35 @@ func termFrom(term, generation uint64) uint64 {
 }
 
 func OpenTo(r api.OpenRequest) *logv1.OpenProducerRequest {
-	if r.Term == 0 && r.Term64 <= math.MaxUint32 { // a node of an earlier release knows only that field
-		r.Term = uint32(r.Term64)
-		r.Term64 = 0
-	}
-	return &logv1.OpenProducerRequest{
+	m := &logv1.OpenProducerRequest{
 		LogId: uint64(r.Log), Name: r.Name, ProducerId: uint64(r.ID), Epoch: uint64(r.Epoch), Exclusive: r.Exclusive, Generation: uint64(r.Generation),
-		Reuse: r.Reuse, Term: r.Term, Term64: r.Term64,
+		Reuse: r.Reuse,
 	}
+	if r.Term <= math.MaxUint32 { // a node of 0.5.0 knows only this field
+		m.Term = uint32(r.Term)
+	} else {
+		m.Term64 = r.Term
+	}
+	return m
 }
 
-func OpenFrom(m *logv1.OpenProducerRequest) api.OpenRequest {
+// OpenFrom refuses, with ErrInvalid, a request with two terms.
+func OpenFrom(m *logv1.OpenProducerRequest) (api.OpenRequest, error) {
+	if m.GetTerm() != 0 && m.GetTerm64() != 0 {
+		return api.OpenRequest{}, fmt.Errorf("%w: a term is given as term or as term64, not as both", api.ErrInvalid)
+	}
 	return api.OpenRequest{
 		Log: fragment.LogID(m.GetLogId()), Name: m.GetName(), ID: fragment.ProducerID(m.GetProducerId()),
 		Epoch: fragment.ProducerEpoch(m.GetEpoch()), Exclusive: m.GetExclusive(), Generation: fragment.Generation(m.GetGeneration()),
-		Reuse: m.GetReuse(), Term: m.GetTerm(), Term64: m.GetTerm64(),
-	}
+		Reuse: m.GetReuse(), Term: cmp.Or(m.GetTerm64(), uint64(m.GetTerm())),
+	}, nil
 }
 
 func OpenedTo(o api.Opened) *logv1.OpenProducerResponse {
 	return &logv1.OpenProducerResponse{
 		ProducerId: uint64(o.ID), Epoch: uint64(o.Epoch), LastSequence: o.Last, LastLsn: uint64(o.LastLSN),
 		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable, Codec: uint32(o.Codec),
-		Term64: o.Term64, DeepPipeline: o.DeepPipeline,
+		Term64: o.Term, DeepPipeline: o.DeepPipeline,
 	}
 }
 
@@ -188,7 +194,7 @@ func OpenedFrom(m *logv1.OpenProducerResponse) api.Opened {
 	return api.Opened{
 		ID: fragment.ProducerID(m.GetProducerId()), Epoch: fragment.ProducerEpoch(m.GetEpoch()), Last: m.GetLastSequence(),
 		LastLSN: fragment.LSN(m.GetLastLsn()), Generation: fragment.Generation(m.GetGeneration()),
-		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(), Term64: termFrom(m.GetTerm64(), m.GetGeneration()),
+		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(), Term: termFrom(m.GetTerm64(), m.GetGeneration()),
 		Codec: fragment.Codec(min(m.GetCodec(), uint32(fragment.CodecZstd))), // a later version may name one that this cannot write
 
 		DeepPipeline: m.GetDeepPipeline(),

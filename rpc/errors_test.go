@@ -215,12 +215,12 @@ func TestBroken(t *testing.T) {
 }
 
 func TestTermsOf32BitsReachEarlierReleases(t *testing.T) {
-	small := OpenTo(api.OpenRequest{Term64: 1<<32 - 1})
+	small := OpenTo(api.OpenRequest{Term: 1<<32 - 1})
 	require.EqualValues(t, 1<<32-1, small.GetTerm())
 	require.Zero(t, small.GetTerm64())
-	require.Zero(t, OpenTo(api.OpenRequest{Term64: 1<<32 + 5}).GetTerm(), "such a node must not take a part of the term")
+	require.Zero(t, OpenTo(api.OpenRequest{Term: 1<<32 + 5}).GetTerm(), "such a node must not take a part of the term")
 
-	require.EqualValues(t, 7, OpenedFrom(OpenedTo(api.Opened{Generation: 7<<32 | 2})).Term64)
+	require.EqualValues(t, 7, OpenedFrom(OpenedTo(api.Opened{Generation: 7<<32 | 2})).Term)
 	require.EqualValues(t, 7, LogFrom(LogTo(api.LogInfo{Generation: 7<<32 | 2})).Term)
 }
 
@@ -252,10 +252,14 @@ func TestConvert(t *testing.T) {
 	producer := api.ProducerInfo{Name: "p", ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Time: when}
 	filled(t, producer)
 	require.Equal(t, producer, ProducerFrom(ProducerTo(producer)))
-	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 5, Term64: 1<<64 - 1}
+	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 1<<64 - 1}
 	filled(t, open)
-	require.Equal(t, open, OpenFrom(OpenTo(open)))
-	opened := api.Opened{DeepPipeline: true, ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term64: 1<<64 - 1}
+	received, err := OpenFrom(OpenTo(open))
+	require.NoError(t, err)
+	require.Equal(t, open, received)
+	_, err = OpenFrom(&logv1.OpenProducerRequest{Term: 5, Term64: 5})
+	require.ErrorIs(t, err, api.ErrInvalid)
+	opened := api.Opened{DeepPipeline: true, ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true, Codec: 1, Term: 1<<64 - 1}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
 	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true, Incarnation: 2, Stable: true, ByDefault: true}

@@ -24,10 +24,6 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if r.Name != "" && r.ID != 0 {
 		return api.Opened{}, fmt.Errorf("%w: a producer is opened by name or by id, not by both", api.ErrInvalid)
 	}
-	if r.Term != 0 && r.Term64 != 0 {
-		return api.Opened{}, fmt.Errorf("%w: a term is given as term or as term64, not as both", api.ErrInvalid)
-	}
-	r.Term64 = max(r.Term64, uint64(r.Term)) // only this one counts from here on
 	l, err := s.logs.acquire(ctx, r.Log)
 	if err != nil {
 		return api.Opened{}, err
@@ -49,7 +45,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 // confirmation would read the main bucket, and so take longer than the append. None is needed: the open stores nothing,
 // no other node changes the metadata, and a successor's fence stops the append.
 func borrowUnconfirmed(ctx context.Context, s *Service, l *log, r api.OpenRequest) (api.Opened, bool) {
-	borrows := r.Reuse && r.Name == "" && r.ID == 0 && !r.Exclusive && r.Term64 == 0
+	borrows := r.Reuse && r.Name == "" && r.ID == 0 && !r.Exclusive && r.Term == 0
 	if !borrows || !s.meta.SoleProposer {
 		return api.Opened{}, false
 	}
@@ -71,7 +67,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 	arrived := s.meta.Now()
 	var generation fragment.Generation
 	var fencedValues []fsm.ValueSpan
-	if r.Exclusive = r.Exclusive || r.Term64 != 0; r.Exclusive {
+	if r.Exclusive = r.Exclusive || r.Term != 0; r.Exclusive {
 		// Check the request first: one that is refused must not fence the current writer.
 		if _, err := s.confirmWriter(ctx, l, handovers, arrived); err != nil {
 			return api.Opened{}, err
@@ -83,7 +79,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 			return api.Opened{}, err
 		}
 		fencedValues = s.Values().OpenSpans(l.id)
-		if generation, err = s.exclude(ctx, l, handovers, r.Term64, false); err != nil {
+		if generation, err = s.exclude(ctx, l, handovers, r.Term, false); err != nil {
 			return api.Opened{}, err
 		}
 	}
@@ -95,7 +91,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 	// writer.
 	if r.Exclusive {
 		o.Generation = generation
-		o.Term64 = r.Term64
+		o.Term = r.Term
 	}
 	o.Closable = r.Reuse && r.Name == ""
 	o.DeepPipeline = true
@@ -151,8 +147,8 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
 	case l.imports.refusal != nil:
 		return nil, l.imports.refusal
-	case r.Exclusive && r.Term64 < l.term():
-		return nil, termError(r.Term64, l.term())
+	case r.Exclusive && r.Term < l.term():
+		return nil, termError(r.Term, l.term())
 	case l.generation != r.Generation && !r.Exclusive && r.ID == 0 && (!l.released || r.Generation != 0):
 		return nil, &api.FencedError{What: "generation", Have: uint64(r.Generation), Want: uint64(l.generation)}
 	case old != nil:
@@ -192,7 +188,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 	o.Codec = l.codec
 	if l.released {
 		o.Generation = l.generation // writers from before the release stay fenced
-		o.Term64 = l.term()
+		o.Term = l.term()
 	}
 	old, err := l.find(r, namedMax)
 	if err == nil && old == nil && r.Reuse && r.Epoch == 0 {

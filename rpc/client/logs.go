@@ -172,7 +172,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if r.Epoch != 0 {
 		tries = 1
 	}
-	if r.Term64 != 0 {
+	if r.Term != 0 {
 		r.Exclusive = false // the term implies it. A node of 0.5.0 that ignores the term must fence no writer
 	}
 	a, n, err := askWriter(ctx, s, r.Log, tries, rpc.OpenTo(r), logv1.LogServiceClient.OpenProducer)
@@ -183,7 +183,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	if o.ID == 0 || o.Epoch == 0 {
 		return api.Opened{}, protocolErrorf("it opens producer %d under epoch %d", o.ID, o.Epoch)
 	}
-	if o.Term64 < r.Term64 {
+	if o.Term < r.Term {
 		return api.Opened{}, fmt.Errorf("%w: the node at %s does not know terms above 32 bits: upgrade it", api.ErrInvalid, n.addr)
 	}
 	s.pool.routes.learn(n, r.Log, a.GetWriterAddr(), true)

@@ -48,7 +48,7 @@ func TestNodeThatIgnoresATermOf64Bits(t *testing.T) {
 		assert.False(t, r.GetExclusive(), "it would fence the log's writer")
 		return &logv1.OpenProducerResponse{ProducerId: 1, Epoch: 1}, nil
 	}}
-	_, err := f.serve(t).client(t).OpenProducer(t.Context(), api.OpenRequest{Log: 1, Exclusive: true, Term64: 1 << 40})
+	_, err := f.serve(t).client(t).OpenProducer(t.Context(), api.OpenRequest{Log: 1, Exclusive: true, Term: 1 << 40})
 	require.ErrorIs(t, err, api.ErrInvalid)
 	require.ErrorContains(t, err, "does not know terms above 32 bits")
 }

@@ -81,7 +81,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 	if err := x.s.mayAppendEntries(ctx, log); err != nil {
 		return nil, err
 	}
-	return x.streams.Open(ctx, api.OpenRequest{Log: log, Name: m.GetProducer(), Exclusive: m.GetExclusive(), Term64: m.GetTerm()})
+	return x.streams.Open(ctx, api.OpenRequest{Log: log, Name: m.GetProducer(), Exclusive: m.GetExclusive(), Term: m.GetTerm()})
 }
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.

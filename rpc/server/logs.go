@@ -191,7 +191,11 @@ func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*log
 }
 
 func (l *logService) OpenProducer(ctx context.Context, r *logv1.OpenProducerRequest) (*logv1.OpenProducerResponse, error) {
-	opened, err := l.logs().OpenProducer(ctx, rpc.OpenFrom(r))
+	request, err := rpc.OpenFrom(r)
+	if err != nil {
+		return nil, err
+	}
+	opened, err := l.logs().OpenProducer(ctx, request)
 	m := rpc.OpenedTo(opened)
 	m.WriterAddr = l.s.writer(fragment.LogID(r.GetLogId()))
 	return m, err

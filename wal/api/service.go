@@ -200,9 +200,7 @@ type OpenRequest struct {
 	Reuse bool
 	// Term, unless 0, implies Exclusive. An exclusive open with a lower term than the log's is a *FencedError, and fences
 	// no writer.
-	Term uint32
-	// Term64 is Term with 64 bits, and takes its place.
-	Term64 uint64
+	Term uint64
 }
 
 // Opened says how far the producer got. All the state that it reports is durable.
@@ -218,8 +216,8 @@ type Opened struct {
 
 	// Codec is for the batches of a producer that has chosen none. It follows from the compression.type of the log's topic.
 	Codec fragment.Codec
-	// Term64 is the term of Generation, with all its bits.
-	Term64 uint64
+	// Term is the term of Generation, with all its bits.
+	Term uint64
 	// DeepPipeline says that the log takes batches with fragment.BatchMeta.DeepPipeline. A node of an
 	// earlier release may leave it false.
 	DeepPipeline bool

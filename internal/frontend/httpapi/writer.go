@@ -61,7 +61,7 @@ func (x writerRoutes) take(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	return x.serve(w, r, func(ctx context.Context, st stream) error {
-		opened, err := x.writers.OpenProducer(ctx, api.OpenRequest{Log: st.ID, Exclusive: true, Term64: term})
+		opened, err := x.writers.OpenProducer(ctx, api.OpenRequest{Log: st.ID, Exclusive: true, Term: term})
 		if err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ var errSecondOpen = errors.New("the second open")
 func (l *logAtTerm) Lookup(context.Context, string) (fragment.LogID, error) { return 1, nil }
 
 func (l *logAtTerm) OpenProducer(_ context.Context, r api.OpenRequest) (api.Opened, error) {
-	given := max(uint64(r.Term), r.Term64)
+	given := r.Term
 	l.given = append(l.given, given)
 	if len(l.given) > 1 {
 		return api.Opened{}, errSecondOpen
