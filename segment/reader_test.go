@@ -111,8 +111,10 @@ func TestColdFragmentIsReadOnce(t *testing.T) {
 				})
 				v := b.sealed()
 				r := NewReader(b.store, NewCache(64<<20), nil)
-				_, err := r.Rows(t.Context(), v, stayOf(1), 1, 1)
-				require.NoError(t, err)
+				for log := range b.sent { // only the reads of the fragment count
+					_, err := r.Rows(t.Context(), v, stayOf(log), 1, 1)
+					require.NoError(t, err)
+				}
 				b.Add(blobtest.Fault{Kind: blobtest.Read, Delay: 50 * time.Millisecond})
 				before := b.Count(blobtest.Read)
 				var wg sync.WaitGroup

@@ -261,7 +261,8 @@ func TestWriterDead(t *testing.T) {
 func TestIdleFollower(t *testing.T) {
 	inGroup(t, func(g *group) {
 		wires := g.wires
-		a, b := g.node("a"), g.node("b")
+		a := g.start("a", func(c *wal.Config) { c.CutAge = time.Hour }) // a cut would count as a request
+		b := g.start("b", nil)
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
 		w.puts(3)
@@ -293,7 +294,7 @@ func TestIdleFollower(t *testing.T) {
 		_, m, _ = wires.counts()
 		require.Equal(g, messages, m, "nobody reads, nobody follows")
 		require.Equal(g, w.all, b.all(id, api.Level{}))
-	}, "a", "b")
+	})
 }
 
 // aged is a view that knows when the leader last heard of the nodes.

@@ -31,7 +31,7 @@ func TestViewWaitsForNoFollower(t *testing.T) {
 	state := fsm.New()
 	for i, c := range []*fsmpb.Command{
 		fsm.NewInitCluster(fragment.ClusterID{7}, fsm.FeatureLevel),
-		fsm.NewRegisterBoot(fsm.Node{Identity: "b-1", Name: "b", Boot: 1, Nonce: fragment.Nonce{1}}),
+		fsm.NewRegisterBoot(fsm.Node{Identity: "b-1", Name: "b", Boot: 1, Nonce: fragment.Nonce{1}, Feature: fsm.FeatureLevel}),
 		fsm.NewGrantChain("b-1", 1, fsm.Grant{Window: 4}),
 	} {
 		r, err := state.Apply(uint64(i+1), c)

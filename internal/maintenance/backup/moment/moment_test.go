@@ -49,9 +49,9 @@ func (m meta) Freeze(context.Context) (*fsm.Frozen, error) {
 	return m.state.Freeze(), nil
 }
 
-func start(name string, level uint64) []*fsmpb.Command {
+func start(name string) []*fsmpb.Command {
 	return []*fsmpb.Command{
-		fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: level}),
+		fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.FeatureLevel}),
 		fsm.NewGrantChain(name, 1, fsm.Grant{Window: 8}),
 	}
 }
@@ -67,14 +67,14 @@ func TestFailedAttemptLeavesNoWriterPaused(t *testing.T) {
 		"dead writer":   {failsAtB: check, stepsAtA: steps{check}, want: "node b"},
 		"busy writer":   {failsAtB: begin, stepsAtA: steps{check, begin, cancel}, want: "node b"},
 		"expired pause": {failsAtB: finish, stepsAtA: steps{check, begin, finish}, want: "node b"},
-		"new writer":    {meanwhile: start("c", 6), stepsAtA: steps{check, begin, cancel}, want: "node c"},
+		"new writer":    {meanwhile: start("c"), stepsAtA: steps{check, begin, cancel}, want: "node c"},
 		"take-over":     {meanwhile: []*fsmpb.Command{fsm.NewBeginSeal(2, 0, "a")}, stepsAtA: steps{check, begin, cancel}, want: "chain 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := meta{fsm.New(), c.meanwhile}
 			m.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
-			m.apply(start("a", 6)...)
-			m.apply(start("b", 6)...)
+			m.apply(start("a")...)
+			m.apply(start("b")...)
 			var taken steps
 			call := func(_ context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
 				if q.Identity == "a" {
