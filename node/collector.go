@@ -179,7 +179,7 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 
 // confirmUnlessFull lets a stateless node give its status while a full bucket blocks its metadata.
 func (c *collector) confirmUnlessFull(ctx context.Context) error {
-	err := c.n.member.Confirm(ctx)
+	err := c.n.gc.Confirm(ctx)
 	if errors.Is(err, reserve.ErrFull) {
 		return nil // the status says so
 	}

@@ -191,5 +191,3 @@ func TestRestoreNamesMissingRanges(t *testing.T) {
 		require.Equal(t, many("packed")[3:10], packed)
 	})
 }
-
-const unrecordedLevel = 6

@@ -224,6 +224,9 @@ func (s *Service) CanCollect(ctx context.Context) error {
 	return s.unlessPaused()
 }
 
+// Confirm brings this node's metadata up to date. It does not wait for a full bucket. Errors: reserve.ErrFull, among others.
+func (s *Service) Confirm(ctx context.Context) error { return s.cfg.Meta.Confirm(ctx) }
+
 // SetPaused pauses or resumes compaction and deletion on all nodes. Requests that are
 // under way complete.
 func (s *Service) SetPaused(ctx context.Context, paused bool) error {
