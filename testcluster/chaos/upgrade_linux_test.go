@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -18,10 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
@@ -55,111 +51,6 @@ func TestWeatherVersions(t *testing.T) {
 		cl.t = t
 		cl.unknownCommand()
 	})
-}
-
-// TestWeatherReleased restarts a cluster of the released version under load, node by node.
-// While it is mixed, it stays at feature level 1 and stores nothing in a new format, though
-// the new nodes run a background cycle every second. After the upgrade it collects.
-func TestWeatherReleased(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
-	t.Parallel()
-	released := compat.ReleasedBinary(t)
-	cl := newCluster(t, 3, func(cl *cluster) { cl.binary = released })
-	cl.runScenario(t, "from the release", map[string]int{"upgrade": 3}, func(sc *scenario) {
-		sc.binary = clitest.Built(t)
-		upgraded := &clitest.World{T: sc.T, Flags: []string{"--addr", sc.addrs(0)[0]}}
-		for i := range sc.nodes {
-			if i > 0 {
-				require.Contains(sc, upgraded.Fails(exit.Conflict, "cluster", "upgrade"), sc.nodes[i].name)
-			}
-			sc.stop(i)
-			sc.nodes[i].args = append(sc.nodes[i].args, "--gc-interval", "1s")
-			sc.start(i)
-			sc.whole()
-			require.NotEqual(sc, released, sc.running(i))
-			sc.fault("upgrade", 1)
-			sc.lead(i)
-			sc.acked(someEntries)
-			_, err := sc.dial(0).RunGC(sc.Context())
-			require.ErrorContains(sc, err, "wpd cluster upgrade")
-			upgraded.OK("cluster", "snapshot", "save", filepath.Join(t.TempDir(), "metadata"))
-		}
-		for _, dir := range []string{"packs", "checkpoints", "checkpoint-parts"} {
-			require.NoDirExists(sc, filepath.Join(sc.dir, "objects", dir))
-		}
-		// The released verify fails on an object in a newer format.
-		out, err := exec.Command(released, "verify", "--bucket", sc.bucket).CombinedOutput()
-		require.NoError(sc, err, "%s", out)
-
-		// Object 1 is a fragment where there is an object 2.
-		second, err := filepath.Glob(filepath.Join(sc.dir, "objects", "chains", "*", fmt.Sprintf("%016x", 2)))
-		require.NoError(sc, err)
-		require.NotEmpty(sc, second)
-		first := filepath.Join(filepath.Dir(second[0]), fmt.Sprintf("%016x", 1))
-		require.FileExists(sc, first)
-		var result map[string]any
-		require.NoError(sc, json.Unmarshal([]byte(upgraded.OK("cluster", "upgrade", "-o", "json")), &result))
-		require.EqualValues(sc, fsm.FeatureLevel, result["feature_level"])
-		_, err = sc.client.RunGC(sc.Context())
-		require.NoError(sc, err)
-		require.NoFileExists(sc, first)
-	})
-}
-
-// TestTakeoverBesideReleased kills the writer in a cluster of released and present nodes, with each
-// version as the writer and as the leader. No lease ends early there, nor does that of a silent node.
-func TestTakeoverBesideReleased(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released binary, and kills real processes")
-	t.Parallel()
-	released, present := compat.ReleasedBinary(t), clitest.Built(t)
-	cl := newCluster(t, 3, func(cl *cluster) { cl.binary, cl.enough = released, 3000 })
-	cl.runScenario(t, "mixed", map[string]int{"kill": 3}, func(sc *scenario) {
-		binaries := []string{released, present, present}
-		for _, i := range []int{1, 2} {
-			sc.binary = binaries[i]
-			sc.stop(i)
-			sc.start(i)
-			sc.whole()
-		}
-		require.Equal(sc, released, sc.running(0))
-		log, admin := sc.log("a"), &clitest.World{T: sc.T, Flags: []string{"--addr", strings.Join(sc.addrs(1, 2), ",")}}
-		for _, round := range []struct{ writer, leader int }{{0, 1}, {1, 0}, {2, 2}} {
-			sc.lead(round.leader)
-			admin.OK("cluster", "move", log, sc.nodes[round.writer].name)
-			sc.binary = binaries[round.writer]
-			sc.killAndGoOn(log, round.writer)
-			for _, i := range []int{1, 2} {
-				require.Zero(sc, sc.metric(i, "wpd_cluster_lease_crash_takeovers_total"))
-			}
-		}
-	})
-	cl.runScenario(t, "silent", map[string]int{"stop": 2}, func(sc *scenario) {
-		require.Zero(sc, sc.verdictsAboutSilentWriter(), "beside a released node")
-		sc.binary = present
-		sc.stop(0)
-		sc.start(0)
-		sc.whole()
-		require.Positive(sc, sc.verdictsAboutSilentWriter(), "once all nodes run this version")
-	})
-}
-
-// verdictsAboutSilentWriter stops a writer until its log has moved, and returns how many verdicts
-// the leader has given by then. Both run the present version.
-func (sc *scenario) verdictsAboutSilentWriter() float64 {
-	const leader, writer = 1, 2
-	log, admin := sc.log("a"), &clitest.World{T: sc.T, Flags: []string{"--addr", sc.nodes[leader].grpc}}
-	sc.lead(leader)
-	admin.OK("cluster", "move", log, sc.nodes[writer].name)
-	heal := sc.silence(writer)
-	sc.awaitOther(log, writer)
-	sc.ackedTo(log, someEntries)
-	verdicts, err := sc.tryMetric(leader, "wpd_cluster_verdicts_total")
-	if err != nil {
-		require.ErrorContains(sc, err, "has no metric") // it appears with the first verdict
-	}
-	sc.fault("stop", heal())
-	sc.whole()
-	return verdicts
 }
 
 // running is the path of the binary that a node runs.

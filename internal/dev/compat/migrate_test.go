@@ -3,6 +3,7 @@ package compat_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 )
@@ -163,15 +165,7 @@ func TestClusterWaitsForAnOldMemberUntilItIsRemoved(t *testing.T) {
 	await := startMembers(t, anyPort, dataDirs(data)[:2], writerArgs(anyPort, data), "--listen", first.grpc, "--http-listen", first.http)
 
 	const reason = "waits for the members that run an older version: n3."
-	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		answer, err := http.Get("http://" + first.http + "/readyz")
-		require.NoError(t, err)
-		defer answer.Body.Close()
-		body, err := io.ReadAll(answer.Body)
-		require.NoError(t, err)
-		require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode)
-		require.Contains(t, string(body), reason)
-	}, 2*time.Minute, 20*time.Millisecond)
+	awaitUnready(t, first, reason)
 	for _, args := range [][]string{{"log", "create", "new"}, {"cluster", "upgrade"}} {
 		said, err := command(current(t), []string{"WPD_ADDR=" + first.grpc}, slices.Concat(args, []string{"--timeout=2s"})...).CombinedOutput()
 		require.Error(t, err)
@@ -183,4 +177,67 @@ func TestClusterWaitsForAnOldMemberUntilItIsRemoved(t *testing.T) {
 	require.True(t, slices.ContainsFunc(data.Logs, func(l compat.Log) bool { return l.Config.Durability == wpd.DurabilityJournal }))
 	useData(t, s, data)
 	upgrade(t, s, data)
+}
+
+// awaitUnready waits until a node gives a reason for not being ready.
+func awaitUnready(t *testing.T, s server, reason string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		answer, err := http.Get("http://" + s.http + "/readyz")
+		require.NoError(t, err)
+		defer answer.Body.Close()
+		body, err := io.ReadAll(answer.Body)
+		require.NoError(t, err)
+		require.Equal(t, http.StatusServiceUnavailable, answer.StatusCode)
+		require.Contains(t, string(body), reason)
+	}, 2*time.Minute, 20*time.Millisecond)
+}
+
+// Each old node is killed, and starts again with this version. The old command appends after each step.
+func TestOldNodesServeUntilTheLastIsReplaced(t *testing.T) {
+	testlevel.FullOnly(t, "builds released binaries")
+	const anyPort = "127.0.0.1:0"
+	for _, r := range []compat.Release{compat.Releases()[0], compat.Releases()[5]} {
+		t.Run(r.Name(), func(t *testing.T) {
+			old, dir := r.Binary(t), t.TempDir()
+			nodes := make([]server, 3)
+			args := make([][]string, len(nodes))
+			gossip := []string{freeAddress(t, anyPort), freeAddress(t, anyPort), freeAddress(t, anyPort)}
+			readies := make([]<-chan server, len(nodes))
+			stops := make([]func(), len(nodes))
+			for i := range nodes {
+				name := fmt.Sprintf("n%d", i+1)
+				nodes[i] = server{grpc: freeAddress(t, anyPort), http: freeAddress(t, anyPort)}
+				args[i] = []string{
+					"serve", "--bucket", "file://" + filepath.Join(dir, "bucket"), "--data-dir", filepath.Join(dir, name), "--node-id", name,
+					"--listen", nodes[i].grpc, "--http-listen", nodes[i].http, "--raft-listen", freeAddress(t, anyPort),
+					"--gossip-listen", gossip[i], "--join", strings.Join(gossip, ","), "--bootstrap-expect=3", "--min-free=1", "--log-format=json",
+				}
+				readies[i], stops[i] = startNode(t, old, true, args[i])
+			}
+			awaitMembers(t, readies, stops)
+
+			last := nodes[len(nodes)-1]
+			var want []string
+			appendLine := func(binary string) {
+				want = append(want, fmt.Sprint("line ", len(want)))
+				cmd := command(binary, []string{"WPD_ADDR=" + last.grpc}, "append", "lines", "--create")
+				cmd.Stdin = strings.NewReader(want[len(want)-1] + "\n")
+				said, err := cmd.CombinedOutput()
+				require.NoError(t, err, "%s", said)
+			}
+			for i := range nodes {
+				appendLine(old)
+				stops[i]()
+				readies[i], stops[i] = startNode(t, current(t), true, args[i])
+				if i < len(nodes)-1 {
+					awaitUnready(t, nodes[i], "n3. The cluster has feature level")
+				}
+			}
+			s := awaitMembers(t, readies, stops)
+			appendLine(current(t))
+			require.Equal(t, strings.Join(want, "\n")+"\n", s.wpd(t, "read", "lines"))
+			upgrade(t, s, compat.Data{Level: r.Level(t)})
+		})
+	}
 }
