@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"os"
 	"testing"
 	"time"
 
@@ -36,6 +37,7 @@ func TestTarget(t *testing.T) {
 		t.Setenv(AddrEnv, c.env)
 		got, err := parse(t, c.args...)
 		require.NoError(t, err)
+		c.want.stderr = os.Stderr
 		require.Equal(t, c.want, got)
 	}
 	for want, args := range map[string][]string{

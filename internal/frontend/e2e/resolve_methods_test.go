@@ -12,7 +12,7 @@ import (
 
 // methodsWithoutLog has the methods that ask the service about no log, by the reason.
 var methodsWithoutLog = map[string][]string{
-	"it calls no service": {"Client.Close", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
+	"it calls no service": {"Client.Close", "Client.Service", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
 	"it takes a prefix":   {"Client.Logs", "Client.KnownLogs", "Client.ReadPrefix", "Client.Trash", "Client.KnownTrash", "Client.Usage"},
 	"it names a token":    {"Client.CreateToken", "Client.Tokens", "Client.RevokeToken", "Client.ResumeToken", "Client.SetToken"},
 	"it is about the cluster": {
@@ -80,6 +80,9 @@ var methodCalls = []logCall{
 
 	{name: "Log.Info", by: byID, method: func(c goCall) error {
 		return errOf(c.log.Info(c.ctx))
+	}},
+	{name: "Log.KnownInfo", by: byID, method: func(c goCall) error {
+		return errOf(c.log.KnownInfo(c.ctx))
 	}},
 	{name: "Log.Configure", by: byID, method: func(c goCall) error {
 		return c.log.Configure(c.ctx, func(*wpd.LogConfig) {})
