@@ -17,12 +17,6 @@ func (x *Index) object(id ObjectID) (int, bool) {
 	return slices.BinarySearchFunc(x.Objects, id, func(o IndexObject, id ObjectID) int { return o.ID.Compare(id) })
 }
 
-// Keeps reports whether a compacted index lists an object.
-func (x *Index) Keeps(id ObjectID) bool {
-	_, ok := x.object(id)
-	return ok
-}
-
 // appendCompacted encodes a compacted index. A row whose object is not listed gets a place
 // outside the list, which every decoder refuses.
 func appendCompacted(dst []byte, x *Index) []byte {

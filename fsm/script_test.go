@@ -159,7 +159,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "delete-topic":
 		return NewDeleteTopic(log)
 	case "broker":
-		return NewRegisterListeners(str("id"), num("boot"), str("address"), str("listeners"))
+		return NewRegisterBroker(str("id"), num("boot"), str("address"), str("listeners"))
 	case "revoke":
 		return NewRevokeToken(str("name"))
 	case "resume":

@@ -307,9 +307,11 @@ func topicOf(t *fsmpb.Topic) fragment.Topic {
 // NewRegisterBroker says where a boot of a node serves Kafka clients. It is apart from
 // NewRegisterBoot because a running cluster can reach LevelTopics. Refused with *NotFoundError,
 // *RemovedError, *StaleError, *InvalidError.
-func NewRegisterBroker(identity string, boot uint64, address string) *fsmpb.Command {
+//
+// listeners is as Node.KafkaListeners. With those, address may be empty.
+func NewRegisterBroker(identity string, boot uint64, address, listeners string) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_RegisterBroker{RegisterBroker: &fsmpb.RegisterBroker{
-		Identity: identity, Boot: boot, Address: address,
+		Identity: identity, Boot: boot, Address: address, Listeners: listeners,
 	}}}
 }
 

@@ -30,9 +30,6 @@ type Host struct {
 	lastPort  int
 }
 
-// Name is the name of the host.
-func (h *Host) Name() string { return h.name }
-
 // IP is the host's address.
 func (h *Host) IP() net.IP {
 	h.net.mu.Lock()

@@ -134,13 +134,6 @@ func (l *Ledger) Die() {
 	l.dead = true
 }
 
-// Rebirth makes it listen again, for the next process.
-func (l *Ledger) Rebirth() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dead = false
-}
-
 // Err is the first error of writing the lines.
 func (l *Ledger) Err() error {
 	l.mu.Lock()

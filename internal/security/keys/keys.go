@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 )
 
@@ -112,9 +111,6 @@ type Key struct {
 	writing Version
 	dropped atomic.Bool
 	used    atomic.Bool
-
-	once    sync.Once
-	derived any
 }
 
 // NewKey is for implementations of Store, and for tests that need a fixed key.
@@ -150,13 +146,6 @@ func (k *Key) Drop() { k.dropped.Store(true) }
 
 // Format keeps the secret out of messages, whatever the verb.
 func (k *Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "key "+k.id.String()) }
-
-// Derived returns what derive made of k at the first call, for example its ciphers. Keeping
-// them in the Key lets them go with it. All callers must use one type T.
-func Derived[T any](k *Key, derive func(*Key) T) T {
-	k.once.Do(func() { k.derived = derive(k) })
-	return k.derived.(T)
-}
 
 // None is the Store of a node without a key store. Every call fails with ErrNoStore.
 var None Store = none{}

@@ -27,13 +27,6 @@ func (m *Memory) Fail(err error) {
 	}
 }
 
-// Put adds a key with a fixed secret.
-func (m *Memory) Put(id ID, secret [Size]byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.setLocked(id, NewKey(id, secret))
-}
-
 func (m *Memory) setLocked(id ID, k *Key) {
 	if m.keys == nil {
 		m.keys = make(map[ID]*Key)

@@ -19,7 +19,7 @@ func (c *Catalog) Advertise(address, named string) {
 	c.advertising.Store(&registered)
 	self := c.Meta.Self
 	c.Meta.Tasks.Go(func() {
-		if c.register(fsm.NewRegisterListeners(self.Node, self.Boot, address, named)) {
+		if c.register(fsm.NewRegisterBroker(self.Node, self.Boot, address, named)) {
 			c.advertising.Store(nil)
 			close(registered)
 		}

@@ -16,7 +16,7 @@ func TestLayout(t *testing.T) {
 	chains := make(map[string]fragment.Epoch)
 	for _, name := range []string{"n1", "n2", "n3"} {
 		n.must(fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Nonce: fragment.Nonce{1}, GRPC: name + ":1", Zone: "zone-" + name, Feature: fsm.FeatureLevel}))
-		n.must(fsm.NewRegisterBroker(name, 1, name+":9092"))
+		n.must(fsm.NewRegisterBroker(name, 1, name+":9092", ""))
 		chains[name] = n.must(fsm.NewGrantChain(name, 1, fsm.Grant{Window: 4})).Epoch
 	}
 	leaders := func(topic *topics.Topic) []int32 {

@@ -70,10 +70,6 @@ func ForReading(s *fsm.State, c *fsm.Chain) Request {
 type Result struct {
 	Cuts []segment.Cut // all of them; those that needed no new index are as in the request
 	Seal segment.Cut   // from the last cut to the seal
-	// Cut is the last of Cuts.
-	//
-	// Deprecated: use Cuts.
-	Cut segment.Cut
 	// Changed says that an index had to be rebuilt. Its key may be the old one.
 	Changed bool
 	// StatesLost are the logs whose state at the seal lacks something that only lost objects had.
@@ -93,9 +89,6 @@ func Run(ctx context.Context, store Store, q Request) (Result, segment.Sealed, e
 	sealed, err := r.run(ctx)
 	if err != nil {
 		return Result{}, segment.Sealed{}, fmt.Errorf("check the indexes of chain %d: %w", uint64(q.Chain.Epoch), err)
-	}
-	if n := len(r.result.Cuts); n > 0 {
-		r.result.Cut = r.result.Cuts[n-1]
 	}
 	if sealed.Content == nil && q.Seal == nil {
 		sealed.Index = r.result.Seal.Index
