@@ -64,7 +64,7 @@ func (c *Client) AppendIf(ctx context.Context, name string, a Conditional) (Ack,
 	if err := c.requireOrigin(&r, a.Origin); err != nil {
 		return Ack{}, err
 	}
-	ack, err := c.service.AppendIf(ctx, r)
+	_, ack, err := c.service.AppendIf(ctx, r)
 	if lost, ok := errors.AsType[*BeyondTailError](err); ok && lost.Restored {
 		err = fmt.Errorf("log %q: %w: %w", name, ErrOtherLog, err)
 	}

@@ -61,9 +61,6 @@ type Part struct {
 // ErrUnavailable, or the error that has ended a part's Writer. ErrStored says that the Sequence was committed
 // before, and that a log of the call is deleted or has no usable key.
 func (c *Client) AppendAtomic(ctx context.Context, a Atomic) (_ []Ack, err error) {
-	if c.service.Lacks().Transactions {
-		return nil, errLacking("api.Transactions")
-	}
 	if err := c.check(); err != nil {
 		return nil, err
 	}

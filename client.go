@@ -47,15 +47,7 @@ type Client struct {
 
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
-//
-// Many calls need an optional interface of package api, such as api.Cursors, and are refused if s lacks it.
-// If s embeds another service, an override changes only that method. For example, Writer.Trim and Log.TrimBefore
-// do not call Trim, and AppendIf and AppendAtomic do not call Append.
-func NewClient(s api.Service, closers ...func() error) *Client {
-	return newClient(logservice.Adapt(s), closers)
-}
-
-func newClient(s logservice.Service, closers []func() error) *Client {
+func NewClient(s logservice.Service, closers ...func() error) *Client {
 	c := &Client{
 		service: s, node: s.Embedded(), budget: inflight.NewBudget(clientBytes, clientBytes/inflight.ReserveShare), writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
@@ -92,14 +84,14 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	id, journal, err := logservice.Lookup(ctx, c.service, name)
+	found, err := c.service.Lookup(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	if journal {
-		c.budget.SetIndependent(uint64(id), true)
+	if found.Journal {
+		c.budget.SetIndependent(uint64(found.ID), true)
 	}
-	return newLog(c, name, id), nil
+	return newLog(c, name, found.ID), nil
 }
 
 // Logs lists the logs whose names start with prefix, ordered by name, with all that was acknowledged
@@ -110,15 +102,16 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
 	return func(yield func(LogInfo, error) bool) {
 		var unconfirmed error
-		list := func(ctx context.Context, prefix, after string, limit int) ([]LogInfo, error) {
+		list := func(after string) ([]LogInfo, error) {
 			if unconfirmed != nil { // the listing fails anyway, so its end needs no further wait for a confirmation
-				if next, err := c.service.List(ctx, prefix, after, 1); err != nil || len(next) == 0 {
+				next, err := c.service.List(ctx, logservice.Listing{Prefix: prefix, After: after, Limit: 1, AllowStale: true})
+				if err != nil || len(next) == 0 {
 					return nil, err
 				}
 			}
-			return c.service.ListConfirmed(ctx, prefix, after, limit)
+			return c.service.List(ctx, logservice.Listing{Prefix: prefix, After: after})
 		}
-		for info, err := range c.listLogs(ctx, prefix, list) {
+		for info, err := range c.listLogs(list) {
 			if !yield(info, err) || err != nil {
 				return
 			}
@@ -134,15 +127,17 @@ func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, err
 
 // KnownLogs is Logs with what the node knows, as AllowStale is for a read. It may lack new logs and entries.
 func (c *Client) KnownLogs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
-	return c.listLogs(ctx, prefix, c.service.List)
+	return c.listLogs(func(after string) ([]LogInfo, error) {
+		return c.service.List(ctx, logservice.Listing{Prefix: prefix, After: after, AllowStale: true})
+	})
 }
 
-func (c *Client) listLogs(ctx context.Context, prefix string, list func(context.Context, string, string, int) ([]LogInfo, error)) iter.Seq2[LogInfo, error] {
+func (c *Client) listLogs(list func(after string) ([]LogInfo, error)) iter.Seq2[LogInfo, error] {
 	return pages(func(after string) ([]LogInfo, error) {
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		return list(ctx, prefix, after, 0)
+		return list(after)
 	}, func(info LogInfo) string { return info.Name })
 }
 
@@ -154,7 +149,7 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return c.service.Delete(ctx, log.id)
+	return c.service.Delete(ctx, logservice.Delete{Log: log.id})
 }
 
 // Erase deletes an encrypted log, as Delete does, and also destroys its key. What is left of the
@@ -164,14 +159,11 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 // is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose message says how to
 // finish.
 func (c *Client) Erase(ctx context.Context, name string) error {
-	if c.service.Lacks().Eraser {
-		return errLacking("api.Eraser")
-	}
 	log, err := c.Log(ctx, name)
 	if err != nil {
 		return err
 	}
-	return c.service.Erase(ctx, log.id)
+	return c.service.Erase(ctx, logservice.Delete{Log: log.id})
 }
 
 // Close closes all open writers, as Writer.Close does, and then the client's connections. It returns
@@ -192,11 +184,6 @@ func (c *Client) check() error {
 		return ErrClosed
 	}
 	return nil
-}
-
-// errLacking refuses a call that would have other effects before the service could refuse it.
-func errLacking(part string) error {
-	return fmt.Errorf("%w: the service does not implement %s", ErrInvalid, part)
 }
 
 // register makes Close wait for w; it fails once the client is closed.
@@ -269,7 +256,7 @@ func (c *Client) openExisting(ctx context.Context, name string, config LogConfig
 	// Unlike Info, this does not read all the log's indexes. Any other error says nothing about the log.
 	ctx, cancel := context.WithTimeout(ctx, deletionCheckWait)
 	defer cancel()
-	if _, err := c.service.Tail(ctx, log.id, api.Level{Linearizable: true}); errors.Is(err, ErrDeleted) {
+	if _, _, err := c.service.Tail(ctx, log.id, api.Level{Linearizable: true}); errors.Is(err, ErrDeleted) {
 		return nil, err
 	}
 	return log, nil

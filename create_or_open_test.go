@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -18,10 +19,10 @@ type losingCreates struct {
 	stale fragment.LogID // what the next Lookup returns, as a node that lags would; 0: the truth
 }
 
-func (s *losingCreates) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
+func (s *losingCreates) Lookup(ctx context.Context, name string) (logservice.Found, error) {
 	if id := s.stale; id != 0 {
 		s.stale = 0
-		return id, nil
+		return logservice.Found{ID: id}, nil
 	}
 	return s.model.Lookup(ctx, name)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -104,7 +105,7 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 	if r.holds {
 		next = r.values.beforeChunks(next)
 	}
-	_, err := r.log.client.service.CommitCursorFrom(ctx, r.log.id, r.name, r.epoch, next, r.incarnation.Load())
+	_, err := r.log.client.service.CommitCursor(ctx, logservice.Commit{Log: r.log.id, Name: r.name, Epoch: r.epoch, Next: next, Incarnation: r.incarnation.Load()})
 	return r.log.client.explain(err)
 }
 

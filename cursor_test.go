@@ -11,16 +11,13 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
-
-// cursorCalls has another name, because a field Cursors would hide the method.
-type cursorCalls = api.Cursors
 
 // oneCursor adds a single cursor to a model.
 type oneCursor struct {
 	*model
-	cursorCalls
 	next fragment.LSN
 }
 
@@ -28,8 +25,8 @@ func (c *oneCursor) OpenCursor(context.Context, fragment.LogID, string, api.Curs
 	return api.Cursor{Next: c.next}, nil
 }
 
-func (c *oneCursor) CommitCursor(_ context.Context, _ fragment.LogID, _ string, _ uint64, next fragment.LSN) (api.Cursor, error) {
-	c.next = max(c.next, next)
+func (c *oneCursor) CommitCursor(_ context.Context, r logservice.Commit) (api.Cursor, error) {
+	c.next = max(c.next, r.Next)
 	return api.Cursor{Next: c.next}, nil
 }
 

@@ -57,6 +57,7 @@ func whileOpen[T any](ctx context.Context, c *Client, call func(context.Context)
 // awaitTail asks for the tail at a level that may wait.
 func (l *Log) awaitTail(ctx context.Context, level api.Level) (LSN, error) {
 	return whileOpen(ctx, l.client, func(ctx context.Context) (LSN, error) {
-		return l.client.service.Tail(ctx, l.id, level)
+		tail, _, err := l.client.service.Tail(ctx, l.id, level)
+		return tail, err
 	})
 }

@@ -3,7 +3,6 @@ package wpd_test
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -196,14 +195,13 @@ func TestWatchedWritersShareCalls(t *testing.T) {
 	})
 }
 
-// The model's server lacks FenceService, as one of an earlier release does.
-func TestDoneWithAnOlderNode(t *testing.T) {
+// The model's checks report no fence.
+func TestRefusedAppendClosesDone(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		old := w.writer(wpd.Exclusive())
 		old.Done()
 		w.writer(wpd.Exclusive())
 		time.Sleep(time.Second)
-		require.ErrorIs(t, old.Confirm(t.Context()), wpd.ErrInvalid)
 		require.NoError(t, old.Err())
 		_, err := old.Append(t.Context(), nil)
 		require.ErrorAs(t, err, new(*wpd.FencedError))
@@ -213,17 +211,5 @@ func TestDoneWithAnOlderNode(t *testing.T) {
 			t.Fatal("the writer has not ended")
 		}
 		require.Equal(t, err, old.Err())
-	})
-}
-
-func TestOlderNodesRefuseFencedTrimsAndSnapshots(t *testing.T) {
-	inWorldOf(t, "remote", func(t *testing.T, w *world) { // the server has neither call
-		primary := w.writer(wpd.Exclusive())
-		_, err := primary.Append(t.Context(), []byte("a"))
-		require.NoError(t, err)
-		require.ErrorContains(t, primary.Trim(t.Context(), 2), "upgrade it")
-		_, err = primary.SaveSnapshot(t.Context(), wpd.Through(1), strings.NewReader("a"), wpd.SnapshotOptions{Trim: true})
-		require.ErrorContains(t, err, "upgrade it")
-		w.wantContents("a")
 	})
 }

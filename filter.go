@@ -65,7 +65,7 @@ func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, er
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
-	reader.remote = logservice.RemoteOf(stream)
+	reader.remote, _ = stream.(logservice.Remote)
 	return reader, nil
 }
 

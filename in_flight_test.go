@@ -191,11 +191,10 @@ type bucketOutage struct {
 	over    chan struct{}
 }
 
-func (o *bucketOutage) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
-	if name == "journal" {
-		logservice.ReportJournalLog(ctx)
-	}
-	return o.model.Lookup(ctx, name)
+func (o *bucketOutage) Lookup(ctx context.Context, name string) (logservice.Found, error) {
+	found, err := o.model.Lookup(ctx, name)
+	found.Journal = name == "journal"
+	return found, err
 }
 
 func (o *bucketOutage) Append(_ context.Context, r api.AppendRequest, done func(api.Ack, error)) error {

@@ -104,7 +104,7 @@ func (l *Log) Trim(ctx context.Context, before LSN) error {
 	if err := l.client.check(); err != nil {
 		return err
 	}
-	return l.client.service.Trim(ctx, l.id, before)
+	return l.client.service.Trim(ctx, logservice.Trim{Log: l.id, Before: before})
 }
 
 // Producer returns the durable progress of a named producer. Errors: ErrNotFound, ErrDeleted.

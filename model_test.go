@@ -13,6 +13,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -22,6 +25,7 @@ import (
 // decided when they come; answers leave in order, by one goroutine, after
 // delay. Fault says what goes wrong with an attempt.
 type model struct {
+	servicetest.Stub
 	delay    time.Duration
 	fault    func(a *attempt) fault // nil: none
 	lateness time.Duration          // of late attempts
@@ -175,15 +179,15 @@ func (l *modelLog) infoNow() api.LogInfo {
 	return i
 }
 
-func (m *model) Lookup(_ context.Context, name string) (fragment.LogID, error) {
+func (m *model) Lookup(_ context.Context, name string) (logservice.Found, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.logs {
 		if l.info.Name == name && !l.deleted {
-			return l.info.ID, nil
+			return logservice.Found{ID: l.info.ID}, nil
 		}
 	}
-	return 0, api.ErrNotFound
+	return logservice.Found{}, api.ErrNotFound
 }
 
 func (m *model) Info(_ context.Context, id fragment.LogID) (api.LogInfo, error) {
@@ -196,12 +200,12 @@ func (m *model) Info(_ context.Context, id fragment.LogID) (api.LogInfo, error) 
 	return l.infoNow(), nil
 }
 
-func (m *model) List(_ context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+func (m *model) List(_ context.Context, r logservice.Listing) ([]api.LogInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var all []api.LogInfo
 	for _, l := range m.logs {
-		if !l.deleted && strings.HasPrefix(l.info.Name, prefix) && l.info.Name > after {
+		if !l.deleted && strings.HasPrefix(l.info.Name, r.Prefix) && l.info.Name > r.After {
 			all = append(all, l.infoNow())
 		}
 	}
@@ -209,10 +213,10 @@ func (m *model) List(_ context.Context, prefix, after string, limit int) ([]api.
 	return all[:min(len(all), 3)], nil // pages of 3, whatever was asked
 }
 
-func (m *model) Delete(_ context.Context, id fragment.LogID) error {
+func (m *model) Delete(_ context.Context, r logservice.Delete) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l, err := m.logLocked(id)
+	l, err := m.logLocked(r.Log)
 	if err == nil {
 		l.deleted = true
 		m.changedLocked()
@@ -234,28 +238,28 @@ func (m *model) Configure(_ context.Context, id fragment.LogID, version uint64, 
 	return l.infoNow(), nil
 }
 
-func (m *model) Trim(_ context.Context, id fragment.LogID, before fragment.LSN) error {
+func (m *model) Trim(_ context.Context, r logservice.Trim) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l, err := m.logLocked(id)
+	l, err := m.logLocked(r.Log)
 	if err != nil {
 		return err
 	}
-	if before > l.tail {
-		return &api.BeyondTailError{LSN: before, Tail: l.tail}
+	if r.Before > l.tail {
+		return &api.BeyondTailError{LSN: r.Before, Tail: l.tail}
 	}
-	l.info.First = max(l.info.First, before)
+	l.info.First = max(l.info.First, r.Before)
 	return nil
 }
 
-func (m *model) Tail(_ context.Context, id fragment.LogID, _ api.Level) (fragment.LSN, error) {
+func (m *model) Tail(_ context.Context, id fragment.LogID, _ api.Level) (fragment.LSN, time.Duration, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l, err := m.logLocked(id)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return l.tail, nil
+	return l.tail, 0, nil
 }
 
 func (m *model) OpenProducer(_ context.Context, r api.OpenRequest) (api.Opened, error) {
@@ -605,7 +609,15 @@ func (s *modelStream) nextLocked() (api.Chunk, error) {
 	return c, nil
 }
 
-// Filter implements api.Filters.
+// Filter implements logservice.Reads.
 func (m *model) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
 	return filter.Open(ctx, m, r)
+}
+
+// SetValueSpan keeps nothing, because the model's trims know no values.
+func (m *model) SetValueSpan(context.Context, largevalue.Span) error { return nil }
+
+// CheckFences never reports a fence, so a writer learns of one from its next append.
+func (m *model) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
+	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
 }

@@ -89,7 +89,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, noLimit: r.Limit == 0}
-	reader.remote = logservice.RemoteOf(stream)
+	reader.remote, _ = stream.(logservice.Remote)
 	if r.Limit != 0 {
 		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
 			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
@@ -276,7 +276,7 @@ func (r *Reader) dropLimit(ctx context.Context) error {
 	}
 	old := r.stream
 	r.stream = stream
-	r.remote = logservice.RemoteOf(stream)
+	r.remote, _ = stream.(logservice.Remote)
 	r.unlimited = nil
 	r.freeChunk()
 	r.chunk = api.Chunk{}

@@ -13,19 +13,23 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // scripted is a service whose reads all give the same batches.
 type scripted struct {
-	api.Service
+	servicetest.Stub
 	batches []fragment.Batch
 }
 
-func (scripted) Lookup(context.Context, string) (wpd.LogID, error) { return 1, nil }
-func (scripted) Position() wpd.LSN                                 { return 1 }
-func (scripted) Close() error                                      { return nil }
+func (scripted) Lookup(context.Context, string) (logservice.Found, error) {
+	return logservice.Found{ID: 1}, nil
+}
+func (scripted) Position() wpd.LSN { return 1 }
+func (scripted) Close() error      { return nil }
 
 func (s scripted) Read(context.Context, api.ReadRequest) (api.Stream, error) { return &s, nil }
 

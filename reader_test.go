@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -386,7 +387,7 @@ func TestCaughtUpComesOnceBetweenOldAndNewEntries(t *testing.T) {
 
 // beforeRead is a service that calls a function before it opens a stream.
 type beforeRead struct {
-	api.Service
+	logservice.Service
 	call func()
 }
 

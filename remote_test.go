@@ -31,9 +31,6 @@ func (m *model) open(t testing.TB, backend string) (c *wpd.Client, done func()) 
 			}
 		}
 	}
-	if backend == "remote with fences" {
-		return m.dialServed(t, &testcluster.Network{}, neverFenced{served{m}})
-	}
 	return m.dial(t, &testcluster.Network{})
 }
 
@@ -43,7 +40,7 @@ func (m *model) dial(t testing.TB, network *testcluster.Network) (c *wpd.Client,
 	return m.dialServed(t, network, served{m})
 }
 
-func (m *model) dialServed(t testing.TB, network *testcluster.Network, logs server.Logs) (c *wpd.Client, done func()) {
+func (m *model) dialServed(t testing.TB, network *testcluster.Network, logs logservice.Router) (c *wpd.Client, done func()) {
 	t.Helper()
 	s, err := server.New(server.Config{Logs: logs, ClusterID: "5f1c5e0e-9a4d-4d0a-8d5e-6d1c7a0d5c11"})
 	if err != nil {
@@ -79,13 +76,6 @@ func (s served) Limits(id fragment.LogID) (fragment.Limits, error) {
 		return fragment.Limits{}, err
 	}
 	return fragment.Limits{EntryBytesMax: int(l.info.Config.EntryBytesMax)}, nil
-}
-
-// neverFenced is served with the call that nodes of earlier releases lack.
-type neverFenced struct{ served }
-
-func (neverFenced) CheckFences(_ context.Context, claims []logservice.Claim, _ bool) (logservice.ClaimResults, error) {
-	return logservice.ClaimResults{Errors: make([]error, len(claims))}, nil
 }
 
 // A node that closes is no end for who dialled it: the writer goes on when it,

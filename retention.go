@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,7 +25,7 @@ func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 	if err := l.client.check(); err != nil {
 		return 0, err
 	}
-	return l.client.service.TrimBefore(ctx, l.id, microsOf(t))
+	return l.client.service.TrimByTime(ctx, logservice.TrimByTime{Log: l.id, Before: microsOf(t)})
 }
 
 // Hold keeps the entries from an LSN on until Release: neither retention nor Trim drops them, and
@@ -61,9 +62,6 @@ const releasesAtOnce = 32
 // an error, the count covers the logs that are known to be resumed, and the call can be repeated. Errors:
 // ErrNotAllowed.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
-	if c.service.Lacks().Retention {
-		return 0, errLacking("api.Retention")
-	}
 	if err := c.check(); err != nil {
 		return 0, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/chunks"
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -53,7 +54,7 @@ func (l *Log) Snapshots(ctx context.Context) ([]SnapshotInfo, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	return l.client.service.ListSnapshots(ctx, l.id)
+	return l.client.service.ListSnapshots(ctx, logservice.SnapshotListing{Log: l.id})
 }
 
 // KnownSnapshots is Snapshots with what the node knows, as AllowStale is for a read.
@@ -61,7 +62,7 @@ func (l *Log) KnownSnapshots(ctx context.Context) ([]SnapshotInfo, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	return l.client.service.KnownSnapshots(ctx, l.id)
+	return l.client.service.ListSnapshots(ctx, logservice.SnapshotListing{Log: l.id, AllowStale: true})
 }
 
 // DeleteSnapshot removes the snapshot with that SnapshotInfo.ID. Forks keep it. If the log is trimmed and has no

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
@@ -100,9 +99,9 @@ func (s stepped) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opene
 	return s.Service.OpenProducer(ctx, r)
 }
 
-func (s stepped) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+func (s stepped) List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error) {
 	s.step()
-	return s.Service.List(ctx, prefix, after, limit)
+	return s.Service.List(ctx, r)
 }
 
 func (s stepped) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
@@ -110,10 +109,10 @@ func (s stepped) CheckFences(ctx context.Context, claims []logservice.Claim, con
 	return s.Service.CheckFences(ctx, claims, confirm)
 }
 
-func (s stepped) Delete(ctx context.Context, log fragment.LogID) error {
+func (s stepped) Delete(ctx context.Context, r logservice.Delete) error {
 	s.step()
 	defer s.step()
-	return s.Service.Delete(ctx, log)
+	return s.Service.Delete(ctx, r)
 }
 
 func (s *forkingStore) contents(t *testing.T) string {

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -77,20 +78,22 @@ const (
 // item if the caller has no permission on its name, and ends after an error, such as ErrUnavailable if no leader
 // confirms the list.
 func (c *Client) Trash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
-	return c.listTrash(ctx, prefix, c.service.ListTrash)
+	return c.listTrash(ctx, logservice.TrashListing{Prefix: prefix})
 }
 
 // KnownTrash is Trash with what the node knows, as AllowStale is for a read.
 func (c *Client) KnownTrash(ctx context.Context, prefix string) iter.Seq2[TrashItem, error] {
-	return c.listTrash(ctx, prefix, c.service.KnownTrash)
+	return c.listTrash(ctx, logservice.TrashListing{Prefix: prefix, AllowStale: true})
 }
 
-func (c *Client) listTrash(ctx context.Context, prefix string, list func(context.Context, string, uint64) ([]TrashItem, error)) iter.Seq2[TrashItem, error] {
+func (c *Client) listTrash(ctx context.Context, r logservice.TrashListing) iter.Seq2[TrashItem, error] {
 	return pages(func(after uint64) ([]TrashItem, error) {
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		return list(ctx, prefix, after)
+		page := r
+		page.After = after
+		return c.service.ListTrash(ctx, page)
 	}, func(item TrashItem) uint64 { return item.ID })
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -17,12 +18,11 @@ import (
 // pagedTrash lists one item at a time, and fails after the last.
 type pagedTrash struct {
 	served
-	api.Trash
 	items []wpd.TrashItem
 }
 
-func (p pagedTrash) ListTrash(_ context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	i := slices.IndexFunc(p.items, func(item wpd.TrashItem) bool { return item.ID > after && item.Name == prefix })
+func (p pagedTrash) ListTrash(_ context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
+	i := slices.IndexFunc(p.items, func(item wpd.TrashItem) bool { return item.ID > r.After && item.Name == r.Prefix })
 	if i < 0 {
 		return nil, api.ErrNotAllowed
 	}
@@ -44,24 +44,6 @@ func TestTrashListsAllPagesAndEndsAfterAnError(t *testing.T) {
 			}
 			require.Equal(t, []uint64{3, 9, 0}, ids)
 			require.ErrorIs(t, failed, wpd.ErrNotAllowed)
-		}
-	})
-}
-
-func TestTrashAtAnOlderServer(t *testing.T) {
-	inWorldOf(t, "remote", func(t *testing.T, w *world) {
-		ctx := t.Context()
-		errs := map[string]error{"SetTrashWindow": w.client.SetTrashWindow(ctx, 0), "Trash": nil}
-		for _, err := range w.client.Trash(ctx, "") {
-			errs["Trash"] = err
-		}
-		_, errs["TrashWindow"] = w.client.TrashWindow(ctx)
-		_, errs["RestoreTrash"] = w.client.RestoreTrash(ctx, wpd.TrashRestore{Name: "log"})
-		_, errs["PurgeTrash"] = w.client.PurgeTrash(ctx, "log", 0)
-		_, errs["EmptyTrash"] = w.client.EmptyTrash(ctx)
-		for call, err := range errs {
-			require.ErrorIs(t, err, wpd.ErrInvalid, call)
-			require.ErrorContains(t, err, "earlier release", call)
 		}
 	})
 }

@@ -2,6 +2,8 @@ package wpd_test
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
 func TestValueSizes(t *testing.T) {
@@ -38,13 +41,25 @@ func TestValueSizes(t *testing.T) {
 		}
 	}
 	inWorldOf(t, "embedded", test)
-	inWorldOf(t, "remote with fences", test)
+	inWorldOf(t, "remote", test)
+}
+
+// withoutSpans is a node of a release before 0.6.0, which would take the chunks of a value for entries.
+type withoutSpans struct{ *model }
+
+func (withoutSpans) SetValueSpan(context.Context, largevalue.Span) error {
+	return fmt.Errorf("%w: upgrade it", wpd.ErrInvalid)
 }
 
 func TestOlderNodeGetsNoLargeValue(t *testing.T) {
-	inWorldOf(t, "remote", func(t *testing.T, w *world) {
-		writer := w.writer()
-		_, err := writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
+	inWorldOf(t, "embedded", func(t *testing.T, w *world) {
+		older := wpd.NewClient(withoutSpans{w.model})
+		defer older.Close()
+		log, err := older.Log(t.Context(), "log")
+		require.NoError(t, err)
+		writer, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		_, err = writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
 		require.ErrorIs(t, err, wpd.ErrInvalid)
 		require.ErrorContains(t, err, "upgrade it")
 		_, err = writer.AppendValue(t.Context(), strings.NewReader("small"), nil)

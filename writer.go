@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/inflight"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -55,7 +56,7 @@ type Writer struct {
 
 	failedCondition failedCondition // only set while failures has an error
 
-	service   api.Service
+	service   logservice.Service
 	stored    uint64
 	linger    time.Duration // lingerAdaptive: follows latency
 	exclusive bool

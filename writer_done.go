@@ -170,7 +170,7 @@ type watchedWriters struct {
 func (c *Client) watch(w *Writer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.service.Lacks().Fences {
+	if c.closed {
 		return
 	}
 	if !c.watched.running {

@@ -188,12 +188,12 @@ func (w *Writer) checkStored(ctx context.Context, ack api.Ack) error {
 	last := ack.To - 1
 	for n := 0; ; n++ {
 		// A log that was recovered from a backup can be shorter, and AtLeast would wait for it.
-		tail, err := w.service.Tail(ctx, w.log, api.Level{Linearizable: true})
+		tail, _, err := w.service.Tail(ctx, w.log, api.Level{Linearizable: true})
 		if err == nil && tail <= last {
 			return w.lossOf(tail, ack.To)
 		}
 		if err == nil {
-			_, err = w.service.Tail(ctx, w.log, api.Level{AtLeast: last, Uploaded: true, Incarnation: ack.Incarnation})
+			_, _, err = w.service.Tail(ctx, w.log, api.Level{AtLeast: last, Uploaded: true, Incarnation: ack.Incarnation})
 		}
 		if beyond, ok := errors.AsType[*BeyondTailError](err); ok && beyond.Restored {
 			return w.lossOf(beyond.Tail, ack.To) // new entries have taken these LSNs

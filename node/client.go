@@ -1,13 +1,10 @@
 package node
 
 import (
-	"context"
 	"log/slog"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // clientService is what the client of a node calls.
@@ -15,11 +12,11 @@ type clientService struct {
 	*router.Router
 	*collector
 	logservice.Tokens
-	api.Transactions
+	logservice.Transactions
 	cursorCalls
 }
 
-type cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
+type cursorCalls = logservice.Cursors // as a field named Cursors, it would hide its own method
 
 var _ logservice.Service = clientService{}
 
@@ -36,8 +33,3 @@ func (s clientService) ClientLogger() *slog.Logger {
 
 // ClusterID implements logservice.Service.
 func (s clientService) ClusterID() string { return s.n.member.ClusterID().String() }
-
-// CommitCursorFrom implements logservice.Cursors. The client ends with its node, and so knows only one incarnation.
-func (s clientService) CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, _ uint64) (api.Cursor, error) {
-	return s.CommitCursor(ctx, log, name, epoch, next)
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -64,12 +65,8 @@ func (c consoleNode) Rows(ctx context.Context, log fragment.LogID, from fragment
 	return c.n.logs.Rows(ctx, log, from, most)
 }
 
-func (c consoleNode) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return c.n.router.List(ctx, prefix, after, limit)
-}
-
-func (c consoleNode) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return c.n.router.ListConfirmed(ctx, prefix, after, limit)
+func (c consoleNode) List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error) {
+	return c.n.router.List(ctx, r)
 }
 
 func (c consoleNode) Cursors(ctx context.Context) ([]cursors.OfLog, error) {

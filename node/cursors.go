@@ -6,13 +6,13 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/client"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // openCursors makes the services of cursors, consumer groups and transactions. Their rounds end as soon as the node begins to close.
@@ -51,7 +51,7 @@ func (n *Node) openCursors() {
 
 // atCoordinator implements groups.Config.AtWriter.
 func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, groups.Remote) error) error {
-	return n.router.CursorsAtWriter(ctx, log, repeatable, func(ctx context.Context, writer api.Cursors) error {
+	return n.router.CursorsAtWriter(ctx, log, repeatable, func(ctx context.Context, writer logservice.Cursors) error {
 		if other, ok := writer.(*client.Service); ok {
 			return f(ctx, other.Groups())
 		}

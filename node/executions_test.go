@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -418,7 +419,7 @@ func TestProducerOfAnOlderChain(t *testing.T) {
 				s.fill(other, 2, "y") // a chain in which the producer is silent
 				s.reopen()
 				s.send(text(o, 3, "c")).at(3)
-				require.NoError(s, s.service().Trim(s.Context(), s.log, s.tail()))
+				require.NoError(s, s.service().Trim(s.Context(), logservice.Trim{Log: s.log, Before: s.tail()}))
 				s.send(text(o, 3, "c")).at(3)
 				s.reopen()
 				s.send(text(o, 3, "c")).at(3)

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -16,7 +17,7 @@ func TestRetryAfterAllWasCollected(t *testing.T) {
 		o := s.producer(api.OpenRequest{Name: "importer"})
 		s.send(text(o, 1, "a", "b")).at(1)
 		s.send(text(o, 3, "c")).at(3)
-		require.NoError(s, s.service().Trim(s.Context(), s.log, 4))
+		require.NoError(s, s.service().Trim(s.Context(), logservice.Trim{Log: s.log, Before: 4}))
 		for range 4 {
 			_, err := s.p.Client().RunGC(s.Context())
 			require.NoError(s, err)

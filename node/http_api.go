@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // requests is 0 if the API is off.
@@ -67,7 +67,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	}
 	front := httpapi.New(n.draining, mux, config)
 	front.HandleTransfers(n.transfers, n.router)
-	front.HandleCursors(func() api.Cursors { return n.cursors })
+	front.HandleCursors(func() logservice.Cursors { return n.cursors })
 	front.HandleLogs(n.router)
 	front.HandlePrefixes(n.router)
 	front.HandleWriters(n.router)

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/logbudget"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -108,7 +109,7 @@ func (o *otherNode) Follow(_ context.Context, q *peerv1.FollowRequest, send func
 	return errors.Join(send([]byte{byte(q.GetChainEpoch())}), o.err)
 }
 
-type noLogs struct{ api.Service }
+type noLogs struct{ servicetest.Stub }
 
 func (noLogs) Limits(fragment.LogID) (fragment.Limits, error) {
 	return fragment.Limits{}, api.ErrNotFound

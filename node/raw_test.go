@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -74,7 +75,7 @@ func inSceneOf(t *testing.T, backend string, f func(s *scene)) {
 	})
 }
 
-func (s *scene) service() api.Service { return s.p.Service() }
+func (s *scene) service() logservice.Logs { return s.p.Client().Service() }
 
 // open starts the next life of the node.
 func (s *scene) open() {
@@ -201,7 +202,7 @@ func (a *attempt) is(target error) {
 
 func (s *scene) tail() fragment.LSN {
 	s.Helper()
-	tail, err := s.service().Tail(s.Context(), s.log, api.Level{Linearizable: true})
+	tail, _, err := s.service().Tail(s.Context(), s.log, api.Level{Linearizable: true})
 	require.NoError(s, err)
 	return tail
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -80,7 +81,8 @@ func (r *journalRig) startWriter() {
 func (r *journalRig) tail(level api.Level) (wpd.LSN, error) {
 	id, err := r.reader.Logs().Lookup(r.t.Context(), "fast")
 	require.NoError(r.t, err)
-	return r.reader.Logs().Tail(r.t.Context(), id, level)
+	tail, _, err := r.reader.Logs().Tail(r.t.Context(), id, level)
+	return tail, err
 }
 
 func (r *journalRig) requireCurrent() {
@@ -196,7 +198,7 @@ func TestReadOnlyListsJournalSlotThatIsDeleted(t *testing.T) {
 		chains := r.reader.faults.Add(blobtest.Fault{Prefix: "chains/", Hang: true})
 		var reading sync.WaitGroup
 		reading.Go(func() {
-			tail, err := r.reader.Logs().Tail(t.Context(), id, api.Level{Linearizable: true})
+			tail, _, err := r.reader.Logs().Tail(t.Context(), id, api.Level{Linearizable: true})
 			assert.NoError(t, err)
 			assert.GreaterOrEqual(t, tail, wpd.LSN(3))
 		})
@@ -274,7 +276,7 @@ func TestReadOnlyWithoutJournalBuckets(t *testing.T) {
 		refused(log.Tail(ctx, wpd.Linearizable()))
 		refused(log.Tail(ctx, wpd.MaxLag(time.Hour)))
 		refused(log.Info(ctx))
-		refused(reader.Logs().List(ctx, "", "", 0))
+		refused(reader.Client().Service().List(ctx, logservice.Listing{AllowStale: true}))
 		refused(read(wpd.Earliest))
 		refused(read(wpd.Earliest, wpd.Follow(), wpd.MaxLag(time.Hour)))
 		refused(read(wpd.Last(1), wpd.Limit(1)))
@@ -355,7 +357,7 @@ func TestReadOnlyCostOfJournals(t *testing.T) {
 		defer wg.Wait()
 		defer stop.Store(true)
 
-		all, err := r.reader.Logs().List(ctx, "log-", "", 0)
+		all, _, err := r.reader.Logs().List(ctx, logservice.Listing{Prefix: "log-", AllowStale: true})
 		require.NoError(t, err)
 		require.Len(t, all, 100)
 		for _, info := range all {

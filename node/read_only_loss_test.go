@@ -188,7 +188,7 @@ func TestReadOnlyRefusesTailBehindSeveralLostFragments(t *testing.T) {
 		require.Equal(t, entriesExcept(3, 1), readWithLosses(t, reader.Client(), "b"))
 		log := openLog(t, reader.Client(), "a")
 		for _, level := range []api.Level{{}, {MaxLag: time.Second}, {Linearizable: true}} {
-			_, err := reader.Logs().Tail(ctx, log.ID(), level)
+			_, _, err := reader.Logs().Tail(ctx, log.ID(), level)
 			require.ErrorIs(t, err, wpd.ErrUnavailable)
 			require.ErrorContains(t, err, keys[1])
 		}
@@ -243,7 +243,7 @@ func TestReadOnlyReportsLostRecord(t *testing.T) {
 		putBack := b.lose(key)
 		resume()
 
-		_, err := reader.Logs().Tail(ctx, log.ID(), api.Level{Linearizable: true})
+		_, _, err := reader.Logs().Tail(ctx, log.ID(), api.Level{Linearizable: true})
 		require.ErrorIs(t, err, wpd.ErrUnavailable)
 		require.ErrorContains(t, err, key)
 		time.Sleep(3 * time.Second)

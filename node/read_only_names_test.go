@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
@@ -68,7 +69,7 @@ func TestReadOnlyDescribesNothingFromOldMetadata(t *testing.T) {
 		require.NoError(t, err)
 
 		require.ErrorIs(t, errOf(reader.Logs().Lookup(ctx, "a")), wpd.ErrUnavailable)
-		require.ErrorIs(t, errOf(reader.Logs().List(ctx, "b", "", 0)), wpd.ErrUnavailable)
+		require.ErrorIs(t, errOf(reader.Client().Service().List(ctx, logservice.Listing{Prefix: "b", AllowStale: true})), wpd.ErrUnavailable)
 		require.ErrorIs(t, errOf(reader.Logs().Topics().Describe(ctx, "t")), wpd.ErrUnavailable)
 		require.ErrorIs(t, reader.Logs().Topics().Walk(ctx, topics.Listing{}, func(*topics.Topic) bool { return true }), wpd.ErrUnavailable)
 		require.ErrorIs(t, errOf(log.OpenSnapshot(ctx)), wpd.ErrUnavailable)

@@ -280,13 +280,13 @@ func TestReadOnlyInOutage(t *testing.T) {
 		require.NotNil(t, status.GetOutage())
 		require.GreaterOrEqual(t, status.GetNowMicros()-status.GetReadOnly().GetLookedMicros(), 15*time.Second.Microseconds())
 		for _, level := range []api.Level{{}, {MaxLag: 10 * time.Second}, {Linearizable: true}} {
-			_, err := reader.Logs().Tail(ctx, log.ID(), level)
+			_, _, err := reader.Logs().Tail(ctx, log.ID(), level)
 			require.ErrorIs(t, err, wpd.ErrUnavailable, "%+v", level)
 			require.Equal(t, level.MaxLag > 0, errs.Has[*api.LagError](err), "%+v: %v", level, err)
 		}
 		_, err = log.Tail(ctx)
 		require.ErrorContains(t, err, "cannot read its bucket")
-		_, age, err := reader.Logs().TailAge(ctx, log.ID(), api.Level{MaxLag: time.Hour})
+		_, age, err := reader.Logs().Tail(ctx, log.ID(), api.Level{MaxLag: time.Hour})
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, age, 15*time.Second)
 

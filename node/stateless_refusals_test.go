@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
@@ -52,12 +53,12 @@ func (in *instance) slowConfirmations() *blobtest.Rule {
 // rawProducer sends batches without a Writer, which would stop at the first refusal.
 type rawProducer struct {
 	t       *testing.T
-	service api.Service
+	service logservice.Logs
 	log     fragment.LogID
 	opened  api.Opened
 }
 
-func openRawProducer(t *testing.T, service api.Service, log *wpd.Log) *rawProducer {
+func openRawProducer(t *testing.T, service logservice.Logs, log *wpd.Log) *rawProducer {
 	opened, err := service.OpenProducer(t.Context(), api.OpenRequest{Log: log.ID()})
 	require.NoError(t, err)
 	return &rawProducer{t: t, service: service, log: log.ID(), opened: opened}
@@ -111,7 +112,7 @@ func TestStatelessRefusalsShareAConfirmation(t *testing.T) {
 					b.config.Jobs = jobs.Held(jobs.Confirmation)
 					in := b.start()
 					defer in.kill()
-					var service api.Service = node.Router(in.Node)
+					var service logservice.Logs = node.Router(in.Node)
 					if transport == "grpc" {
 						dialled, err := client.Dial(t.Context(), client.Config{Addrs: []string{inMemoryAddr}, Dialer: network.DialContext})
 						require.NoError(t, err)

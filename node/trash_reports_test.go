@@ -53,7 +53,7 @@ func TestLossInTheTrashIsNamed(t *testing.T) {
 		trimmed.fill(5)
 		require.NoError(c, trimmed.log().Trim(ctx, 2))
 		for _, before := range []wpd.LSN{4, 6} {
-			require.NoError(c, c.node.Client().Service().TrimLog(ctx, logservice.Trim{Log: trimmed.log().ID(), Before: before, Keep: true}))
+			require.NoError(c, c.node.Client().Service().Trim(ctx, logservice.Trim{Log: trimmed.log().ID(), Before: before, Keep: true}))
 		}
 		deleted := c.create("deleted", api.LogConfig{})
 		deleted.fill(1)

@@ -40,7 +40,7 @@ func (l *keyedLog) undo(as string, want []update) *keyedLog {
 }
 
 func (c *cleaning) trashed() []api.TrashItem {
-	items, err := node.Router(c.node).ListTrash(c.Context(), "", 0)
+	items, err := node.Router(c.node).ListTrash(c.Context(), logservice.TrashListing{})
 	require.NoError(c, err)
 	return items
 }
@@ -52,7 +52,7 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 	for reason, mistake := range map[api.TrashReason]func(*keyedLog) error{
 		api.TrashDeleted: func(l *keyedLog) error { return l.node.Client().Delete(l.Context(), l.name) },
 		api.TrashTrimmed: func(l *keyedLog) error {
-			return l.node.Client().Service().TrimLog(l.Context(), logservice.Trim{Log: l.log().ID(), Before: 9, Keep: true})
+			return l.node.Client().Service().Trim(l.Context(), logservice.Trim{Log: l.log().ID(), Before: 9, Keep: true})
 		},
 		api.TrashRetention:  configure(func(c *api.LogConfig) { c.RetentionAge = time.Second }),
 		api.TrashCompaction: configure(func(c *api.LogConfig) { c.Compaction = api.Compaction{Enabled: true, MaxLag: trashCycle} }),
@@ -240,7 +240,7 @@ func TestErasureTakesTheTrashWithIt(t *testing.T) {
 		c.gc()
 		key := l.info().Keys[0]
 
-		require.NoError(t, l.node.Client().Service().TrimLog(ctx, logservice.Trim{Log: l.log().ID(), Before: 3, Keep: true}))
+		require.NoError(t, l.node.Client().Service().Trim(ctx, logservice.Trim{Log: l.log().ID(), Before: 3, Keep: true}))
 		beside := l.undo("b", survivors(l.all))
 		beside.has(beside.all)
 		require.Equal(t, key, beside.info().Keys[1], "it shares the entries, and has a key of its own")

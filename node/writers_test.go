@@ -141,7 +141,7 @@ func TestWriterPerRequestInCluster(t *testing.T) {
 
 func (s *scene) closeProducer(o api.Opened) {
 	s.Helper()
-	require.NoError(s, s.service().(api.Writers).CloseProducer(s.Context(), s.log, o.ID, o.Epoch))
+	require.NoError(s, s.service().CloseProducer(s.Context(), s.log, o.ID, o.Epoch))
 }
 
 // Late copies of a closed writer's batches and of its Close do no harm.

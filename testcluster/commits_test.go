@@ -150,12 +150,12 @@ func TestTailAge(t *testing.T) {
 			return s
 		}
 		here, there := at(writer), at(other)
-		id, err := here.Lookup(t.Context(), "a")
+		found, err := here.Lookup(t.Context(), "a")
 		require.NoError(t, err)
 		tailAge := func(s *client.Service, level api.Level) (time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
-			tail, age, err := s.TailAge(ctx, id, level)
+			tail, age, err := s.Tail(ctx, found.ID, level)
 			if err == nil {
 				require.EqualValues(t, 2, tail)
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // ErrCut is what every request of a node to its store gets once it is disconnected.
@@ -134,14 +133,6 @@ func (p *Proc) Client() *wpd.Client {
 		return p.client
 	}
 	return p.Node.Client()
-}
-
-// Service is what Client stands on.
-func (p *Proc) Service() api.Service {
-	if p.service != nil {
-		return p.service
-	}
-	return p.Node.Logs()
 }
 
 // Cut disconnects the node from its store: from now on no request begins, and no

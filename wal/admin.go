@@ -21,7 +21,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
-// Create implements api.Service.
+// Create implements logservice.Catalog.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	create, err := createCommand(ctx, s, name, c)
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
 
 func infoOf(m *fsm.Log) api.LogInfo { return loginfo.Of(m) }
 
-// Lookup implements api.Service.
+// Lookup returns the log that has a name, as logservice.Catalog.Lookup does.
 func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
 	if s.cfg.ReadOnly { // the name may belong to a newer log since its last look
 		if err := s.meta.Confirm(ctx); err != nil {
@@ -96,7 +96,7 @@ func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 	}
 }
 
-// Info implements api.Service.
+// Info implements logservice.Catalog.
 func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
 	s.meta.CatchUp(ctx)
 	return s.info(ctx, id)
@@ -124,7 +124,7 @@ func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Ti
 	return info, err
 }
 
-// Configure implements api.Service.
+// Configure implements logservice.Catalog.
 func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
@@ -203,9 +203,10 @@ func (s *Service) logAtVersion(ctx context.Context, id fragment.LogID, version u
 	return s.meta.Log(id)
 }
 
-// Trim implements api.Service.
-func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
-	return trashCallsOf(s).TrimLog(ctx, logservice.TrimFrom(ctx, id, before))
+// Trim implements logservice.Retention.
+func (s *Service) Trim(ctx context.Context, r logservice.Trim) error {
+	_, err := s.trim(ctx, r.Log, r.Before, r.Keep, func(*log, fragment.LSN) (fragment.LSN, error) { return r.Before, nil })
+	return err
 }
 
 // trim drops the entries before the LSN that point chooses, given the newest durable tail.

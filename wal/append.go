@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
-// Append implements api.Service.
+// Append implements logservice.Appends.
 func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 	return s.AppendQueued(ctx, time.Time{}, r, done)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -115,7 +116,7 @@ func TestChainReplacement(t *testing.T) {
 		require.Equal(g, fsm.ChainOpen, g.chain(1).State)
 
 		for _, w := range writers[1:] {
-			require.NoError(g, a.Delete(g.Context(), w.id))
+			require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: w.id}))
 		}
 		for range 40 {
 			kept.putAgain()

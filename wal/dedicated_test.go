@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -154,7 +155,7 @@ func TestChainsMax(t *testing.T) {
 		require.NoError(g, err)
 		require.Equal(g, a.Epoch(), info.Epoch)
 
-		require.NoError(g, a.Delete(g.Context(), ids[0]))
+		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: ids[0]}))
 		time.Sleep(2 * time.Minute)
 		info, err = a.Info(g.Context(), ids[3])
 		require.NoError(g, err)
@@ -205,7 +206,7 @@ func TestChainForNobody(t *testing.T) {
 		require.Len(g, g.chains("b"), 2)
 		time.Sleep(5 * time.Minute)
 		require.Len(g, g.chains("b"), 1)
-		require.NoError(g, a.Delete(g.Context(), id))
+		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: id}))
 		time.Sleep(time.Second)
 		require.Len(g, g.chains("a"), 1)
 	}, "a", "b")

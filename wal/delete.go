@@ -15,10 +15,10 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/trashops"
 )
 
-// Delete implements api.Service. It runs on the log's writer, so that no later append is acknowledged. Any node can delete
-// a log that has no writer.
-func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
-	return trashCallsOf(s).DeleteLog(ctx, logservice.DeleteFrom(ctx, id))
+// Delete implements logservice.Catalog. It runs on the log's writer, so that no later append is acknowledged. Any node can
+// delete a log that has no writer.
+func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
+	return deleteLog(ctx, s, r.Log, trashops.Options{Owner: r.Owner})
 }
 
 // deleteLog is Delete with options for the trash.

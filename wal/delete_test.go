@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -22,16 +23,16 @@ func TestDelete(t *testing.T) {
 		id := g.create("x", api.LogConfig{})
 		o := a.producer(id, "p")
 		a.send(id, batch(o, 1, "one")).at(1)
-		elsewhere(g, b.Delete(g.Context(), id), "a")
+		elsewhere(g, b.Delete(g.Context(), logservice.Delete{Log: id}), "a")
 		held := a.holdFrom(g.only("a").Epoch, 1)
 		two := a.send(id, batch(o, 2, "two"))
 		two.waits()
-		require.NoError(g, a.Delete(g.Context(), id))
+		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: id}))
 		again := g.create("x", api.LogConfig{})
 		for _, m := range []*member{a, b} {
 			m.send(id, batch(o, 3, "three")).is(api.ErrDeleted)
 			m.send(id, batch(o, 1, "one")).is(api.ErrDeleted)
-			require.ErrorIs(g, m.Delete(g.Context(), id), api.ErrDeleted)
+			require.ErrorIs(g, m.Delete(g.Context(), logservice.Delete{Log: id}), api.ErrDeleted)
 		}
 		held.Release()
 		two.at(2) // it was there before
@@ -50,7 +51,7 @@ func TestDeleteOfNobodysLog(t *testing.T) {
 		id := g.create("x", api.LogConfig{})
 		o := a.producer(id, "p")
 		require.NoError(g, a.Release(g.Context(), id))
-		require.NoError(g, b.Delete(g.Context(), id))
+		require.NoError(g, b.Delete(g.Context(), logservice.Delete{Log: id}))
 		a.send(id, batch(o, 1, "one")).is(api.ErrDeleted)
 
 		id = g.create("y", api.LogConfig{})
@@ -58,14 +59,14 @@ func TestDeleteOfNobodysLog(t *testing.T) {
 		o = a.producer(id, "p")
 		a.view.freeze()
 		done := make(chan error, 1)
-		go func() { done <- b.Delete(g.Context(), id) }()
+		go func() { done <- b.Delete(g.Context(), logservice.Delete{Log: id}) }()
 		synctest.Wait()
 		require.Empty(g, done)
 		a.send(id, batch(o, 1, "one")).at(1) // deleted, but nobody was told so
 		b.view.thaw()
 		elsewhere(g, <-done, "a")
 		a.view.thaw()
-		require.ErrorIs(g, a.Delete(g.Context(), id), api.ErrDeleted)
+		require.ErrorIs(g, a.Delete(g.Context(), logservice.Delete{Log: id}), api.ErrDeleted)
 		a.send(id, batch(o, 2, "two")).is(api.ErrDeleted)
 	}, "a", "b")
 }
@@ -83,7 +84,7 @@ func TestDeleteEndsBeforeSeal(t *testing.T) {
 		ctx, cancel := context.WithTimeout(g.Context(), time.Second)
 		defer cancel()
 		done := make(chan error, 1)
-		go func() { done <- b.Delete(ctx, id) }()
+		go func() { done <- b.Delete(ctx, logservice.Delete{Log: id}) }()
 		synctest.Wait()
 		b.view.thaw()
 		err := <-done
@@ -106,7 +107,7 @@ func TestDeleteUnderAZombie(t *testing.T) {
 		two := a.send(id, batch(o, 2, "two"))
 		two.waits()
 		g.takeOver("a", b)
-		require.NoError(g, b.Delete(g.Context(), id))
+		require.NoError(g, b.Delete(g.Context(), logservice.Delete{Log: id}))
 		again := g.create("x", api.LogConfig{})
 		p := b.producer(again, "p")
 		b.send(again, batch(p, 1, "new")).at(1)
@@ -132,7 +133,7 @@ func TestDeleteOutcomeLost(t *testing.T) {
 			id := g.create("x", api.LogConfig{})
 			o := a.producer(id, "p")
 			a.view.strikeFirst(1, how, func(c *fsmpb.Command) bool { return c.GetDeleteLog() != nil })
-			require.NoError(g, a.Delete(g.Context(), id))
+			require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: id}))
 			a.send(id, batch(o, 1, "one")).is(api.ErrDeleted)
 			a.view.release()
 			require.EqualValues(g, 1, a.view.struck.Load())
@@ -152,7 +153,7 @@ func TestDeleteNotDone(t *testing.T) {
 			ctx, cancel := context.WithTimeout(g.Context(), time.Second)
 			defer cancel()
 			begin := time.Now()
-			err := a.Delete(ctx, id)
+			err := a.Delete(ctx, logservice.Delete{Log: id})
 			require.ErrorIs(g, err, api.ErrUnavailable)
 			require.NotErrorIs(g, err, api.ErrUncertain)
 			require.EqualValues(g, 1, a.view.struck.Load(), "it was tried again")
@@ -160,7 +161,7 @@ func TestDeleteNotDone(t *testing.T) {
 			require.NoError(g, a.Release(g.Context(), id), "the gate is free")
 			a.send(id, batch(o, 1, "one")).at(1)
 			a.view.strike(nil)
-			require.NoError(g, a.Delete(g.Context(), id))
+			require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: id}))
 		}, "a", "b")
 	}
 }
@@ -200,8 +201,8 @@ func TestDeletedLogIsFreed(t *testing.T) {
 				retained[id] = append(retained[id], m.Retains(g, id))
 			}
 		}
-		require.NoError(g, a.Delete(g.Context(), written))
-		require.NoError(g, a.Delete(g.Context(), unwritten))
+		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: written}))
+		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: unwritten}))
 		time.Sleep(time.Minute)
 		for id, nodes := range retained {
 			for node, retains := range nodes {

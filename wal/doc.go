@@ -1,6 +1,6 @@
 // Package wal manages a node's logs. It attaches logs to the node's chains, assigns
 // LSNs, answers retries, hands logs over, seals chains on request, and reads logs
-// across chains, including those of other nodes. It implements api.Service on top of
+// across chains, including those of other nodes. It implements logservice.Logs on top of
 // package segment, which makes batches durable, and of the replicated metadata (Meta).
 //
 // It does not know Raft, particular object stores, the network, or placement policy.

@@ -11,7 +11,7 @@ import (
 )
 
 // EraseAfter destroys the key of a log after remove has deleted it. It is for the router, which
-// knows where a log is deleted. Errors: those of api.Eraser.
+// knows where a log is deleted. Errors: those of logservice.Catalog.Erase.
 func (s *Service) EraseAfter(ctx context.Context, id fragment.LogID, remove func() error) error {
 	return s.keys.Erase(ctx, id, remove)
 }

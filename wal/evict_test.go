@@ -202,7 +202,7 @@ func TestDrainEndsWhileLogsAreResumed(t *testing.T) {
 		var reading sync.WaitGroup
 		reading.Go(func() {
 			for _, id := range ids {
-				_, err := a.Tail(g.Context(), id, api.Level{})
+				_, _, err := a.Tail(g.Context(), id, api.Level{})
 				assert.NoError(g, err)
 				time.Sleep(10 * time.Millisecond)
 			}

@@ -105,7 +105,7 @@ func (w *watchers) ask(rnd *rand.Rand, id fragment.LogID, name string) {
 		before, _ := m.view.still()
 		begun, from := time.Now(), w.ledger.Now()
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
-		tail, age, err := m.TailAge(ctx, id, level)
+		tail, age, err := m.Tail(ctx, id, level)
 		cancel()
 		if err != nil {
 			w.expected(m, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -120,7 +121,7 @@ func TestReadsAnywhere(t *testing.T) {
 			require.Equal(g, w.all[i:], words(g, st, 1, 10*time.Millisecond))
 		}
 		ctx := g.Context()
-		tail, age, err := b.TailAge(ctx, id, api.Level{AtLeast: 20})
+		tail, age, err := b.Tail(ctx, id, api.Level{AtLeast: 20})
 		require.NoError(g, err)
 		require.EqualValues(g, 21, tail)
 		require.Less(g, age, 10*time.Second)
@@ -131,7 +132,7 @@ func TestReadsAnywhere(t *testing.T) {
 			require.NoError(g, err)
 			require.Equal(g, there, here)
 			require.Equal(g, "a", here.Writer)
-			list, err := m.List(ctx, "", "", 0)
+			list, _, err := m.List(ctx, logservice.Listing{AllowStale: true})
 			require.NoError(g, err)
 			require.Equal(g, []api.LogInfo{there}, list)
 			p, err := m.Producer(ctx, id, "w")
@@ -179,22 +180,22 @@ func TestReadsAnywhere(t *testing.T) {
 		// Trimmed and deleted by another node.
 		old, err := b.Read(ctx, api.ReadRequest{Log: id})
 		require.NoError(g, err)
-		require.NoError(g, c.Trim(ctx, id, 10))
+		require.NoError(g, c.Trim(ctx, logservice.Trim{Log: id, Before: 10}))
 		_, err = old.Next(ctx)
 		var trimmed *api.TrimmedError
 		require.ErrorAs(g, err, &trimmed)
 		require.NoError(g, old.Close())
 		require.Equal(g, w.all[9:], b.all(id, api.Level{}))
-		require.ErrorAs(g, c.Trim(ctx, id, 99), &beyond)
+		require.ErrorAs(g, c.Trim(ctx, logservice.Trim{Log: id, Before: 99}), &beyond)
 		deleted := make(chan error)
 		go func() {
 			_, err := st.Next(ctx)
 			deleted <- err
 		}()
 		synctest.Wait()
-		require.NoError(g, a.Delete(ctx, id))
+		require.NoError(g, a.Delete(ctx, logservice.Delete{Log: id}))
 		require.ErrorIs(g, <-deleted, api.ErrDeleted)
-		_, err = b.Tail(ctx, id, api.Level{})
+		_, _, err = b.Tail(ctx, id, api.Level{})
 		require.ErrorIs(g, err, api.ErrDeleted)
 		feeds, _, _ := wires.counts()
 		require.Less(g, feeds, 20)
@@ -228,7 +229,7 @@ func TestWriterDead(t *testing.T) {
 				require.Equal(g, w.all[30:], words(g, st, 3, time.Second), "while a reader waits, the node polls the bucket")
 			}
 			require.Equal(g, w.all, c.all(id, api.Level{}))
-			tail, age, err := c.TailAge(g.Context(), id, api.Level{MaxLag: time.Second})
+			tail, age, err := c.Tail(g.Context(), id, api.Level{MaxLag: time.Second})
 			require.NoError(g, err)
 			require.EqualValues(g, len(w.all)+1, tail)
 			require.Less(g, age, time.Second)
@@ -337,7 +338,7 @@ func TestLag(t *testing.T) {
 		w.puts(3)
 		ctx := g.Context()
 		age := func() time.Duration {
-			_, age, err := b.TailAge(ctx, id, api.Level{})
+			_, age, err := b.Tail(ctx, id, api.Level{})
 			require.NoError(g, err)
 			return age
 		}
@@ -358,7 +359,7 @@ func TestLag(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		require.Greater(g, age(), 30*time.Second)
 		_, _, asked := wires.counts()
-		_, fresh, err := b.TailAge(ctx, id, api.Level{MaxLag: time.Second})
+		_, fresh, err := b.Tail(ctx, id, api.Level{MaxLag: time.Second})
 		require.NoError(g, err)
 		require.LessOrEqual(g, fresh, time.Second)
 		_, _, k := wires.counts()
@@ -370,7 +371,7 @@ func TestLag(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.InDelta(g, 15*time.Second, age(), float64(11*time.Second))
 		wires.cut("b", "a")
-		_, fresh, err = b.TailAge(ctx, id, api.Level{MaxLag: time.Second})
+		_, fresh, err = b.Tail(ctx, id, api.Level{MaxLag: time.Second})
 		require.NoError(g, err)
 		require.LessOrEqual(g, fresh, time.Second, "the bucket tells")
 		rule := b.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true})
@@ -383,7 +384,7 @@ func TestLag(t *testing.T) {
 			require.GreaterOrEqual(g, e.Age, 5*time.Second)
 			require.ErrorIs(g, err, api.ErrUnavailable)
 		}
-		_, err = b.Tail(ctx, id, api.Level{MaxLag: time.Second})
+		_, _, err = b.Tail(ctx, id, api.Level{MaxLag: time.Second})
 		lag(err)
 		_, err = b.Read(ctx, api.ReadRequest{Log: id, Level: api.Level{MaxLag: time.Second}})
 		lag(err)
@@ -412,7 +413,7 @@ func TestLag(t *testing.T) {
 		rule.Release()
 
 		// The writer itself is never behind, unless its lease has lapsed.
-		_, own, err := a.TailAge(ctx, id, api.Level{MaxLag: time.Nanosecond})
+		_, own, err := a.Tail(ctx, id, api.Level{MaxLag: time.Nanosecond})
 		require.NoError(g, err)
 		require.Zero(g, own)
 	}, "a")
@@ -427,24 +428,24 @@ func TestAtLeast(t *testing.T) {
 		id := g.create("x", api.LogConfig{})
 		w := a.writer(id)
 		w.puts(2)
-		_, err := b.Tail(g.Context(), id, api.Level{})
+		_, _, err := b.Tail(g.Context(), id, api.Level{})
 		require.NoError(g, err)
 		wires.hold("b", "a")
 		w.puts(1)
 		ctx, cancel := context.WithTimeout(g.Context(), time.Second)
 		defer cancel()
-		_, err = b.Tail(ctx, id, api.Level{AtLeast: 3})
+		_, _, err = b.Tail(ctx, id, api.Level{AtLeast: 3})
 		var beyond *api.BeyondTailError
 		require.ErrorAs(g, err, &beyond)
 		require.Equal(g, api.BeyondTailError{LSN: 3, Tail: 3}, *beyond)
 		begun := time.Now()
-		tail, err := b.Tail(g.Context(), id, api.Level{AtLeast: 3})
+		tail, _, err := b.Tail(g.Context(), id, api.Level{AtLeast: 3})
 		require.NoError(g, err, "the feed counts as broken at last")
 		require.EqualValues(g, 4, tail)
 		require.Less(g, time.Since(begun), 30*time.Second)
 		wires.mend()
 		time.AfterFunc(time.Second, func() { w.puts(1) })
-		tail, err = b.Tail(g.Context(), id, api.Level{AtLeast: 4})
+		tail, _, err = b.Tail(g.Context(), id, api.Level{AtLeast: 4})
 		require.NoError(g, err)
 		require.EqualValues(g, 5, tail)
 	}, "a", "b")

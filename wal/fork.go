@@ -16,9 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-var _ api.Forks = (*Service)(nil)
-
-// Fork implements api.Forks.
+// Fork implements logservice.Catalog.
 func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
 	info, err := s.fork(ctx, r, r.Config != nil && r.Config.Encrypt, func(*fsm.LogConfig) {})
 	if split, ok := errors.AsType[*splitError](err); ok && split.adjacent {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -44,7 +45,7 @@ func TestForkDepthIsLimited(t *testing.T) {
 		put(deeper)
 		require.Equal(g, all, g.contents(deeper))
 
-		require.NoError(g, a.Trim(ctx, deeper, 3))
+		require.NoError(g, a.Trim(ctx, logservice.Trim{Log: deeper, Before: 3}))
 		_, err = a.Fork(ctx, api.ForkRequest{Source: deeper, Name: "trimmed"})
 		require.NoError(g, err)
 	}, "a")
@@ -57,7 +58,7 @@ func TestDepthOfRestoresIsLimited(t *testing.T) {
 		require.NoError(g, a.Trash().SetTrashWindow(ctx, time.Hour))
 		id := g.create("a", api.LogConfig{})
 		undo := func() (warnings string) {
-			require.NoError(g, a.Delete(ctx, id))
+			require.NoError(g, a.Delete(ctx, logservice.Delete{Log: id}))
 			restored, err := a.Trash().RestoreTrash(ctx, api.TrashRestore{Name: "a"})
 			require.NoError(g, err)
 			id, err = a.Lookup(ctx, "a")
@@ -80,7 +81,7 @@ func TestDepthOfRestoresIsLimited(t *testing.T) {
 		}
 		require.Equal(g, all, g.contents(id))
 
-		require.NoError(g, a.Trim(ctx, id, 2))
+		require.NoError(g, a.Trim(ctx, logservice.Trim{Log: id, Before: 2}))
 		a.send(id, batch(a.producer(id, ""), 1, "taken")).at(limit + 1)
 	}, "a")
 }

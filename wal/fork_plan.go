@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/reading"
+	"github.com/wpd-io/wpd/wal/internal/snapshots"
 )
 
 // forkPlanner decides where a log may be forked, and which snapshots the fork keeps. Forks of logs and of topics
@@ -23,13 +24,13 @@ type forkPlanner struct {
 	logs      *logTable
 	reads     *reading.Service
 	entries   entryReader
-	snapshots api.Snapshots
+	snapshots snapshots.Service
 }
 
 // entryReader is the part of Service that reads a log by its id.
 type entryReader interface {
 	Read(context.Context, api.ReadRequest) (api.Stream, error)
-	Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error)
+	Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error)
 	Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
 }
 

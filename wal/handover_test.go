@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -184,12 +185,12 @@ func TestReleaseOutcomeLost(t *testing.T) {
 			require.Empty(g, g.owner(id))
 			for _, ask := range []func(ctx context.Context) error{
 				func(ctx context.Context) error {
-					tail, err := a.Tail(ctx, id, api.Level{Linearizable: true})
+					tail, _, err := a.Tail(ctx, id, api.Level{Linearizable: true})
 					require.EqualValues(g, 2, tail)
 					return err
 				},
 				func(ctx context.Context) error { _, err := a.Producer(ctx, id, "p"); return err },
-				func(ctx context.Context) error { return a.Trim(ctx, id, 2) },
+				func(ctx context.Context) error { return a.Trim(ctx, logservice.Trim{Log: id, Before: 2}) },
 			} {
 				ctx, cancel := context.WithTimeout(g.Context(), 20*time.Second)
 				require.NoError(g, ask(ctx))

@@ -24,25 +24,20 @@ const infosAtOnce = 16
 // afterInternal sorts after the names of all internal logs, and before all others.
 const afterInternal = "%"
 
-// List implements api.Service.
-func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+// List returns a page with the tails that this node knows. Unless r.AllowStale is set, the leader confirms the
+// metadata. Without the leader, List sets TailUnconfirmed on all logs, and fails for an empty page. final says that
+// the router is to ask no writer.
+func (s *Service) List(ctx context.Context, r logservice.Listing) (page []api.LogInfo, final bool, err error) {
 	called := time.Now()
-	if err := s.meta.Refresh(ctx); err != nil {
-		return nil, err
-	}
-	return describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
-}
-
-// ListCurrent is List by metadata that the leader has confirmed. Without the leader it sets TailUnconfirmed
-// on all logs, and fails for an empty page. final says that no writer is to be asked.
-func (s *Service) ListCurrent(ctx context.Context, prefix, after string, limit int) (_ []api.LogInfo, final bool, _ error) {
-	if s.cfg.ReadOnly { // it cannot ask a writer, and has a bound on its lag instead
-		page, err := s.List(ctx, prefix, after, limit)
+	if r.AllowStale || s.cfg.ReadOnly { // a read-only instance cannot ask a writer, and has a bound on its lag instead
+		if err := s.meta.Refresh(ctx); err != nil {
+			return nil, true, err
+		}
+		page, err = describePage(ctx, s, pageOfLogs(s, r.Prefix, r.After, r.Limit), called)
 		return page, true, err
 	}
-	called := time.Now()
 	unconfirmed := s.meta.ConfirmListing(ctx)
-	page, err := describePage(ctx, s, pageOfLogs(s, prefix, after, limit), called)
+	page, err = describePage(ctx, s, pageOfLogs(s, r.Prefix, r.After, r.Limit), called)
 	if err != nil || unconfirmed == nil {
 		return page, false, err
 	}
@@ -92,7 +87,7 @@ func writtenRow(ctx context.Context, s *Service, id fragment.LogID) (api.LogInfo
 		row.Tail, found, err = s.reads.IdleTail(ctx, at)
 	}
 	if err == nil && !found {
-		row.Tail, err = s.Tail(ctx, id, api.Level{})
+		row.Tail, _, err = s.Tail(ctx, id, api.Level{})
 	}
 	if err != nil {
 		return api.LogInfo{}, err

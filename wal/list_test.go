@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/wal"
@@ -58,7 +59,7 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 		g.takeOver("a", c)
 		time.Sleep(time.Second)
 		require.Equal(g, fsm.ChainSealed, g.chain(1).State)
-		listed, err := b.List(g.Context(), "", "", 0)
+		listed, _, err := b.List(g.Context(), logservice.Listing{AllowStale: true})
 		require.NoError(g, err)
 		require.Len(g, listed, logs)
 		for _, have := range listed {
@@ -70,7 +71,7 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 
 		reads := b.faults.Count(blobtest.Read)
 		require.Positive(g, reads)
-		listed, err = b.List(g.Context(), "plain", "", 0)
+		listed, _, err = b.List(g.Context(), logservice.Listing{Prefix: "plain", AllowStale: true})
 		require.NoError(g, err)
 		require.Len(g, listed, plain)
 		require.Equal(g, reads, b.faults.Count(blobtest.Read))

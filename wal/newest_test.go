@@ -21,7 +21,7 @@ func TestLinearizableIsTheWriters(t *testing.T) {
 		w.puts(3)
 		strict := api.Level{Linearizable: true}
 		tail := func(m *member, level api.Level) (int, error) {
-			lsn, err := m.Tail(g.Context(), id, level)
+			lsn, _, err := m.Tail(g.Context(), id, level)
 			return int(lsn), err
 		}
 		is := func(want int, m *member, level api.Level) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -25,7 +26,7 @@ func TestElsewhere(t *testing.T) {
 		elsewhere(g, err, "a")
 		_, err = b.OpenProducer(g.Context(), api.OpenRequest{Log: id, Exclusive: true})
 		elsewhere(g, err, "a")
-		elsewhere(g, b.Delete(g.Context(), id), "a")
+		elsewhere(g, b.Delete(g.Context(), logservice.Delete{Log: id}), "a")
 		require.NoError(g, b.Release(g.Context(), id), "it does not write the log")
 
 		info, err := a.Info(g.Context(), id)

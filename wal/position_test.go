@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -22,13 +23,13 @@ func TestTrimmedBeforeHeardOf(t *testing.T) {
 		require.Equal(g, w.all, b.all(id, api.Level{}))
 		g.wires.hold("b", "a")
 		w.puts(10)
-		require.NoError(g, a.Trim(ctx, id, 12))
+		require.NoError(g, a.Trim(ctx, logservice.Trim{Log: id, Before: 12}))
 
 		info, err := b.Info(ctx, id)
 		require.NoError(g, err)
 		require.EqualValues(g, 12, info.First)
 		require.EqualValues(g, 12, info.Tail, "of the 15 entries, it has heard of 5")
-		tail, err := b.Tail(ctx, id, api.Level{})
+		tail, _, err := b.Tail(ctx, id, api.Level{})
 		require.NoError(g, err)
 		require.EqualValues(g, 12, tail)
 		var follow []api.Stream

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -296,7 +297,7 @@ func TestProducersAndLimits(t *testing.T) {
 		require.EqualValues(t, 1, p2[0].Last)
 		require.EqualValues(t, 1, p2[0].LastLSN)
 		require.NotZero(t, p2[0].Time)
-		require.NoError(t, logs.Delete(t.Context(), info.ID))
+		require.NoError(t, logs.Delete(t.Context(), logservice.Delete{Log: info.ID}))
 		_, err = logs.Producers(t.Context(), info.ID, "", 0)
 		require.ErrorIs(t, err, api.ErrDeleted)
 		_, err = logs.Limits(info.ID)

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// OpenProducer implements api.Service.
+// OpenProducer implements logservice.Appends.
 func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
 	if len(r.Name) > 255 {
 		return api.Opened{}, &api.LimitError{What: "bytes of a producer's name", Limit: 255, Value: uint64(len(r.Name))}

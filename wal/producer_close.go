@@ -4,12 +4,9 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Writers = (*Service)(nil)
-
-// CloseProducer implements api.Writers. It changes memory only, and does nothing
+// CloseProducer implements logservice.Appends. It changes memory only, and does nothing
 // unless this node writes the log.
 func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
 	l, err := s.logs.acquire(ctx, log)
@@ -25,7 +22,7 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 	return nil
 }
 
-// ReleaseExclusive implements api.Writers.
+// ReleaseExclusive implements logservice.Appends.
 func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
 	l, err := s.logs.acquire(ctx, log)
 	if err != nil {

@@ -12,9 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
-var _ api.ProducerDeleter = (*Service)(nil)
-
-// DeleteProducer implements api.ProducerDeleter.
+// DeleteProducer implements logservice.Appends.
 func (s *Service) DeleteProducer(ctx context.Context, id fragment.LogID, name string) error {
 	if name == "" {
 		return fmt.Errorf("%w: the producer's name is empty; only a named producer can be deleted", api.ErrInvalid)

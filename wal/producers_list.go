@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
-// Producer implements api.Service.
+// Producer implements logservice.Appends.
 func (s *Service) Producer(ctx context.Context, id fragment.LogID, name string) (api.ProducerInfo, error) {
 	all, err := s.named(ctx, id, func(t *producers.Table) []api.ProducerInfo { return t.Named(name) })
 	switch {
@@ -23,7 +23,7 @@ func (s *Service) Producer(ctx context.Context, id fragment.LogID, name string) 
 	return all[0], nil
 }
 
-// Producers implements api.Service.
+// Producers implements logservice.Appends.
 func (s *Service) Producers(ctx context.Context, id fragment.LogID, after string, limit int) ([]api.ProducerInfo, error) {
 	if limit <= 0 {
 		limit = 1000

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/reading"
 )
 
-// Read implements api.Service.
+// Read implements logservice.Reads.
 func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	return s.read(ctx, r, false)
 }
@@ -36,15 +36,9 @@ func (s *Service) read(ctx context.Context, r api.ReadRequest, redirects bool) (
 	return s.reads.Read(ctx, l.read, r, redirects)
 }
 
-// Tail implements api.Service.
-func (s *Service) Tail(ctx context.Context, id fragment.LogID, level api.Level) (fragment.LSN, error) {
-	tail, _, err := s.TailAge(ctx, id, level)
-	return tail, err
-}
-
-// TailAge returns the tail and an upper bound of its age: the time since it was known to be current. The age is
+// Tail returns the tail and an upper bound of its age: the time since it was known to be current. The age is
 // math.MaxInt64 if it is unknown.
-func (s *Service) TailAge(ctx context.Context, id fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+func (s *Service) Tail(ctx context.Context, id fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
 	l, err := s.logs.acquire(ctx, id)
 	if err != nil {
 		return 0, 0, err

@@ -12,9 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-var _ api.Retention = (*Service)(nil)
-
-// SetHold implements api.Retention.
+// SetHold implements logservice.Retention.
 func (s *Service) SetHold(ctx context.Context, id fragment.LogID, h api.Hold) (api.Hold, error) {
 	if err := s.logs.checkExists(ctx, id); err != nil {
 		return api.Hold{}, err
@@ -35,7 +33,7 @@ func (s *Service) SetHold(ctx context.Context, id fragment.LogID, h api.Hold) (a
 	return h, nil
 }
 
-// ReleaseHold implements api.Retention.
+// ReleaseHold implements logservice.Retention.
 func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name string) error {
 	if err := s.logs.checkExists(ctx, id); err != nil {
 		return err
@@ -44,7 +42,9 @@ func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name strin
 	return metadata.Refusal(err)
 }
 
-// TrimBefore implements api.Retention.
-func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return trashCallsOf(s).TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, id, t))
+// TrimByTime implements logservice.Retention.
+func (s *Service) TrimByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
+	return s.trim(ctx, r.Log, 0, r.Keep, func(l *log, tail fragment.LSN) (fragment.LSN, error) {
+		return s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: r.Before, Uncommitted: true}, tail)
+	})
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -19,6 +21,7 @@ import (
 // While batches of a log are unanswered at one node, later ones go there, too,
 // and in order.
 type router struct {
+	servicetest.Stub
 	g *group
 
 	mu    sync.Mutex
@@ -205,21 +208,26 @@ func (r *router) Create(ctx context.Context, name string, c api.LogConfig) (api.
 	return ask(ctx, r, 0, func(m *member) (api.LogInfo, error) { return m.Create(ctx, name, c) })
 }
 
-func (r *router) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
+func (r *router) Lookup(ctx context.Context, name string) (logservice.Found, error) {
 	at := fragment.LogID(1 << 40) // lookups go by names, and are sent where the log is
-	return ask(ctx, r, at, func(m *member) (fragment.LogID, error) { return m.Lookup(ctx, name) })
+	id, err := ask(ctx, r, at, func(m *member) (fragment.LogID, error) { return m.Lookup(ctx, name) })
+	return logservice.Found{ID: id}, err
 }
 
 func (r *router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
 	return ask(ctx, r, log, func(m *member) (api.LogInfo, error) { return m.Info(ctx, log) })
 }
 
-func (r *router) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return ask(ctx, r, 0, func(m *member) ([]api.LogInfo, error) { return m.List(ctx, prefix, after, limit) })
+func (r *router) List(ctx context.Context, q logservice.Listing) ([]api.LogInfo, error) {
+	q.AllowStale = true // this router asks no writers
+	return ask(ctx, r, 0, func(m *member) ([]api.LogInfo, error) {
+		page, _, err := m.List(ctx, q)
+		return page, err
+	})
 }
 
-func (r *router) Delete(ctx context.Context, log fragment.LogID) error {
-	_, err := ask(ctx, r, log, func(m *member) (int, error) { return 0, m.Delete(ctx, log) })
+func (r *router) Delete(ctx context.Context, q logservice.Delete) error {
+	_, err := ask(ctx, r, q.Log, func(m *member) (int, error) { return 0, m.Delete(ctx, q) })
 	return err
 }
 
@@ -227,13 +235,17 @@ func (r *router) Configure(ctx context.Context, log fragment.LogID, version uint
 	return ask(ctx, r, log, func(m *member) (api.LogInfo, error) { return m.Configure(ctx, log, version, c) })
 }
 
-func (r *router) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	_, err := ask(ctx, r, log, func(m *member) (int, error) { return 0, m.Trim(ctx, log, before) })
+func (r *router) Trim(ctx context.Context, q logservice.Trim) error {
+	_, err := ask(ctx, r, q.Log, func(m *member) (int, error) { return 0, m.Trim(ctx, q) })
 	return err
 }
 
-func (r *router) Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error) {
-	return ask(ctx, r, log, func(m *member) (fragment.LSN, error) { return m.Tail(ctx, log, level) })
+func (r *router) Tail(ctx context.Context, log fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+	tail, err = ask(ctx, r, log, func(m *member) (tail fragment.LSN, err error) {
+		tail, age, err = m.Tail(ctx, log, level)
+		return tail, err
+	})
+	return tail, age, err
 }
 
 func (r *router) OpenProducer(ctx context.Context, q api.OpenRequest) (api.Opened, error) {
@@ -250,4 +262,9 @@ func (r *router) Producers(ctx context.Context, log fragment.LogID, after string
 
 func (r *router) Read(ctx context.Context, q api.ReadRequest) (api.Stream, error) {
 	return ask(ctx, r, q.Log, func(m *member) (api.Stream, error) { return m.Read(ctx, q) })
+}
+
+// CloseProducer leaves the producer to expire.
+func (r *router) CloseProducer(context.Context, fragment.LogID, fragment.ProducerID, fragment.ProducerEpoch) error {
+	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -318,10 +319,10 @@ func TestScrubKeepsSome(t *testing.T) {
 			require.EqualValues(g, spoilt, gathered(g, metrics, "wpd_wal_scrub_problems"))
 			time.Sleep(time.Minute)
 		}
-		require.NoError(g, m.Trim(g.Context(), id, spoilt+1))
+		require.NoError(g, m.Trim(g.Context(), logservice.Trim{Log: id, Before: spoilt + 1}))
 		time.Sleep(2 * time.Minute)
 		require.EqualValues(g, spoilt/2, m.Scrub().ProblemsTotal, "the others are trimmed")
-		require.NoError(g, m.Delete(g.Context(), id))
+		require.NoError(g, m.Delete(g.Context(), logservice.Delete{Log: id}))
 		time.Sleep(2 * time.Minute)
 		require.Zero(g, m.Scrub().ProblemsTotal, "there is nobody to read them")
 		wellAt(g, m)

@@ -34,7 +34,7 @@ type Peers = reading.Peers
 // FeedStream gives the messages of a feed.
 type FeedStream = reading.FeedStream
 
-// Service is this node's logs. It implements api.Service.
+// Service is this node's logs. The router makes a logservice.Logs of it.
 type Service struct {
 	cfg      Config
 	tasks    *tasks.Group
@@ -58,8 +58,6 @@ type Service struct {
 	attaches attaches
 	fellBack chan struct{} // wakes watchFallback
 }
-
-var _ api.Service = (*Service)(nil)
 
 // Open seals the chains that earlier boots of this node left open, opens a new chain, and returns the service. The metadata
 // must be caught up.

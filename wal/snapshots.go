@@ -10,9 +10,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/snapshots"
 )
 
-var _ api.FencedTrimmer = (*Service)(nil)
-
-// TrimFenced implements api.FencedTrimmer.
+// TrimFenced implements logservice.Retention.
 func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.Generation, before fragment.LSN) error {
 	if g == 0 {
 		return fmt.Errorf("%w: a fenced trim needs the generation of an exclusive writer", api.ErrInvalid)

@@ -42,7 +42,7 @@ func (s *Service) awaitSnapshotted(ctx context.Context, id fragment.LogID, befor
 		return nil
 	}
 	for began := time.Now(); ; {
-		stable, err := s.Tail(ctx, id, api.Level{Linearizable: true, Stable: true})
+		stable, _, err := s.Tail(ctx, id, api.Level{Linearizable: true, Stable: true})
 		if err != nil || stable >= before {
 			return err
 		}
@@ -89,7 +89,7 @@ func (p *forkPlanner) checkForkOfSnapshot(ctx context.Context, l *log, m *fsm.Lo
 		return nil
 	}
 	if l.hasOpenTxnBefore(next) { // the log's writer has the marker
-		tail, err := p.entries.Tail(ctx, l.id, api.Level{Linearizable: true})
+		tail, _, err := p.entries.Tail(ctx, l.id, api.Level{Linearizable: true})
 		if err != nil {
 			return err
 		}

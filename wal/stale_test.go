@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -217,7 +218,7 @@ func TestSlowSecondSealer(t *testing.T) {
 				w.attachTwice(c)
 				want := w.all
 				if x.retired {
-					require.NoError(g, c.Trim(g.Context(), id, 22))
+					require.NoError(g, c.Trim(g.Context(), logservice.Trim{Log: id, Before: 22}))
 					want = want[21:]
 				}
 				g.collect()
@@ -327,7 +328,7 @@ func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 				resume := b.pauseReads(1, func() {
 					go func() {
 						var err error
-						tail, err = b.Tail(g.Context(), id, api.Level{Linearizable: true})
+						tail, _, err = b.Tail(g.Context(), id, api.Level{Linearizable: true})
 						done <- err
 					}()
 				})
@@ -335,7 +336,7 @@ func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 				c.view.thaw()
 				w.attachTwice(c)
 				if retired {
-					require.NoError(g, c.Trim(g.Context(), id, 22))
+					require.NoError(g, c.Trim(g.Context(), logservice.Trim{Log: id, Before: 22}))
 				}
 				g.collect()
 				require.Equal(g, retired, g.chain(1).Retired)
@@ -343,7 +344,7 @@ func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 				resume()
 				require.ErrorIs(g, <-done, segment.ErrStale, "tail %d", tail)
 				b.view.thaw()
-				tail, err := b.Tail(g.Context(), id, api.Level{Linearizable: true})
+				tail, _, err := b.Tail(g.Context(), id, api.Level{Linearizable: true})
 				require.NoError(g, err)
 				require.EqualValues(g, 23, tail)
 			})

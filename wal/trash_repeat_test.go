@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -17,7 +18,7 @@ func TestRepeatedRestoreFinishesAnAttemptThatCommitsLate(t *testing.T) {
 		require.NoError(g, a.Trash().SetTrashWindow(ctx, time.Hour))
 		id := g.create("a", api.LogConfig{})
 		a.send(id, batch(a.producer(id, ""), 1, "kept")).at(1)
-		require.NoError(g, a.Delete(ctx, id))
+		require.NoError(g, a.Delete(ctx, logservice.Delete{Log: id}))
 
 		g.create("other", api.LogConfig{})
 		_, err := a.Trash().RestoreTrash(ctx, api.TrashRestore{Name: "a", As: "other"})
@@ -42,7 +43,7 @@ func TestRepeatedRestoreFinishesAnAttemptThatCommitsLate(t *testing.T) {
 		restored, err := a.Lookup(ctx, "b")
 		require.NoError(g, err)
 		require.Equal(g, []string{"kept"}, g.contents(restored))
-		items, err := a.Trash().ListTrash(ctx, "", 0)
+		items, err := a.Trash().ListTrash(ctx, logservice.TrashListing{})
 		require.NoError(g, err)
 		require.Empty(g, items)
 	}, "a")

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,8 +24,8 @@ func TestTrimWaitsForEntriesOnTheirWay(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
 		require.Positive(g, slow.Hits())
-		require.ErrorAs(g, a.Trim(g.Context(), id, 4), new(*api.BeyondTailError))
-		require.NoError(g, a.Trim(g.Context(), id, 3))
+		require.ErrorAs(g, a.Trim(g.Context(), logservice.Trim{Log: id, Before: 4}), new(*api.BeyondTailError))
+		require.NoError(g, a.Trim(g.Context(), logservice.Trim{Log: id, Before: 3}))
 		second.at(2)
 	}, "a")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -130,8 +131,8 @@ func TestZombieRefusesNothing(t *testing.T) {
 			func() error { _, err := a.OpenProducer(ctx, api.OpenRequest{Log: id, Name: "p", Epoch: 1}); return err },
 			func() error { _, err := a.Producer(ctx, id, "p"); return err },
 			func() error { _, err := a.Producer(ctx, id, "nobody"); return err },
-			func() error { _, err := a.Tail(ctx, id, api.Level{Linearizable: true}); return err },
-			func() error { return a.Trim(ctx, id, 77) },
+			func() error { _, _, err := a.Tail(ctx, id, api.Level{Linearizable: true}); return err },
+			func() error { return a.Trim(ctx, logservice.Trim{Log: id, Before: 77}) },
 			func() error { _, err := a.Lookup(ctx, "no such log"); return err },
 		} {
 			go func() { errs <- ask() }()

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -19,7 +20,7 @@ func (a *Admin) Trash(ctx context.Context, prefix string) iter.Seq2[api.TrashIte
 	s := &Service{pool: poolOf(a.pool)}
 	return func(yield func(api.TrashItem, error) bool) {
 		for after := uint64(0); ; {
-			page, err := s.ListTrash(ctx, prefix, after)
+			page, err := s.ListTrash(ctx, logservice.TrashListing{Prefix: prefix, After: after})
 			if err != nil {
 				yield(api.TrashItem{}, err)
 			}

@@ -168,7 +168,7 @@ func (a *appends) awaitBatch(ctx context.Context) bool {
 	return false
 }
 
-// Append implements api.Service.
+// Append implements logservice.Appends.
 func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 	if r.Batch.Len() == 0 {
 		return fmt.Errorf("%w: an empty batch", api.ErrInvalid)

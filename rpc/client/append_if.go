@@ -16,15 +16,15 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// AppendIf is for package wpd. It implements logservice.Appends. Like a broken read, it goes on at any node for up to
+// AppendIf implements logservice.Appends. Like a broken read, it goes on at any node for up to
 // two minutes.
-func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
+func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragment.LogID, api.Ack, error) {
 	if err := r.Check(); err != nil {
-		return api.Ack{}, err
+		return 0, api.Ack{}, err
 	}
 	q := appendIfTo(r)
 	if size := proto.Size(q); size > rpc.MessageBytesMax { // gRPC's own refusal would look like an unknown outcome
-		return api.Ack{}, &api.LimitError{What: "request bytes", Limit: rpc.MessageBytesMax, Value: uint64(size)}
+		return 0, api.Ack{}, &api.LimitError{What: "request bytes", Limit: rpc.MessageBytesMax, Value: uint64(size)}
 	}
 	var a *logv1.AppendIfResponse
 	doubt := false
@@ -43,9 +43,9 @@ func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (api.A
 		err = logservice.AfterDoubt(err)
 	}
 	if err != nil {
-		return api.Ack{}, err
+		return 0, api.Ack{}, err
 	}
-	return api.Ack{
+	return fragment.LogID(a.GetLogId()), api.Ack{
 		From: fragment.LSN(a.GetFromLsn()), To: fragment.LSN(a.GetToLsn()),
 		Time: fragment.Micros(a.GetTimeMicros()), Durability: api.Durability(a.GetDurability()),
 	}, nil

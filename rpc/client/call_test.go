@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -28,7 +29,7 @@ func TestCalls(t *testing.T) {
 	unavailable := rpc.Status(&api.BusyError{What: "too much", RetryAfter: 10 * time.Millisecond})
 	broken := errors.New("no reason of ours: as if the connection broke")
 	tail := func(ctx context.Context, s *client.Service) error {
-		_, err := s.Tail(ctx, 1, api.Level{})
+		_, _, err := s.Tail(ctx, 1, api.Level{})
 		return err
 	}
 	create := func(ctx context.Context, s *client.Service) error {
@@ -134,7 +135,7 @@ func TestCallContext(t *testing.T) {
 		for id := range fragment.LogID(3) {
 			ctx, cancel := context.WithTimeout(t.Context(), end)
 			before := time.Now()
-			_, err := s.Tail(ctx, id, api.Level{})
+			_, _, err := s.Tail(ctx, id, api.Level{})
 			cancel()
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.ErrorIs(t, err, api.ErrUnavailable)
@@ -208,7 +209,7 @@ func TestCallNonsense(t *testing.T) {
 	}
 	_, err := s.OpenProducer(t.Context(), api.OpenRequest{Log: 1})
 	require.ErrorContains(t, err, "nonsense")
-	_, err = s.List(t.Context(), "", "", 0)
+	_, err = s.List(t.Context(), logservice.Listing{AllowStale: true})
 	require.ErrorContains(t, err, "nonsense", "a list that goes back would have no end")
 }
 
@@ -247,7 +248,7 @@ func TestClose(t *testing.T) {
 		got := make(map[string]error)
 		var wg sync.WaitGroup
 		for name, call := range map[string]func() error{
-			"tail":   func() error { _, err := s.Tail(context.Background(), 1, api.Level{}); return err },
+			"tail":   func() error { _, _, err := s.Tail(context.Background(), 1, api.Level{}); return err },
 			"create": func() error { _, err := s.Create(context.Background(), "a", api.LogConfig{}); return err },
 			"read":   func() error { _, err := s.Read(context.Background(), api.ReadRequest{Log: 8}); return err },
 			"next":   func() error { _, err := st.Next(context.Background()); return err },
@@ -271,7 +272,7 @@ func TestClose(t *testing.T) {
 			require.ErrorIs(t, got[name], err, name)
 		}
 		require.ErrorIs(t, o.of(t, 1).err, api.ErrUncertain)
-		_, err = s.Tail(t.Context(), 1, api.Level{})
+		_, _, err = s.Tail(t.Context(), 1, api.Level{})
 		require.ErrorIs(t, err, api.ErrClosed)
 		_, err = s.Read(t.Context(), api.ReadRequest{Log: 7})
 		require.ErrorIs(t, err, api.ErrClosed)
@@ -333,7 +334,7 @@ func TestKeepalive(t *testing.T) {
 			_, err := st.Next(context.Background())
 			next <- err
 		}()
-		tail, err := s.Tail(t.Context(), 7, api.Level{})
+		tail, _, err := s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.EqualValues(t, 9, tail)
 		require.Less(t, time.Since(before), 20*time.Second)

@@ -9,9 +9,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Service is the log service of a cluster, reached over the network. It implements api.Service, and is safe for
-// concurrent use. In addition to the errors listed there, every call may return ErrUnavailable if no node answers after
-// several attempts. A call that changes something may return ErrUncertain if the connection broke after it was sent.
+// Service is the log service of a cluster, reached over the network. It implements logservice.Service, and is
+// safe for concurrent use. In addition to the errors listed there, every call may return ErrUnavailable if no node
+// answers after several attempts. A call that changes something may return ErrUncertain if the connection broke after
+// it was sent.
 type Service struct {
 	pool *pool
 
@@ -61,9 +62,6 @@ func dial(ctx context.Context, c Config, follows bool) (*pool, error) {
 
 // Embedded implements logservice.Service.
 func (*Service) Embedded() logservice.Embedded { return nil }
-
-// Lacks implements logservice.Logs.
-func (*Service) Lacks() logservice.Lacking { return logservice.Lacking{} }
 
 // ClusterID implements logservice.Service. It returns the cluster that answered Dial.
 func (s *Service) ClusterID() string {

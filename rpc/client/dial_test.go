@@ -103,7 +103,7 @@ func TestDialSecond(t *testing.T) {
 			return alive(ctx, addr)
 		}
 		s := dial(t, c)
-		tail, err := s.Tail(t.Context(), 1, api.Level{})
+		tail, _, err := s.Tail(t.Context(), 1, api.Level{})
 		require.NoError(t, err)
 		require.EqualValues(t, 5, tail)
 		require.EqualValues(t, 1, dead.Load())
@@ -156,7 +156,7 @@ func TestMetadata(t *testing.T) {
 		},
 	}).serve(t)
 	s := f.client(t)
-	_, _ = s.Tail(t.Context(), 1, api.Level{})
+	_, _, _ = s.Tail(t.Context(), 1, api.Level{})
 	_, _ = s.Read(t.Context(), api.ReadRequest{Log: 1})
 	o := newOutcomes()
 	require.NoError(t, o.append(t.Context(), s, 1, batch(t, 1, 1, 1)))

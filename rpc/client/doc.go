@@ -1,5 +1,5 @@
-// Package client is wpd's gRPC transport. Dial returns a cluster's log service as wal/api defines
-// it. Package wpd is built on it. Applications need this package only for administrative calls: see
+// Package client is wpd's gRPC transport. Dial returns a cluster's log service as logservice
+// defines it. Package wpd is built on it. Applications need this package only for administrative calls: see
 // [Admin].
 //
 // A broken connection never obscures an outcome. A call that certainly did not leave

@@ -7,20 +7,12 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Eraser = (*Service)(nil)
-
-// Erase implements api.Eraser.
-func (s *Service) Erase(ctx context.Context, log fragment.LogID) error {
-	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(log), Erase: true}, logv1.LogServiceClient.DeleteLog)
+// Erase implements logservice.Catalog. No node forwards an erasure, so the request's owner is not sent.
+func (s *Service) Erase(ctx context.Context, r logservice.Delete) error {
+	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(r.Log), Erase: true}, logv1.LogServiceClient.DeleteLog)
 	return err
-}
-
-// EraseLog implements logservice.Logs. No node forwards an erasure, so the request's owner is not sent.
-func (s *Service) EraseLog(ctx context.Context, r logservice.Delete) error {
-	return s.Erase(ctx, r.Log)
 }
 
 func keysOf(c *conn) adminv1.KeyServiceClient { return adminv1.NewKeyServiceClient(c) }

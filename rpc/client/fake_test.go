@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -276,7 +277,7 @@ func newOutcomes() *outcomes {
 }
 
 // append hands a batch to a service.
-func (o *outcomes) append(ctx context.Context, s api.Service, log fragment.LogID, b fragment.Batch) error {
+func (o *outcomes) append(ctx context.Context, s logservice.Logs, log fragment.LogID, b fragment.Batch) error {
 	seq := b.FirstSeq()
 	return s.Append(ctx, api.AppendRequest{Log: log, Batch: b}, func(ack api.Ack, err error) {
 		o.mu.Lock()

@@ -15,7 +15,7 @@ import (
 // about a second at most for that, and a paused one keeps its connections long after it was taken over.
 const fenceCheckTimeout = 3 * time.Second
 
-// CheckFences is for package wpd and for other nodes. It implements logservice.FenceChecker.
+// CheckFences implements logservice.FenceChecker.
 func (s *Service) CheckFences(ctx context.Context, claims []logservice.Claim, confirm bool) (logservice.ClaimResults, error) {
 	q := &logv1.CheckFencesRequest{Confirm: confirm}
 	for _, c := range claims {

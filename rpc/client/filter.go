@@ -19,8 +19,6 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Filters = (*Service)(nil)
-
 // warningsMax bounds the warnings that a stream collects from all its calls.
 const warningsMax = 16
 
@@ -53,7 +51,7 @@ type filterCall struct {
 	end       api.Chunk // see endOfRead; set with err
 }
 
-// Filter implements api.Filters.
+// Filter implements logservice.Reads.
 func (s *Service) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
 	switch {
 	case r.From < api.FromEarliest || r.From > api.FromTime:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/inflight"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -64,7 +63,7 @@ func (r *routes) costOf(b fragment.Batch) int { return max(b.Len(), r.limit/hand
 
 // take accepts a batch, once the byte budget allows.
 func (r *routes) take(ctx context.Context, b *batch) error {
-	if logservice.IsJournalLog(ctx) {
+	if b.Journal {
 		r.noteDurability(b.Log, true)
 	}
 	if err := r.acquire(ctx, b); err != nil {

@@ -8,11 +8,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Forks = (*Service)(nil)
-
 func forksOf(c *conn) logv1.ForkServiceClient { return logv1.NewForkServiceClient(c.ClientConn) }
 
-// Fork implements api.Forks.
+// Fork implements logservice.Catalog.
 func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
 	q := &logv1.ForkLogRequest{LogId: uint64(r.Source), Name: sendable(r.Name), AtLsn: uint64(r.At)}
 	if r.Config != nil {

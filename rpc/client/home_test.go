@@ -45,7 +45,7 @@ func TestDialSubset(t *testing.T) {
 		c, err = st.Next(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, 2, c.From, "where it was")
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		for seq := uint64(2); seq < 5; seq++ {
 			w.stores(s, 7, seq)
@@ -55,14 +55,14 @@ func TestDialSubset(t *testing.T) {
 		require.Equal(t, 1, w.nodes[2].count("read"))
 
 		w.nodes[2].kill() // nobody is left
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.ErrorIs(t, err, api.ErrUnavailable)
 		for _, h := range w.nodes {
 			require.ErrorContains(t, err, h.addr+": connection refused")
 		}
 		w.nodes[1].start()
 		before = time.Now()
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Less(t, time.Since(before), 3*time.Second, "one that comes back is noticed")
 		require.NoError(t, st.Close())
@@ -89,7 +89,7 @@ func TestDialTogether(t *testing.T) {
 		require.Equal(t, 250*time.Millisecond, time.Since(before))
 		w.nodes[0].kill()
 		before = time.Now()
-		_, err := s.Tail(t.Context(), 7, api.Level{})
+		_, _, err := s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Less(t, time.Since(before), 500*time.Millisecond)
 		require.Equal(t, 1, w.nodes[1].count("tail"))
@@ -125,7 +125,7 @@ func TestDialPrefersAHealthyNode(t *testing.T) {
 				}
 				before := time.Now()
 				s := dial(t, config)
-				_, err := s.Tail(t.Context(), 7, api.Level{})
+				_, _, err := s.Tail(t.Context(), 7, api.Level{})
 				require.NoError(t, err)
 				require.Equal(t, c.takes, time.Since(before))
 				require.Equal(t, 1, w.nodes[c.home].count("tail"))
@@ -196,12 +196,12 @@ func TestDialOtherCluster(t *testing.T) {
 		}
 		require.Empty(t, w.arrived("n2:1", 7))
 		w.nodes[0].kill()
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Equal(t, 1, w.nodes[2].count("tail"))
 		require.Zero(t, w.nodes[1].count("tail"))
 		w.nodes[2].kill()
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.ErrorIs(t, err, api.ErrUnavailable, "they may come back")
 		require.ErrorContains(t, err, "another cluster, c2")
 		require.NoError(t, s.Close())
@@ -317,7 +317,7 @@ func TestUseless(t *testing.T) {
 				return send(s, &logv1.AppendResult{Request: b.Request, Error: no})
 			})
 		}
-		_, err := s.Tail(t.Context(), 7, api.Level{})
+		_, _, err := s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Equal(t, 1, w.nodes[1].count("tail")+w.nodes[2].count("tail"))
 		require.NoError(t, s.Close())

@@ -9,11 +9,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Logins = (*Service)(nil)
-
 var errPlainPassword = fmt.Errorf("%w: give the password's verifier, not the password", api.ErrInvalid)
 
-// CreateLogin implements api.Logins.
+// CreateLogin implements logservice.Tokens.
 func (s *Service) CreateLogin(ctx context.Context, name string, verifier []byte, c api.TokenConfig) (api.Token, error) {
 	if c.Password != "" {
 		return api.Token{}, errPlainPassword
@@ -32,7 +30,7 @@ func (s *Service) CreateLogin(ctx context.Context, name string, verifier []byte,
 	return tokenFrom(m.GetToken()), nil
 }
 
-// SetToken implements api.Logins.
+// SetToken implements logservice.Tokens.
 func (s *Service) SetToken(ctx context.Context, name string, verifier []byte, c api.TokenChange) (api.Token, error) {
 	if c.Password != "" {
 		return api.Token{}, errPlainPassword

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Create implements api.Service.
+// Create implements logservice.Catalog.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.CreateLogRequest{Name: name, Config: rpc.ConfigTo(c)}
 	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.CreateLog)
@@ -36,23 +36,23 @@ func (s *Service) logOf(m *logv1.Log, err error) (api.LogInfo, error) {
 	return l, nil
 }
 
-// Lookup implements api.Service.
-func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
+// Lookup implements logservice.Catalog.
+func (s *Service) Lookup(ctx context.Context, name string) (logservice.Found, error) {
 	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Name{Name: name}, IdOnly: true}
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.GetLog)
 	if err != nil {
-		return 0, err
+		return logservice.Found{}, err
 	}
 	id := fragment.LogID(a.GetLog().GetId())
 	if id == 0 {
-		return 0, protocolErrorf("log %q has no id", name)
+		return logservice.Found{}, protocolErrorf("log %q has no id", name)
 	}
 	s.learn(id, a.GetLog())
-	if rpc.ConfigFrom(a.GetLog().GetConfig()).Durability == api.DurabilityJournal {
+	journal := rpc.ConfigFrom(a.GetLog().GetConfig()).Durability == api.DurabilityJournal
+	if journal {
 		s.pool.routes.noteDurability(id, true)
-		logservice.ReportJournalLog(ctx)
 	}
-	return id, nil
+	return logservice.Found{ID: id, Journal: journal}, nil
 }
 
 // learn records the log's writer from its message.
@@ -62,24 +62,20 @@ func (s *Service) learn(id fragment.LogID, m *logv1.Log) {
 	}
 }
 
-// Info implements api.Service.
+// Info implements logservice.Catalog.
 func (s *Service) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
 	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: uint64(log)}, AllowStale: true}
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.GetLog)
 	return s.logOf(a.GetLog(), err)
 }
 
-// List implements api.Service.
-func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return s.list(ctx, &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit), AllowStale: true})
+// List implements logservice.Catalog.
+func (s *Service) List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error) {
+	q := &logv1.ListLogsRequest{Prefix: r.Prefix, After: r.After, Limit: pageOf(r.Limit), AllowStale: r.AllowStale, MarkUnconfirmed: !r.AllowStale}
+	return s.list(ctx, q)
 }
 
-// ListConfirmed implements logservice.Reads.
-func (s *Service) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return s.list(ctx, &logv1.ListLogsRequest{Prefix: prefix, After: after, Limit: pageOf(limit), MarkUnconfirmed: true})
-}
-
-// ListWritten implements logservice.Reads.
+// ListWritten implements logservice.Catalog.
 func (s *Service) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
 	return s.list(ctx, &logv1.ListLogsRequest{Prefix: r.Prefix, After: r.After, Limit: pageOf(r.Limit), WrittenUpTo: r.UpTo})
 }
@@ -104,44 +100,28 @@ func (s *Service) list(ctx context.Context, q *logv1.ListLogsRequest) ([]api.Log
 
 func pageOf(limit int) uint32 { return uint32(min(max(limit, 0), math.MaxInt32)) }
 
-// Delete implements api.Service.
-func (s *Service) Delete(ctx context.Context, log fragment.LogID) error {
-	return s.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
-}
-
-// DeleteLog implements logservice.Trash.
-func (s *Service) DeleteLog(ctx context.Context, r logservice.Delete) error {
+// Delete implements logservice.Catalog.
+func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
 	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteLogRequest{LogId: uint64(r.Log), TrashOwner: r.Owner}, logv1.LogServiceClient.DeleteLog)
 	return err
 }
 
-// Configure implements api.Service.
+// Configure implements logservice.Catalog.
 func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.ConfigureLogRequest{LogId: uint64(log), ConfigVersion: version, Config: rpc.ConfigTo(c)}
 	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.ConfigureLog)
 	return s.logOf(a.GetLog(), err)
 }
 
-// Trim implements api.Service. It is idempotent.
-func (s *Service) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
-}
-
-// TrimLog implements logservice.Trash.
-func (s *Service) TrimLog(ctx context.Context, r logservice.Trim) error {
+// Trim implements logservice.Retention. It is idempotent.
+func (s *Service) Trim(ctx context.Context, r logservice.Trim) error {
 	q := &logv1.TrimLogRequest{LogId: uint64(r.Log), BeforeLsn: uint64(r.Before), KeepInTrash: r.Keep}
 	_, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.TrimLog)
 	return err
 }
 
-// Tail implements api.Service.
-func (s *Service) Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error) {
-	tail, _, err := s.TailAge(ctx, log, level)
-	return tail, err
-}
-
-// TailAge is Tail, and says how old the answer may be.
-func (s *Service) TailAge(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error) {
+// Tail implements logservice.Reads.
+func (s *Service) Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error) {
 	q := &logv1.GetTailRequest{LogId: uint64(log), Level: rpc.LevelTo(level)}
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.GetTail)
 	return fragment.LSN(a.GetTailLsn()), rpc.DurationFrom(a.GetAgeMicros()), err
@@ -164,7 +144,7 @@ func askWriter[Q, A any](ctx context.Context, s *Service, log fragment.LogID, tr
 	return a, n, nil
 }
 
-// OpenProducer implements api.Service. Opening again is harmless, so the call is retried, unless it names an epoch: a
+// OpenProducer implements logservice.Appends. Opening again is harmless, so the call is retried, unless it names an epoch: a
 // second attempt would then be fenced by the first. In either case the call stores no entries, so a broken connection
 // is ErrUnavailable.
 func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
@@ -190,14 +170,14 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	return o, nil
 }
 
-// Producer implements api.Service.
+// Producer implements logservice.Appends.
 func (s *Service) Producer(ctx context.Context, log fragment.LogID, name string) (api.ProducerInfo, error) {
 	q := &logv1.GetProducerRequest{LogId: uint64(log), Name: name}
 	a, _, err := askWriter(ctx, s, log, writerTries, q, logv1.LogServiceClient.GetProducer)
 	return rpc.ProducerFrom(a.GetProducer()), err
 }
 
-// Producers implements api.Service.
+// Producers implements logservice.Appends.
 func (s *Service) Producers(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.ProducerInfo, error) {
 	q := &logv1.ListProducersRequest{LogId: uint64(log), After: after, Limit: pageOf(limit)}
 	a, _, err := askWriter(ctx, s, log, writerTries, q, logv1.LogServiceClient.ListProducers)

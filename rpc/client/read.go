@@ -24,7 +24,7 @@ type stream struct {
 	closed bool
 }
 
-// Read implements api.Service.
+// Read implements logservice.Reads.
 func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	if r.From < api.FromEarliest || r.From > api.FromTime {
 		return nil, fmt.Errorf("%w: position %d", api.ErrInvalid, r.From)

@@ -447,7 +447,7 @@ func TestManyReaders(t *testing.T) {
 	}
 	open.Wait() // at the same time
 	require.EqualValues(t, n/200, dials.Load())
-	_, err := s.Tail(t.Context(), 7, api.Level{})
+	_, _, err := s.Tail(t.Context(), 7, api.Level{})
 	require.NoError(t, err)
 	o := newOutcomes()
 	require.NoError(t, o.append(t.Context(), s, 1, batch(t, 1, 1, 10)))

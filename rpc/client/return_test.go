@@ -37,11 +37,11 @@ func TestCallAfterReturn(t *testing.T) {
 		for range 100 {
 			away.Store(true)
 			require.NoError(t, (*last.Load()).Close())
-			_, err := s.Tail(t.Context(), 1, api.Level{})
+			_, _, err := s.Tail(t.Context(), 1, api.Level{})
 			require.ErrorIs(t, err, api.ErrUnavailable)
 			time.Sleep(20 * time.Second)
 			away.Store(false)
-			_, err = s.Tail(t.Context(), 1, api.Level{})
+			_, _, err = s.Tail(t.Context(), 1, api.Level{})
 			require.NoError(t, err)
 		}
 	})

@@ -64,7 +64,7 @@ func TestRoutes(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, opens, w.nodes[0].count("open"))
 			require.Equal(t, 1, w.nodes[1].count("open"))
-			_, err = s.Tail(t.Context(), 7, api.Level{})
+			_, _, err = s.Tail(t.Context(), 7, api.Level{})
 			require.NoError(t, err)
 			require.Zero(t, w.nodes[1].count("tail"), "any node can say that")
 			require.Equal(t, 1, w.dialled("n1:1"))
@@ -395,7 +395,7 @@ func TestClosing(t *testing.T) {
 		h.onHello = func(context.Context) error { return closing }
 		h.onTail = func(context.Context, *logv1.GetTailRequest) (*logv1.GetTailResponse, error) { return nil, closing }
 		before := time.Now()
-		_, err := s.Tail(t.Context(), 7, api.Level{})
+		_, _, err := s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Less(t, time.Since(before), 100*time.Millisecond)
 		require.Equal(t, 1, w.nodes[1].count("tail"))
@@ -556,11 +556,11 @@ func TestForwarded(t *testing.T) {
 		}
 		o.wait(t, 2)
 		require.Len(t, w.arrived("n1:1", 7), 2)
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.ErrorIs(t, err, api.ErrUnavailable)
 		require.Equal(t, 1, tails)
 		h.kill()
-		_, err = s.Tail(t.Context(), 7, api.Level{})
+		_, _, err = s.Tail(t.Context(), 7, api.Level{})
 		require.ErrorIs(t, err, api.ErrUnavailable)
 		require.Zero(t, w.dialled("n2:1"))
 		require.NoError(t, s.Close())

@@ -73,7 +73,7 @@ func TestRepeatableCallLeavesSilentNode(t *testing.T) {
 			_, err := s.Create(t.Context(), "a", api.LogConfig{})
 			created <- err
 		}()
-		_, err := s.Tail(t.Context(), 7, api.Level{})
+		_, _, err := s.Tail(t.Context(), 7, api.Level{})
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), 1500*time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -173,7 +173,7 @@ func TestSuccessorOfSilentInstance(t *testing.T) {
 			}()
 			go func() {
 				for t.Context().Err() == nil {
-					if _, err := s.Tail(t.Context(), 7, api.Level{}); err == nil {
+					if _, _, err := s.Tail(t.Context(), 7, api.Level{}); err == nil {
 						stored <- time.Now()
 						return
 					}

@@ -4,17 +4,13 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var (
-	_ api.FencedTrimmer = (*Service)(nil)
-	_ api.Snapshots     = (*Service)(nil)
-)
-
-// TrimFenced implements api.FencedTrimmer. It is a call of its own, so that an older node cannot ignore the generation.
+// TrimFenced implements logservice.Retention. It is a call of its own, so that an older node cannot ignore the generation.
 func (s *Service) TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error {
 	q := &logv1.TrimLogFencedRequest{LogId: uint64(log), Generation: uint64(g), BeforeLsn: uint64(before)}
 	_, err := ask(ctx, s.pool, nonIdempotent, q, retentionOf, logv1.RetentionServiceClient.TrimLogFenced)
@@ -25,7 +21,7 @@ func snapshotsOf(c *conn) logv1.SnapshotServiceClient {
 	return logv1.NewSnapshotServiceClient(c.ClientConn)
 }
 
-// BeginSnapshot implements api.Snapshots. A repeated call leaves an empty data log behind, which expires.
+// BeginSnapshot implements logservice.Snapshots. A repeated call leaves an empty data log behind, which expires.
 func (s *Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
 	q := &logv1.BeginSnapshotRequest{
 		LogId: uint64(r.Log), Generation: uint64(r.Generation), NextLsn: uint64(r.Snapshot.Next), Keep: r.Keep, Metadata: []byte(r.Snapshot.Metadata),
@@ -40,46 +36,38 @@ func (s *Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fra
 	return data, err
 }
 
-// CommitSnapshot implements api.Snapshots. The caller repeats it, because it must learn of an unknown outcome.
+// CommitSnapshot implements logservice.Snapshots. The caller repeats it, because it must learn of an unknown outcome.
 func (s *Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api.SnapshotInfo, error) {
 	q := &logv1.CommitSnapshotRequest{LogId: uint64(r.Log), Generation: uint64(r.Generation), Snapshot: rpc.SnapshotTo(r.Snapshot), Keep: r.Keep, Trim: r.Trim}
 	a, err := ask(ctx, s.pool, nonIdempotent, q, snapshotsOf, logv1.SnapshotServiceClient.CommitSnapshot)
 	return rpc.SnapshotFrom(a.GetSnapshot()), err
 }
 
-// AbortSnapshot implements api.Snapshots.
+// AbortSnapshot implements logservice.Snapshots.
 func (s *Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	q := &logv1.AbortSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
 	_, err := ask(ctx, s.pool, idempotent, q, snapshotsOf, logv1.SnapshotServiceClient.AbortSnapshot)
 	return err
 }
 
-// ListSnapshots implements api.Snapshots.
-func (s *Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
-	return s.listSnapshots(ctx, &logv1.ListSnapshotsRequest{LogId: uint64(log)})
-}
-
-// KnownSnapshots implements logservice.Snapshots.
-func (s *Service) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
-	return s.listSnapshots(ctx, &logv1.ListSnapshotsRequest{LogId: uint64(log), AllowStale: true})
-}
-
-func (s *Service) listSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (all []api.SnapshotInfo, err error) {
-	a, err := ask(ctx, s.pool, listing, r, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
+// ListSnapshots implements logservice.Snapshots.
+func (s *Service) ListSnapshots(ctx context.Context, r logservice.SnapshotListing) (all []api.SnapshotInfo, err error) {
+	q := &logv1.ListSnapshotsRequest{LogId: uint64(r.Log), AllowStale: r.AllowStale}
+	a, err := ask(ctx, s.pool, listing, q, snapshotsOf, logv1.SnapshotServiceClient.ListSnapshots)
 	for _, m := range a.GetSnapshots() {
 		all = append(all, rpc.SnapshotFrom(m))
 	}
 	return all, err
 }
 
-// DeleteSnapshot implements api.Snapshots.
+// DeleteSnapshot implements logservice.Snapshots.
 func (s *Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	q := &logv1.DeleteSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
 	_, err := ask(ctx, s.pool, nonIdempotent, q, snapshotsOf, logv1.SnapshotServiceClient.DeleteSnapshot)
 	return err
 }
 
-// PinSnapshot is for package wpd. It implements logservice.Snapshots.
+// PinSnapshot implements logservice.Snapshots.
 func (s *Service) PinSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	q := &logv1.PinSnapshotRequest{LogId: uint64(log), SnapshotId: uint64(data)}
 	_, err := ask(ctx, s.pool, idempotent, q, snapshotsOf, logv1.SnapshotServiceClient.PinSnapshot)

@@ -10,14 +10,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Tokens = (*Service)(nil)
-
 func tokensOf(c *conn) adminv1.TokenServiceClient { return adminv1.NewTokenServiceClient(c) }
 
 // sendable replaces what protobuf cannot carry. The node then refuses the text with the reason.
 func sendable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// CreateToken implements api.Tokens.
+// CreateToken implements logservice.Tokens.
 func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
 	if c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "" {
 		return api.Token{}, fmt.Errorf("%w: a token with a subject, a claim or a user needs CreateLogin", api.ErrInvalid)
@@ -33,7 +31,7 @@ func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byt
 	return tokenFrom(m.GetToken()), nil
 }
 
-// ListTokens implements api.Tokens.
+// ListTokens implements logservice.Tokens.
 func (s *Service) ListTokens(ctx context.Context, after string) (page []api.Token, err error) {
 	m, err := ask(ctx, s.pool, idempotent, &adminv1.ListTokensRequest{After: sendable(after)}, tokensOf, adminv1.TokenServiceClient.ListTokens)
 	for _, t := range m.GetTokens() {
@@ -45,13 +43,13 @@ func (s *Service) ListTokens(ctx context.Context, after string) (page []api.Toke
 	return page, err
 }
 
-// RevokeToken implements api.Tokens.
+// RevokeToken implements logservice.Tokens.
 func (s *Service) RevokeToken(ctx context.Context, name string) error {
 	_, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RevokeTokenRequest{Name: sendable(name)}, tokensOf, adminv1.TokenServiceClient.RevokeToken)
 	return err
 }
 
-// ResumeToken implements api.Tokens.
+// ResumeToken implements logservice.Tokens.
 func (s *Service) ResumeToken(ctx context.Context, name string) error {
 	_, err := ask(ctx, s.pool, nonIdempotent, &adminv1.ResumeTokenRequest{Name: sendable(name)}, tokensOf, adminv1.TokenServiceClient.ResumeToken)
 	return err

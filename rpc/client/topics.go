@@ -75,7 +75,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	return err
 }
 
-// EraseTopic is DeleteTopic, and destroys the topic's key too. Further errors: those of api.Eraser.
+// EraseTopic is DeleteTopic, and destroys the topic's key too. Further errors: those of logservice.Catalog.Erase.
 func (a *Admin) EraseTopic(ctx context.Context, name string, id uint64) error {
 	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id, Erase: true}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err

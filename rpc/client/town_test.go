@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -358,7 +359,7 @@ func (h *house) hold() (open func()) {
 }
 
 // stores appends a batch, and waits for it to be acknowledged.
-func (w *town) stores(s api.Service, log fragment.LogID, seq uint64) {
+func (w *town) stores(s logservice.Logs, log fragment.LogID, seq uint64) {
 	w.t.Helper()
 	o := newOutcomes()
 	require.NoError(w.t, o.append(w.t.Context(), s, log, batch(w.t, seq, 1, 10)))

@@ -16,13 +16,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Transactions = (*Service)(nil)
-
 func transactionsOf(c *conn) logv1.TransactionServiceClient {
 	return logv1.NewTransactionServiceClient(c.ClientConn)
 }
 
-// AppendAtomic implements api.Transactions. Like a broken read, it goes on at any node for up to two minutes.
+// AppendAtomic implements logservice.Transactions. Like a broken read, it goes on at any node for up to two minutes.
 func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error) {
 	size, err := txn.CheckAtomic(r)
 	if err != nil {

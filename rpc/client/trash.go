@@ -5,22 +5,21 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Trash = (*Service)(nil)
-
 func trashOf(c *conn) logv1.TrashServiceClient { return logv1.NewTrashServiceClient(c.ClientConn) }
 
-// TrashWindow implements api.Trash.
+// TrashWindow implements logservice.Trash.
 func (s *Service) TrashWindow(ctx context.Context) (time.Duration, error) {
 	a, err := ask(ctx, s.pool, idempotent, &logv1.GetTrashWindowRequest{}, trashOf, logv1.TrashServiceClient.GetTrashWindow)
 	return time.Duration(a.GetWindowMicros()) * time.Microsecond, err
 }
 
-// SetTrashWindow implements api.Trash.
+// SetTrashWindow implements logservice.Trash.
 func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	q := &logv1.SetTrashWindowRequest{WindowMicros: window.Microseconds()}
 	if window != 0 && q.WindowMicros == 0 { // it must be refused, and not turn the trash off
@@ -30,25 +29,17 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 	return err
 }
 
-// ListTrash implements api.Trash.
-func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	return s.listTrash(ctx, &logv1.ListTrashRequest{Prefix: prefix, After: after})
-}
-
-// KnownTrash implements logservice.Trash.
-func (s *Service) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	return s.listTrash(ctx, &logv1.ListTrashRequest{Prefix: prefix, After: after, AllowStale: true})
-}
-
-func (s *Service) listTrash(ctx context.Context, r *logv1.ListTrashRequest) (page []api.TrashItem, _ error) {
-	a, err := ask(ctx, s.pool, listing, r, trashOf, logv1.TrashServiceClient.ListTrash)
+// ListTrash implements logservice.Trash.
+func (s *Service) ListTrash(ctx context.Context, r logservice.TrashListing) (page []api.TrashItem, _ error) {
+	q := &logv1.ListTrashRequest{Prefix: r.Prefix, After: r.After, AllowStale: r.AllowStale}
+	a, err := ask(ctx, s.pool, listing, q, trashOf, logv1.TrashServiceClient.ListTrash)
 	for _, m := range a.GetItems() {
 		page = append(page, rpc.TrashItemFrom(m))
 	}
 	return page, err
 }
 
-// RestoreTrash implements api.Trash.
+// RestoreTrash implements logservice.Trash.
 func (s *Service) RestoreTrash(ctx context.Context, r api.TrashRestore) (api.TrashRestored, error) {
 	q := &logv1.RestoreTrashRequest{Name: r.Name, Id: r.ID, NewName: r.As}
 	a, err := ask(ctx, s.pool, nonIdempotent, q, trashOf, logv1.TrashServiceClient.RestoreTrash)
@@ -64,13 +55,13 @@ func (s *Service) RestoreTrash(ctx context.Context, r api.TrashRestore) (api.Tra
 	return restored, nil
 }
 
-// PurgeTrash implements api.Trash.
+// PurgeTrash implements logservice.Trash.
 func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
 	a, err := ask(ctx, s.pool, nonIdempotent, &logv1.PurgeTrashRequest{Name: name, Id: id}, trashOf, logv1.TrashServiceClient.PurgeTrash)
 	return int(a.GetItems()), err
 }
 
-// EmptyTrash implements api.Trash.
+// EmptyTrash implements logservice.Trash.
 func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	a, err := ask(ctx, s.pool, nonIdempotent, &logv1.EmptyTrashRequest{}, trashOf, logv1.TrashServiceClient.EmptyTrash)
 	return int(a.GetItems()), err

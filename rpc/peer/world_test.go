@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -29,7 +30,7 @@ const (
 var anyNode = health.Callee{Addr: nodeAddr}
 
 // noLogs is the log service of a node without logs.
-type noLogs struct{ api.Service }
+type noLogs struct{ servicetest.Stub }
 
 func (noLogs) Limits(fragment.LogID) (fragment.Limits, error) {
 	return fragment.Limits{}, api.ErrNotFound

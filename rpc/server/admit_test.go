@@ -9,10 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-type noLogs struct{ api.Service }
+type noLogs struct{ servicetest.Stub }
 
 func (noLogs) Limits(fragment.LogID) (fragment.Limits, error) {
 	return fragment.Limits{}, api.ErrNotFound

@@ -38,7 +38,7 @@ func (x *entryService) AppendIf(ctx context.Context, m *logv1.AppendIfRequest) (
 		return nil, errTooManyEntries
 	}
 	defer hold.Release()
-	log, ack, err := x.s.logs.AppendIfNamed(span.Into(ctx), r)
+	log, ack, err := x.s.logs.AppendIf(span.Into(ctx), r)
 	return &logv1.AppendIfResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
 		Incarnation: x.s.logs.Incarnation(), LogId: uint64(log),

@@ -18,6 +18,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -95,7 +96,7 @@ func TestRefusedBatches(t *testing.T) {
 		id, p := w.create("a")
 		gone, pg := w.create("gone")
 		orphan := pg.batch([]byte("x"))
-		require.NoError(t, w.engine.logs.Delete(t.Context(), gone))
+		require.NoError(t, w.engine.logs.Delete(t.Context(), logservice.Delete{Log: gone}))
 		s := openAppend(t, w.conn())
 
 		corrupted := p.batch([]byte("first"))

@@ -462,5 +462,7 @@ func TestHealthAndReflection(t *testing.T) {
 	require.ElementsMatch(t, []string{
 		"wpd.log.v1.LogService", "wpd.log.v1.EntryService", "wpd.log.v1.FilterService", "wpd.admin.v1.AdminService", "grpc.health.v1.Health",
 		"wpd.log.v1.PrefixService", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
+		"wpd.log.v1.FenceService", "wpd.log.v1.ForkService", "wpd.log.v1.ImportService", "wpd.log.v1.MirrorService",
+		"wpd.log.v1.RetentionService", "wpd.log.v1.SnapshotService", "wpd.log.v1.TrashService",
 	}, reflected(t, conn))
 }

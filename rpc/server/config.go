@@ -19,21 +19,7 @@ import (
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
-
-// Logs is what the server serves.
-type Logs interface {
-	api.Service
-	// Limits returns the limits for a log's batches. It must not block, so it cannot tell an unknown log from one that
-	// was just created. Errors: those for a deleted log.
-	Limits(log fragment.LogID) (fragment.Limits, error)
-}
-
-// Aged is an optional part of Logs that reports how stale a tail may be. age is 0 if the tail is current.
-type Aged interface {
-	TailAge(ctx context.Context, log fragment.LogID, l api.Level) (tail fragment.LSN, age time.Duration, err error)
-}
 
 // Admin is the operator's interface to the node. Its methods may be called concurrently. Errors are those of wal/api:
 // ErrForbidden, ErrNotFound, ErrInvalid, *BusyError.
@@ -62,12 +48,12 @@ type Measuring interface {
 
 // Config configures a Server.
 type Config struct {
-	Logs      Logs                     // required
+	Logs      logservice.Router        // required
 	Admin     Admin                    // nil: there is no AdminService
 	Cluster   Cluster                  // nil: there is no ClusterService; needs Admin
 	Collector logservice.Collector     // nil: there is no GCService; needs Admin
 	Tokens    logservice.Tokens        // nil: there is no TokenService
-	Cursors   api.Cursors              // nil: there is no CursorService
+	Cursors   logservice.Cursors       // nil: there is no CursorService
 	Groups    logv1.GroupServiceServer // nil: there is no GroupService
 
 	Transactions logv1.TransactionServiceServer // nil: there is no TransactionService

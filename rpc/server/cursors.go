@@ -4,17 +4,17 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // cursorService is wpd.log.v1.CursorService.
 type cursorService struct {
 	logv1.UnimplementedCursorServiceServer
 	s       *Server
-	cursors api.Cursors
+	cursors logservice.Cursors
 }
 
 func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorRequest) (*logv1.OpenCursorResponse, error) {
@@ -38,7 +38,7 @@ func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorR
 	if err != nil {
 		return nil, err
 	}
-	c, err := x.cursors.CommitCursor(ctx, log, r.GetName(), r.GetEpoch(), target.Next)
+	c, err := x.cursors.CommitCursor(ctx, logservice.Commit{Log: log, Name: r.GetName(), Epoch: r.GetEpoch(), Next: target.Next})
 	return &logv1.CommitCursorResponse{Cursor: rpc.CursorTo(c)}, err
 }
 

@@ -47,7 +47,7 @@ func closing(t testing.TB, err error) {
 func TestDrain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newEngine(t, wal.Config{})
-		s := serve(t, server.Config{Logs: p.logs, Admin: &admin{}, Reflection: true})
+		s := serve(t, server.Config{Logs: p.startRouter(t), Admin: &admin{}, Reflection: true})
 		conn := s.conn()
 		w := &world{served: s, engine: p, mem: mem, client: logv1.NewLogServiceClient(conn)}
 		id, pr := w.create("a")
@@ -123,7 +123,7 @@ func TestDrain(t *testing.T) {
 func TestCloseAborts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newEngine(t, wal.Config{})
-		s := serve(t, server.Config{Logs: p.logs})
+		s := serve(t, server.Config{Logs: p.startRouter(t)})
 		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 300, 30_000)

@@ -8,9 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -55,4 +58,13 @@ func (e *engine) startRouter(t testing.TB) *router.Router {
 	r.SetMeta(e.member)
 	r.Start(e.logs, positions.History{1})
 	return r
+}
+
+// newClient returns a client that has only the calls on logs.
+func newClient(logs logservice.Logs) *wpd.Client {
+	type others struct{ servicetest.Stub } // one level deeper, so that the methods of logs win
+	return wpd.NewClient(struct {
+		logservice.Logs
+		others
+	}{Logs: logs})
 }

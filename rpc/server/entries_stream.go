@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
@@ -21,16 +20,9 @@ import (
 
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
-func newAppendStreams(s *Server, journals journalLogs) *appendstream.Streams {
-	var fences logservice.FenceChecker
-	if !s.logs.Lacks().Fences {
-		fences = s.logs
-	}
+func newAppendStreams(s *Server) *appendstream.Streams {
 	receive := int(s.cfg.Limits.ReceiveBytes)
-	return appendstream.New(appendstream.Config{
-		Logs: s.logs, Fences: fences, Cluster: s.cfg.ClusterID, Incarnation: s.logs.Incarnation,
-		WantsJournals: journals.WantsJournals, StreamBytes: 3 * receive, NodeBytes: 4 * receive,
-	})
+	return appendstream.New(appendstream.Config{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
 }
 
 func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -99,7 +100,7 @@ func TestAppendStreamEndClaimsOnlyWhatIsKnown(t *testing.T) {
 		}, new(uint64(2))},
 		{"a copy of a refused batch that is stored", "UNCERTAIN", func(w *streamWorld, s *entryStream) {
 			tap := appendFunc(func(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
-				return w.logs.Logs.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, &api.TailError{Want: 3}) })
+				return w.logs.Router.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, &api.TailError{Want: 3}) })
 			})
 			w.logs.tap.Store(&tap)
 			s.send(3, 3, "x")
@@ -122,7 +123,7 @@ func TestAppendStreamRefusesTheIDOfADeletedLog(t *testing.T) {
 	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
 		old := uint64(w.log.ID())
 		resume := w.open(resuming("")).opened.GetResume()
-		require.NoError(t, w.logs.Delete(t.Context(), w.log.ID()))
+		require.NoError(t, w.logs.Delete(t.Context(), logservice.Delete{Log: w.log.ID()}))
 		_, err := w.logs.Create(t.Context(), "a", api.LogConfig{})
 		require.NoError(t, err)
 		current := w.open(resuming(""))

@@ -87,8 +87,7 @@ type appendFunc func(context.Context, api.AppendRequest, func(api.Ack, error)) e
 
 // tappedLogs are a node's logs, whose answers a test can change.
 type tappedLogs struct {
-	server.Logs
-	fences      logservice.FenceChecker
+	logservice.Router
 	tap         atomic.Pointer[appendFunc]
 	incarnation atomic.Uint64
 	cutOff      atomic.Bool
@@ -100,14 +99,19 @@ func (l *tappedLogs) CheckFences(ctx context.Context, claims []logservice.Claim,
 	if l.cutOff.Load() {
 		return logservice.ClaimResults{}, api.ErrUnavailable
 	}
-	return l.fences.CheckFences(ctx, claims, confirm)
+	return l.Router.CheckFences(ctx, claims, confirm)
 }
 
 func (l *tappedLogs) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 	if tap := l.tap.Load(); tap != nil {
 		return (*tap)(ctx, r, done)
 	}
-	return l.Logs.Append(ctx, r, done)
+	return l.Router.Append(ctx, r, done)
+}
+
+// TryAppend may wait, because a tap cannot be asked whether it would.
+func (l *tappedLogs) TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	return true, l.Append(ctx, r, done)
 }
 
 // streamWorld is a node with the log "a".
@@ -123,11 +127,11 @@ func inStreamWorld(t *testing.T, test func(*testing.T, *streamWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		e, _ := newEngine(t, wal.Config{})
 		router := e.startRouter(t)
-		client := wpd.NewClient(router)
+		client := newClient(router)
 		t.Cleanup(func() { require.NoError(t, client.Close()) })
 		log, err := client.Create(t.Context(), "a", wpd.LogConfig{EntryBytesMax: 512 << 10})
 		require.NoError(t, err)
-		logs := &tappedLogs{Logs: e.logs, fences: router}
+		logs := &tappedLogs{Router: router}
 		s := serve(t, server.Config{Logs: logs, Limits: server.Limits{ReceiveBytes: 12 << 20}})
 		test(t, &streamWorld{served: s, t: t, logs: logs, log: log, cc: s.conn()})
 	})
@@ -172,7 +176,7 @@ func (w *streamWorld) holdBatches() (end func() []api.AppendRequest) {
 
 func (w *streamWorld) deliver(r api.AppendRequest) error {
 	answer := make(chan error, 1)
-	if err := w.logs.Logs.Append(w.t.Context(), r, func(_ api.Ack, err error) { answer <- err }); err != nil {
+	if err := w.logs.Router.Append(w.t.Context(), r, func(_ api.Ack, err error) { answer <- err }); err != nil {
 		return err
 	}
 	return <-answer
@@ -299,7 +303,7 @@ func TestAppendStreamReportsNoRefusalOfAStoredBatch(t *testing.T) {
 		s := w.open(resuming(w.open(resuming("")).opened.GetResume()))
 		tap := appendFunc(func(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 			w.logs.tap.Store(nil)
-			return w.logs.Logs.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, &api.TailError{Want: 1}) })
+			return w.logs.Router.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, &api.TailError{Want: 1}) })
 		})
 		w.logs.tap.Store(&tap)
 		s.send(1, 1, "x")
@@ -318,11 +322,11 @@ func TestAppendStreamHidesFailedAttempts(t *testing.T) {
 		tap := appendFunc(func(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 			switch attempts.Add(1) {
 			case 2, 11:
-				return w.logs.Logs.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, api.ErrMoved) })
+				return w.logs.Router.Append(ctx, r, func(api.Ack, error) { done(api.Ack{}, api.ErrMoved) })
 			case 4, 12:
 				return &api.BusyError{What: "full"}
 			}
-			return w.logs.Logs.Append(ctx, r, done)
+			return w.logs.Router.Append(ctx, r, done)
 		})
 		w.logs.tap.Store(&tap)
 		for n := uint64(1); n <= 20; n++ {
@@ -344,7 +348,7 @@ func TestIdleAppendStreamEnds(t *testing.T) {
 		{"an exclusive rival", "FENCED", func(w *streamWorld) { w.open(&logv1.StreamOpen{Log: "a", Producer: "q", Exclusive: true}) }},
 		{"a rival of the same name", "FENCED", func(w *streamWorld) { w.open(resuming("")) }},
 		{"a new log of the same name", "DELETED", func(w *streamWorld) {
-			require.NoError(w.t, w.logs.Delete(w.t.Context(), w.log.ID()))
+			require.NoError(w.t, w.logs.Delete(w.t.Context(), logservice.Delete{Log: w.log.ID()}))
 			_, err := w.logs.Create(w.t.Context(), "a", api.LogConfig{})
 			require.NoError(w.t, err)
 			w.open(resuming(""))
@@ -382,7 +386,7 @@ func TestDrainAnswersAppendStream(t *testing.T) {
 		tap := appendFunc(func(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 			w.Drain()
 			time.Sleep(time.Second)
-			return w.logs.Logs.Append(ctx, r, done)
+			return w.logs.Router.Append(ctx, r, done)
 		})
 		w.logs.tap.Store(&tap)
 		s.send(1, 0, "taken")

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -201,9 +200,6 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	}
 	if errors.Is(err, health.ErrNoBucket) && !errors.Is(err, api.ErrUncertain) {
 		err = c.s.sendAway(err)
-	}
-	if errors.Is(err, logservice.ErrNotImplemented) {
-		err = status.Error(codes.Unimplemented, err.Error())
 	}
 	answer := c.finish(ctx, err)
 	if answer != nil && strings.HasPrefix(c.m.name, "wpd.log.") {

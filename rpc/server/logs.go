@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -29,14 +30,14 @@ func (l *logService) logs() logservice.Router { return l.s.logs }
 func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr, Zone: c.Zone}
-	lacks := l.s.logs.Lacks()
-	m.KnowsRetention = !lacks.Retention
-	m.KnowsForks = !lacks.Forks
+	// Clients up to 0.8.0 send no setting unless the node says that it knows it.
+	m.KnowsRetention = true
+	m.KnowsForks = true
 	m.KnowsDurability = true
 	m.KnowsContentType = true
 	m.KnowsCompaction = true
 	m.KnowsProducerExpiry = true
-	m.KnowsEncryption = !lacks.Eraser
+	m.KnowsEncryption = true
 	m.Incarnation = l.s.logs.Incarnation()
 	m.Sick = l.s.logs.Withdrawal().ReadFailure() != nil
 	if c.Nodes != nil {
@@ -83,15 +84,15 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 	var err error
 	switch by := r.GetLog().(type) {
 	case *logv1.GetLogRequest_Name:
-		var id fragment.LogID
-		var journal bool
-		if id, journal, err = logservice.Lookup(ctx, l.logs(), by.Name); err != nil {
+		var found logservice.Found
+		if found, err = l.logs().Lookup(ctx, by.Name); err != nil {
 			return nil, err
 		}
+		id := found.ID
 		if r.GetIdOnly() {
 			importing := l.s.logs.MayBeImporting(id)
 			m := &logv1.Log{Name: by.Name, Id: uint64(id), WriterAddr: l.s.writer(id), Importing: importing}
-			if journal {
+			if found.Journal {
 				m.Config = rpc.ConfigTo(api.LogConfig{Durability: api.DurabilityJournal})
 			}
 			return &logv1.GetLogResponse{Log: m}, nil
@@ -127,11 +128,8 @@ func (l *logService) list(ctx context.Context, r *logv1.ListLogsRequest) ([]api.
 		all, err := l.logs().ListWritten(ctx, logservice.Written{Prefix: r.GetPrefix(), After: r.GetAfter(), UpTo: upTo, Limit: limit})
 		return slices.DeleteFunc(all, func(info api.LogInfo) bool { return !caller.Sees(info.Name) }), err
 	}
-	if r.GetAllowStale() {
-		return caller.List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), limit)
-	}
-	all, err := caller.List(ctx, logservice.Confirming(l.logs()), r.GetPrefix(), r.GetAfter(), limit)
-	if err != nil || r.GetMarkUnconfirmed() {
+	all, err := logcall.List(ctx, caller, l.logs(), logservice.Listing{Prefix: r.GetPrefix(), After: r.GetAfter(), Limit: limit, AllowStale: r.GetAllowStale()})
+	if err != nil || r.GetAllowStale() || r.GetMarkUnconfirmed() {
 		return all, err
 	}
 	return all, logservice.CheckConfirmed(all...)
@@ -176,17 +174,17 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
 	request := logservice.Delete{Log: fragment.LogID(r.GetLogId()), Owner: r.GetTrashOwner()}
 	if r.GetErase() {
-		return &logv1.DeleteLogResponse{}, l.logs().EraseLog(ctx, request)
+		return &logv1.DeleteLogResponse{}, l.logs().Erase(ctx, request)
 	}
-	return &logv1.DeleteLogResponse{}, l.logs().DeleteLog(ctx, request)
+	return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, request)
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {
-	return &logv1.TrimLogResponse{}, l.s.logs.TrimLog(ctx, trimFrom(r))
+	return &logv1.TrimLogResponse{}, l.s.logs.Trim(ctx, trimFrom(r))
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {
-	tail, age, err := l.logs().TailAge(ctx, fragment.LogID(r.GetLogId()), rpc.LevelFrom(levelOf(ctx, r.GetLevel())))
+	tail, age, err := l.logs().Tail(ctx, fragment.LogID(r.GetLogId()), rpc.LevelFrom(levelOf(ctx, r.GetLevel())))
 	return &logv1.GetTailResponse{TailLsn: uint64(tail), AgeMicros: uint64(max(age, 0).Microseconds())}, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
@@ -315,18 +316,18 @@ func TestHints(t *testing.T) {
 	}
 }
 
-// TestTailAge: a service that can say how old its answer may be is asked.
+// TestTailAge: the response says how old the answer may be.
 func TestTailAge(t *testing.T) {
-	aged := &agedLogs{Logs: &script{}}
+	aged := &agedLogs{}
 	m, err := serve(t, server.Config{Logs: aged}).logs().GetTail(t.Context(), &logv1.GetTailRequest{LogId: 7})
 	require.NoError(t, err)
 	require.EqualValues(t, 9, m.GetTailLsn())
 	require.EqualValues(t, 1500, m.GetAgeMicros())
 }
 
-type agedLogs struct{ server.Logs }
+type agedLogs struct{ servicetest.Stub }
 
-func (*agedLogs) TailAge(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
+func (*agedLogs) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
 	return 9, 1500 * time.Microsecond, nil
 }
 

@@ -115,7 +115,7 @@ func TestPrefixHasTheSizeOfALargeValue(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		e, _ := newEngine(t, wal.Config{})
 		router := e.startRouter(t)
-		client := wpd.NewClient(router)
+		client := newClient(router)
 		t.Cleanup(func() { require.NoError(t, client.Close()) })
 		log, err := client.Create(t.Context(), "a", wpd.LogConfig{})
 		require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -99,7 +100,7 @@ func TestReadErrors(t *testing.T) {
 		w := newWorld(t, wal.Config{})
 		id, p := w.create("a")
 		w.fill(id, &p, 9, 1)
-		require.NoError(t, w.engine.logs.Trim(t.Context(), id, 4))
+		require.NoError(t, w.engine.logs.Trim(t.Context(), logservice.Trim{Log: id, Before: 4}))
 		conn := w.conn()
 		fails := func(r *logv1.ReadRequest) error {
 			r.LogId = max(r.LogId, uint64(id))
@@ -116,7 +117,7 @@ func TestReadErrors(t *testing.T) {
 		require.ErrorIs(t, fails(&logv1.ReadRequest{LogId: 999}), api.ErrNotFound)
 		follower := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id), From: logv1.ReadFrom_READ_FROM_TAIL, Follow: true})
 		require.EqualValues(t, 10, follower.start())
-		require.NoError(t, w.engine.logs.Delete(t.Context(), id))
+		require.NoError(t, w.engine.logs.Delete(t.Context(), logservice.Delete{Log: id}))
 		_, err := follower.next()
 		require.ErrorIs(t, remote(err), api.ErrDeleted)
 		require.ErrorIs(t, fails(&logv1.ReadRequest{}), api.ErrDeleted)
@@ -286,7 +287,7 @@ func TestSlowReader(t *testing.T) {
 		t.Run(fmt.Sprintf("with %d bytes to keep", keep), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				p, mem := newEngine(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
-				s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: keep}})
+				s := serve(t, server.Config{Logs: p.startRouter(t), Limits: server.Limits{SlowBytes: keep}})
 				w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 				id, pr := w.create("a")
 				want := w.fill(id, &pr, 300, 30_000)
@@ -325,7 +326,7 @@ func TestSlowReader(t *testing.T) {
 func TestReadersThatDoNotRead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newEngine(t, wal.Config{FragmentBytes: 4 << 20, CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: 4 << 20}})
+		s := serve(t, server.Config{Logs: p.startRouter(t), Limits: server.Limits{SlowBytes: 4 << 20}})
 		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		// 18 MB, in full fragments: the store takes nothing until all is there.
@@ -424,7 +425,7 @@ func TestVanishedReader(t *testing.T) {
 func TestLossWhileSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newEngine(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.logs, Limits: server.Limits{SlowBytes: 1}})
+		s := serve(t, server.Config{Logs: p.startRouter(t), Limits: server.Limits{SlowBytes: 1}})
 		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 3, 300_000) // one batch
@@ -456,7 +457,7 @@ func TestLossWhileSlow(t *testing.T) {
 func TestStoreThatHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newEngine(t, wal.Config{CacheBytes: -1})
-		s := serve(t, server.Config{Logs: p.logs})
+		s := serve(t, server.Config{Logs: p.startRouter(t)})
 		w := &world{served: s, engine: p, mem: mem, client: s.logs()}
 		id, pr := w.create("a")
 		w.fill(id, &pr, 3, 10)

@@ -8,8 +8,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// register registers the gRPC services. One is left out if its field of Config is nil, or is another program's
-// implementation that lacks the calls.
+// register registers the gRPC services. One is left out if its field of Config is nil.
 func (s *Server) register() {
 	c := &s.cfg
 	r := registrar{Server: s.grpc, s: s}
@@ -37,32 +36,18 @@ func (s *Server) register() {
 
 func (s *Server) registerLogs(r registrar) {
 	c := &s.cfg
-	journals := adaptJournals(c.Logs)
-	waiting := newWaitingAppends(c.Limits.ReceiveBytes, journals)
+	waiting := newWaitingAppends(c.Limits.ReceiveBytes, s.logs)
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
-	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s, journals), waiting: waiting})
+	logv1.RegisterEntryServiceServer(r, &entryService{s: s, streams: newAppendStreams(s), waiting: waiting})
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	logv1.RegisterPrefixServiceServer(r, &prefixService{s: s})
-	lacks := s.logs.Lacks()
-	if !lacks.Retention {
-		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
-	}
-	if !lacks.Snapshots {
-		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: s.logs})
-	}
-	if !lacks.Imports {
-		logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.Imports()})
-		logv1.RegisterMirrorServiceServer(r, &mirrorService{imports: s.logs.Imports()})
-	}
-	if !lacks.Forks {
-		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs})
-	}
-	if !lacks.Fences {
-		logv1.RegisterFenceServiceServer(r, &fenceService{s: s})
-	}
-	if !lacks.Trash {
-		logv1.RegisterTrashServiceServer(r, &trashService{trash: s.logs})
-	}
+	logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
+	logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: s.logs})
+	logv1.RegisterImportServiceServer(r, &importService{s: s, imports: s.logs.Imports()})
+	logv1.RegisterMirrorServiceServer(r, &mirrorService{imports: s.logs.Imports()})
+	logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs})
+	logv1.RegisterFenceServiceServer(r, &fenceService{s: s})
+	logv1.RegisterTrashServiceServer(r, &trashService{trash: s.logs})
 	if c.Records != nil {
 		logv1.RegisterRecordServiceServer(r, &recordService{limits: c.Limits, topics: c.Records, waiting: waiting})
 	}

@@ -18,7 +18,7 @@ import (
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
 	config := rpc.ConfigFrom(r.GetConfig())
 	absent := logsettings.Absent(r.GetConfig())
-	if l.s.logs.Lacks().Retention || len(absent) == 0 {
+	if len(absent) == 0 {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
@@ -40,7 +40,7 @@ type retentionService struct {
 }
 
 func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {
-	first, err := s.logs.TrimLogByTime(ctx, trimByTimeFrom(r))
+	first, err := s.logs.TrimByTime(ctx, trimByTimeFrom(r))
 	return &logv1.TrimLogByTimeResponse{FirstLsn: uint64(first)}, err
 }
 

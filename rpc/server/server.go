@@ -86,7 +86,7 @@ func New(c Config) (*Server, error) {
 	}
 	l := c.Limits
 	s := &Server{
-		cfg: c, logs: logservice.AdaptRouter(c.Logs), methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
+		cfg: c, logs: c.Logs, methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
 		tracer:         tracing.New(c.TracerProvider, c.NodeID),
 		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, trialsMax: cmp.Or(c.TrialConnections, trialsMax), all: make(map[*conn]struct{})},
 		clients:        callQuota{full: tooManyCalls("calls_max", l.Calls), calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},

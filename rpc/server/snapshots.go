@@ -44,11 +44,7 @@ func (s *snapshotService) AbortSnapshot(ctx context.Context, r *logv1.AbortSnaps
 }
 
 func (s *snapshotService) ListSnapshots(ctx context.Context, r *logv1.ListSnapshotsRequest) (*logv1.ListSnapshotsResponse, error) {
-	list := s.logs.ListSnapshots
-	if r.GetAllowStale() {
-		list = s.logs.KnownSnapshots
-	}
-	all, err := list(ctx, fragment.LogID(r.GetLogId()))
+	all, err := s.logs.ListSnapshots(ctx, logservice.SnapshotListing{Log: fragment.LogID(r.GetLogId()), AllowStale: r.GetAllowStale()})
 	answer := &logv1.ListSnapshotsResponse{}
 	for _, x := range all {
 		answer.Snapshots = append(answer.Snapshots, rpc.SnapshotTo(x))

@@ -39,11 +39,7 @@ func (s *trashService) SetTrashWindow(ctx context.Context, r *logv1.SetTrashWind
 }
 
 func (s *trashService) ListTrash(ctx context.Context, r *logv1.ListTrashRequest) (*logv1.ListTrashResponse, error) {
-	list := s.trash.ListTrash
-	if r.GetAllowStale() {
-		list = s.trash.KnownTrash
-	}
-	page, err := list(ctx, r.GetPrefix(), r.GetAfter())
+	page, err := s.trash.ListTrash(ctx, logservice.TrashListing{Prefix: r.GetPrefix(), After: r.GetAfter(), AllowStale: r.GetAllowStale()})
 	answer := &logv1.ListTrashResponse{}
 	for _, item := range page {
 		answer.Items = append(answer.Items, rpc.TrashItemTo(item))

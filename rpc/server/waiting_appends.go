@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
@@ -12,11 +13,11 @@ import (
 // It is safe for concurrent use.
 type waitingAppends struct {
 	pool     *listenerbudget.Pool
-	journals journalLogs
+	journals logservice.Router
 }
 
 // newWaitingAppends puts the reserves on top, so that one log can have all of bytes.
-func newWaitingAppends(bytes int64, journals journalLogs) *waitingAppends {
+func newWaitingAppends(bytes int64, journals logservice.Router) *waitingAppends {
 	reserve := bytes / 8
 	pool := listenerbudget.NewPool(bytes+2*reserve, listenerbudget.Exact).Reserving(int(reserve))
 	return &waitingAppends{pool: pool, journals: journals}

@@ -22,6 +22,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -161,7 +163,7 @@ lines:
 // script is a service that does what a test says. What is nil must not be
 // called.
 type script struct {
-	api.Service
+	servicetest.Stub
 	limits func(fragment.LogID) (fragment.Limits, error)
 	create func(ctx context.Context, name string) (api.LogInfo, error)
 	tail   func(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, error)
@@ -181,20 +183,26 @@ func (s *script) Create(ctx context.Context, name string, _ api.LogConfig) (api.
 	return s.create(ctx, name)
 }
 
-func (s *script) Tail(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, error) {
-	return s.tail(ctx, log, l)
+func (s *script) Tail(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error) {
+	tail, err := s.tail(ctx, log, l)
+	return tail, 0, err
 }
 
 func (s *script) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
 	return s.append(ctx, r, done)
 }
 
+// TryAppend may wait, because a script cannot be asked whether it would.
+func (s *script) TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	return true, s.append(ctx, r, done)
+}
+
 func (s *script) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	return s.read(ctx, r)
 }
 
-func (s *script) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return s.list(ctx, prefix, after, limit)
+func (s *script) List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error) {
+	return s.list(ctx, r.Prefix, r.After, r.Limit)
 }
 
 // world is an engine, and a server of its logs.
@@ -209,7 +217,7 @@ type world struct {
 func newWorld(t testing.TB, c wal.Config) *world {
 	t.Helper()
 	p, mem := newEngine(t, c)
-	s := serve(t, server.Config{Logs: p.logs, NodeID: "n1", Version: "v0"})
+	s := serve(t, server.Config{Logs: p.startRouter(t), NodeID: "n1", Version: "v0"})
 	return &world{served: s, engine: p, mem: mem, client: s.logs()}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -17,11 +18,11 @@ import (
 )
 
 // logs are a service with one log, of which only the tail can be had.
-type logs struct{ api.Service }
+type logs struct{ servicetest.Stub }
 
-func (logs) Limits(fragment.LogID) (fragment.Limits, error) { return fragment.Limits{}, nil }
-
-func (logs) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error) { return 7, nil }
+func (logs) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
+	return 7, 0, nil
+}
 
 // serve serves logs on the loopback.
 func serve(t *testing.T) (addr string) {
@@ -69,7 +70,7 @@ func TestAttacks(t *testing.T) {
 				require.NoError(t, err)
 				require.True(t, begun)
 			}
-			tail, err := c.Tail(t.Context(), 1, api.Level{})
+			tail, _, err := c.Tail(t.Context(), 1, api.Level{})
 			require.NoError(t, err)
 			require.EqualValues(t, 7, tail)
 			t.Logf("%+v", r)

@@ -75,11 +75,11 @@ func (sc *scenario) zombie(log string, node int) *zombie {
 	c, err := client.Dial(sc.Context(), client.Config{Addrs: sc.addrs(node), Forwarded: true})
 	require.NoError(sc, err)
 	sc.Cleanup(func() { _ = c.Close() }) // what it has sent is answered by then
-	id, err := c.Lookup(sc.Context(), log)
+	found, err := c.Lookup(sc.Context(), log)
 	require.NoError(sc, err)
-	o, err := c.OpenProducer(sc.Context(), api.OpenRequest{Log: id})
+	o, err := c.OpenProducer(sc.Context(), api.OpenRequest{Log: found.ID})
 	require.NoError(sc, err)
-	return &zombie{sc: sc, c: c, node: node, name: log, log: id, o: o}
+	return &zombie{sc: sc, c: c, node: node, name: log, log: found.ID, o: o}
 }
 
 // begin sends a batch of one entry. The ledger learns of it as of any other: one

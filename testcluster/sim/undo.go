@@ -85,7 +85,7 @@ func (u *undoer) create(ctx context.Context) error {
 // mistake returns a call that releases all entries of a log. Repeating it changes nothing.
 func (u *undoer) mistake(rnd *rand.Rand, x *fork) func(context.Context) error {
 	trim := func(ctx context.Context) error {
-		return u.client.Service().TrimLog(ctx, logservice.Trim{Log: x.log.ID(), Before: x.tail, Keep: true})
+		return u.client.Service().Trim(ctx, logservice.Trim{Log: x.log.ID(), Before: x.tail, Keep: true})
 	}
 	tighten := func(ctx context.Context) error {
 		return x.log.Configure(ctx, func(c *wpd.LogConfig) { c.RetentionAge = time.Second })

@@ -1,9 +1,6 @@
-// Package api is the contract of the log service: its requests, its responses, and
-// every error that passes between a program and a node.
-//
-// Package wal implements it, package wpd exposes it to users, and a transport between
-// the two needs nothing else. It holds only values and interfaces, and of wpd's
-// packages it imports only fragment.
+// Package api has the values of the log service: its requests, its responses, and
+// every error that passes between a program and a node. Package logservice has the calls,
+// and package wpd exposes both to users.
 //
 // An append has one of three outcomes:
 //

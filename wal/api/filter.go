@@ -7,13 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Filters is an optional part of a Service.
-type Filters interface {
-	// Filter opens a stream of the entries that match an expression. Errors: those of
-	// Service.Read, with ErrInvalid for a wrong expression.
-	Filter(ctx context.Context, r FilterRequest) (FilterStream, error)
-}
-
 // FilterRequest is a read with a filter. Its Limit counts matches. Entries appended before its
 // Time are skipped with any From, so that a read from a future time can resume at an LSN.
 type FilterRequest struct {

@@ -1,17 +1,8 @@
 package api
 
 import (
-	"context"
-
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// Forks is an optional part of a Service.
-type Forks interface {
-	// Fork creates a log that shares entries of another without copying them. Errors:
-	// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, ErrInvalid.
-	Fork(ctx context.Context, r ForkRequest) (LogInfo, error)
-}
 
 // ForkRequest asks for a log that begins with the entries of Source before At.
 type ForkRequest struct {

@@ -1,36 +1,10 @@
 package api
 
 import (
-	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// FencedTrimmer is an optional part of a Service.
-type FencedTrimmer interface {
-	// TrimFenced is Service.Trim for an exclusive writer. It trims only if the log is still at the
-	// writer's generation, and checks that in the same step. Further errors: *FencedError.
-	TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error
-}
-
-// Snapshots is an optional part of a Service. A snapshot's bytes are the entries of a data log, whose id is
-// SnapshotInfo.ID. A client begins the snapshot, appends to the data log, and commits. A data log
-// takes only the calls for appending and reading. Every method may return ErrDeleted.
-type Snapshots interface {
-	// BeginSnapshot returns a new data log. Errors: *FencedError, *BeyondTailError, *TrimmedError,
-	// *StaleError (the log has a newer snapshot), *LimitError, ErrInvalid.
-	BeginSnapshot(ctx context.Context, r SnapshotRequest) (data fragment.LogID, err error)
-	// CommitSnapshot makes a snapshot the log's newest. It is safe to repeat. Errors: those of BeginSnapshot.
-	CommitSnapshot(ctx context.Context, r SnapshotRequest) (SnapshotInfo, error)
-	// AbortSnapshot deletes an unfinished snapshot. It does nothing if the snapshot is committed or gone.
-	AbortSnapshot(ctx context.Context, log, data fragment.LogID) error
-	// ListSnapshots returns the committed snapshots, the newest last. It is as fresh as Service.Info,
-	// but needs only the metadata.
-	ListSnapshots(ctx context.Context, log fragment.LogID) ([]SnapshotInfo, error)
-	// DeleteSnapshot removes a committed snapshot. Errors: ErrNotFound.
-	DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error
-}
 
 // SnapshotsMax is the most snapshots that a log keeps.
 const SnapshotsMax = 8

@@ -1,22 +1,8 @@
 package api
 
 import (
-	"context"
 	"time"
 )
-
-// Logins is an optional part of a Service: tokens for existing certificates, passwords and OIDC
-// claims, and changes of tokens.
-//
-// A password is never passed on. It is replaced by its verifier, which token.proto describes.
-type Logins interface {
-	// CreateLogin stores a token that has c.Certificate, c.Claim, or c.User and a verifier.
-	// c.Password must be empty. Errors: ErrExists, ErrInvalid, *LimitError.
-	CreateLogin(ctx context.Context, name string, verifier []byte, c TokenConfig) (Token, error)
-	// SetToken changes a token, and its password if there is a verifier. c.Password must be empty.
-	// Errors: ErrNotFound, ErrInvalid, *LimitError, *StaleError.
-	SetToken(ctx context.Context, name string, verifier []byte, c TokenChange) (Token, error)
-}
 
 // TokenChange says what to change in a token. A field that is nil or empty changes nothing.
 type TokenChange struct {

@@ -1,60 +1,10 @@
 package api
 
 import (
-	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// Service is a log service as a client sees it. All methods may be called at
-// the same time; each ends when its ctx does.
-type Service interface {
-	// Create creates an empty log. Errors: ErrExists, ErrInvalid.
-	Create(ctx context.Context, name string, c LogConfig) (LogInfo, error)
-	// Lookup finds a log by name. It needs the metadata alone, not the object
-	// store. Errors: ErrNotFound.
-	Lookup(ctx context.Context, name string) (fragment.LogID, error)
-	// Info describes a log, including all changes made before the call. If no leader answers soon, it returns what the node
-	// knows. Errors: ErrDeleted; ErrUnavailable if the log's size cannot be read from the store.
-	Info(ctx context.Context, log fragment.LogID) (LogInfo, error)
-	// List returns up to limit logs whose names start with prefix and come
-	// after the given name, by name. limit 0 means 1,000.
-	List(ctx context.Context, prefix, after string, limit int) ([]LogInfo, error)
-	// Delete removes a log for ever. Errors: ErrDeleted, *HeldError.
-	Delete(ctx context.Context, log fragment.LogID) error
-	// Configure replaces the configuration, if it is still at the version
-	// that LogInfo gave. Errors: *StaleError, ErrDeleted, ErrInvalid.
-	Configure(ctx context.Context, log fragment.LogID, version uint64, c LogConfig) (LogInfo, error)
-	// Trim drops what lies before an LSN; it is durable on return. Trimming
-	// less than was trimmed already does nothing. Errors: *BeyondTailError,
-	// *HeldError, ErrDeleted.
-	Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error
-	// Tail returns the durable tail: the LSN after the last durable entry.
-	Tail(ctx context.Context, log fragment.LogID, level Level) (fragment.LSN, error)
-
-	// OpenProducer starts (or, by a higher epoch, restarts) a producer and
-	// says how far it got; see OpenRequest. The raised epoch is durable on
-	// return. Errors: *LimitError, *FencedError, ErrUnknownProducer,
-	// ErrDeleted. After ErrUnavailable the epoch may be raised or not: opening
-	// again is harmless.
-	OpenProducer(ctx context.Context, r OpenRequest) (Opened, error)
-	// Producer describes a named producer. Errors: ErrNotFound.
-	Producer(ctx context.Context, log fragment.LogID, name string) (ProducerInfo, error)
-	// Producers returns up to limit named producers whose names come after the
-	// given one, by name. limit 0 means 1,000. Errors: ErrDeleted.
-	Producers(ctx context.Context, log fragment.LogID, after string, limit int) ([]ProducerInfo, error)
-
-	// Append submits a batch, whose bytes belong to the service from then on. ctx bounds only the wait until the batch is
-	// accepted. If Append returns an error, the batch was not accepted and done is never called. Otherwise done is called
-	// once. A producer's acknowledgements come in the order of its appends, but an error may overtake them. done must not
-	// block or call back into the service.
-	Append(ctx context.Context, r AppendRequest, done func(Ack, error)) error
-
-	// Read opens a stream at a position. Errors: *TrimmedError,
-	// *BeyondTailError, ErrDeleted, ErrInvalid.
-	Read(ctx context.Context, r ReadRequest) (Stream, error)
-}
 
 // LogConfig is what can be set per log.
 type LogConfig struct {
@@ -212,7 +162,7 @@ type Opened struct {
 	Generation    fragment.Generation // which batches must carry: the one that Exclusive committed, or that of a released log
 	Tail          fragment.LSN
 	EntryBytesMax uint32
-	Closable      bool // the request had Reuse, and the service takes Writers.CloseProducer for this producer
+	Closable      bool // the request had Reuse, and the service takes CloseProducer for this producer
 
 	// Codec is for the batches of a producer that has chosen none. It follows from the compression.type of the log's topic.
 	Codec fragment.Codec
@@ -243,4 +193,7 @@ type AppendRequest struct {
 	// ReadyBytes is roughly how many bytes of batches the client has ready to append, including this one; 0 means unknown.
 	// It is a hint: the node keeps a fragment open for data that is about to arrive.
 	ReadyBytes int
+	// Journal says that the log is on a journal chain. A client that forwards the batch then keeps it apart from
+	// those that wait for the bucket, even if it has seen no acknowledgement of that log.
+	Journal bool
 }

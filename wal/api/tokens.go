@@ -1,23 +1,8 @@
 package api
 
 import (
-	"context"
 	"time"
 )
-
-// Tokens is an optional part of a Service: the management of tokens.
-type Tokens interface {
-	// CreateToken stores a token with the SHA-256 of its secret, which is nil for a client
-	// certificate. Errors: ErrExists, ErrInvalid, *LimitError.
-	CreateToken(ctx context.Context, name string, secretHash []byte, c TokenConfig) (Token, error)
-	// ListTokens returns some of the tokens whose names come after the given one, by name.
-	// An empty page is the end.
-	ListTokens(ctx context.Context, after string) ([]Token, error)
-	// RevokeToken permanently revokes a token. Errors: ErrNotFound.
-	RevokeToken(ctx context.Context, name string) error
-	// ResumeToken makes a suspended token active. Errors: ErrNotFound; ErrInvalid if it is revoked.
-	ResumeToken(ctx context.Context, name string) error
-}
 
 // TokenConfig says what a new token may do.
 type TokenConfig struct {

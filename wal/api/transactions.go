@@ -1,18 +1,8 @@
 package api
 
 import (
-	"context"
-
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// Transactions appends to several logs at once.
-type Transactions interface {
-	// AppendAtomic stores all entries or none, and returns an Ack for each part. The same request may be
-	// sent again: it is stored once. After ErrUncertain the entries may be stored. Further errors:
-	// *TailError, *SequenceError, ErrStored, *FencedError, *LimitError, ErrDeleted, ErrInvalid.
-	AppendAtomic(ctx context.Context, r AtomicRequest) ([]Ack, error)
-}
 
 // AtomicRequest is an append to several logs. The cluster remembers the last Sequence that each ID has committed.
 type AtomicRequest struct {

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -51,23 +50,4 @@ type TrashRestored struct {
 	Groups   int            // how many groups had their offsets restored
 	Cursors  int            // likewise
 	Warnings []string       // what differs from the original
-}
-
-// Trash is the calls for the trash.
-type Trash interface {
-	// TrashWindow returns how long the trash keeps an item. 0 means that it is off.
-	TrashWindow(ctx context.Context) (time.Duration, error)
-	// SetTrashWindow also applies to the items that the trash has. Errors: ErrInvalid.
-	SetTrashWindow(ctx context.Context, window time.Duration) error
-	// ListTrash returns a page of the items whose names have a prefix and whose ids are above after, the oldest
-	// first. An empty page is the last.
-	ListTrash(ctx context.Context, prefix string, after uint64) ([]TrashItem, error)
-	// RestoreTrash restores a log or topic from a trash item, and removes the item. It copies no entry. After
-	// ErrUncertain, the same call finishes it. Errors: ErrNotFound, ErrExists, ErrInvalid, *LimitError.
-	RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestored, error)
-	// PurgeTrash removes the item with that name and id, or all of that name for id 0, and returns their number.
-	// Errors: ErrNotFound.
-	PurgeTrash(ctx context.Context, name string, id uint64) (int, error)
-	// EmptyTrash removes all items, and returns their number.
-	EmptyTrash(ctx context.Context) (int, error)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -213,7 +214,7 @@ func listPage(ctx context.Context, c *wpd.Client, page int) (names []string, err
 		after = metadataTenant(firstTenantOf(page))
 	}
 	for len(names) < metadataPage {
-		logs, err := c.Service().List(ctx, "", after, metadataPage-len(names))
+		logs, err := c.Service().List(ctx, logservice.Listing{After: after, Limit: metadataPage - len(names), AllowStale: true})
 		if err != nil {
 			return nil, fmt.Errorf("list the logs after %q: %w", after, err)
 		}

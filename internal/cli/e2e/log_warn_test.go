@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/warn"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/preview"
 	"github.com/wpd-io/wpd/node"
@@ -91,7 +92,7 @@ func TestFailedPreviewCallsNothingPermanent(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, n.Close()) })
 		failing, err := server.New(server.Config{
-			Logs: n.Logs(), Topics: struct{ topics.Admin }{}, Previews: &preview.Service{Router: withoutLogs{}}, ClusterID: "00000000-0000-0000-0000-000000000001",
+			Logs: n.Client().Service().(logservice.Router), Topics: struct{ topics.Admin }{}, Previews: &preview.Service{Router: withoutLogs{}}, ClusterID: "00000000-0000-0000-0000-000000000001",
 		})
 		require.NoError(t, err)
 		listener := base.Listen("127.0.0.1:0")

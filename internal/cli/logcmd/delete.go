@@ -108,7 +108,7 @@ func trimLog(ctx context.Context, cmd *cobra.Command, c *wpd.Client, a *client.A
 	if err := preview.Confirm(ctx, what, "yes"); err != nil {
 		return err
 	}
-	if err := c.Service().TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: lsn, Keep: true}); err != nil {
+	if err := c.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: lsn, Keep: true}); err != nil {
 		return err
 	}
 	defer preview.SayUndo()

@@ -254,7 +254,7 @@ func confirmEnds(ctx context.Context, c *wpd.Client, partitions []*logv1.Partiti
 	calls.SetLimit(confirmationsAtOnce)
 	for i, p := range partitions {
 		calls.Go(func() error {
-			tail, err := c.Service().Tail(ctx, wpd.LogID(p.GetLogId()), readopts.DefaultLevel())
+			tail, _, err := c.Service().Tail(ctx, wpd.LogID(p.GetLogId()), readopts.DefaultLevel())
 			p.TailLsn = max(p.GetTailLsn(), uint64(tail))
 			// Other errors say nothing of the end. For example, the token may not read the topic.
 			late := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)

@@ -349,7 +349,7 @@ func TestSnapshotKeepsALargeValueAcrossItsBoundary(t *testing.T) {
 
 func TestSnapshotIsVerified(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, n *node.Node, d *database) {
-		client := wpd.NewClient(wrongChecksum{n.Logs(), n.Logs().Snapshots()})
+		client := wpd.NewClient(wrongChecksum{n.Client().Service()})
 		defer client.Close()
 		log, err := client.Log(d.ctx, "db")
 		require.NoError(t, err)
@@ -366,13 +366,10 @@ func TestSnapshotIsVerified(t *testing.T) {
 	})
 }
 
-type wrongChecksum struct {
-	api.Service
-	api.Snapshots
-}
+type wrongChecksum struct{ logservice.Service }
 
-func (s wrongChecksum) ListSnapshots(ctx context.Context, log wpd.LogID) ([]wpd.SnapshotInfo, error) {
-	all, err := s.Snapshots.ListSnapshots(ctx, log)
+func (s wrongChecksum) ListSnapshots(ctx context.Context, r logservice.SnapshotListing) ([]wpd.SnapshotInfo, error) {
+	all, err := s.Service.ListSnapshots(ctx, r)
 	all[0].Checksum++
 	return all, err
 }

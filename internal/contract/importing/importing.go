@@ -34,7 +34,7 @@ type Service interface {
 	// Open fences the log's importer, and says where the next one goes on. Errors: api.ErrInvalid (the log is not
 	// importing), api.ErrDeleted.
 	Open(ctx context.Context, log fragment.LogID) (Opened, error)
-	// Append is that of api.Service, for a result of fragment.Batch.ForImport. A batch that ends at or before the tail
+	// Append is that of logservice.Logs, for a result of fragment.Batch.ForImport. A batch that ends at or before the tail
 	// is acknowledged again. Acknowledged batches are in the bucket, whatever the log's durability. Errors:
 	// *api.FencedError, *api.TailError, api.ErrInvalid (its time is before the log's, or the log is not importing).
 	Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error

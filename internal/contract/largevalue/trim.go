@@ -42,7 +42,7 @@ func (v Value) NeedsSpan(last fragment.LSN) bool {
 	return v.First != 0 && v.First < last && !v.Contiguous(last)
 }
 
-// Logs reads logs, as api.Service does.
+// Logs reads logs, as logservice.Logs does.
 type Logs interface {
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Reader is the part of api.Service that FindOriginal needs.
+// Reader is the part of Reads that FindOriginal needs.
 type Reader interface {
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Info and List of api.Service answer with what a node knows, as a read with the zero api.Level does. The calls for
-// users confirm the tails, and set api.LogInfo.TailUnconfirmed where they cannot.
+// Info answers with what a node knows, as a read with the zero api.Level does. The calls for users confirm the
+// tail, and set api.LogInfo.TailUnconfirmed where they cannot.
 
 // describeWait bounds the confirmation of one log. Operators need the rest of its description during an outage.
 const describeWait = 2 * time.Second
 
 // Describe is s.Info with a confirmed tail.
-func Describe(ctx context.Context, s api.Service, log fragment.LogID) (api.LogInfo, error) {
+func Describe(ctx context.Context, s Logs, log fragment.LogID) (api.LogInfo, error) {
 	confirming, cancel := context.WithTimeout(ctx, describeWait)
 	defer cancel()
-	tail, unconfirmed := s.Tail(confirming, log, readopts.DefaultLevel())
+	tail, _, unconfirmed := s.Tail(confirming, log, readopts.DefaultLevel())
 	if errors.Is(unconfirmed, api.ErrClosed) || errors.Is(unconfirmed, context.Canceled) { // as at a superseded node
 		return api.LogInfo{}, unconfirmed
 	}
@@ -33,22 +33,6 @@ func Describe(ctx context.Context, s api.Service, log fragment.LogID) (api.LogIn
 	info.TailUnconfirmed = unconfirmed != nil
 	info.Tail = max(info.Tail, tail)
 	return info, nil
-}
-
-// Confirming returns a view of logs whose Info and List confirm the tails.
-func Confirming(logs api.Service) api.Service { return confirming{logs} }
-
-type confirming struct{ api.Service }
-
-func (c confirming) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	return Describe(ctx, c.Service, log)
-}
-
-func (c confirming) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	if own, ok := c.Service.(Reads); ok {
-		return own.ListConfirmed(ctx, prefix, after, limit)
-	}
-	return c.Service.List(ctx, prefix, after, limit)
 }
 
 // CheckConfirmed fails if a log has TailUnconfirmed. The error names the first, and the way to accept less.

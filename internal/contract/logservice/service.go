@@ -19,7 +19,7 @@ type Service interface {
 	Cursors
 	Collector
 	Tokens
-	api.Transactions
+	Transactions
 
 	// ClusterID returns the cluster's UUID. Log ids mean something only within it.
 	ClusterID() string
@@ -27,20 +27,22 @@ type Service interface {
 	Embedded() Embedded
 }
 
-// Router is the logs as a front end sees them. Only Logs and AppendIfNamed may wait.
+// Router is the logs as a front end sees them. Only the calls of Logs may wait.
 type Router interface {
 	Logs
 	Node
 
-	// AppendIfNamed is AppendIf, and also returns the log that had the name.
-	AppendIfNamed(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
 	// TryAppend is Append, but does nothing and returns false and nil if the batch would have to wait for its log or
 	// for buffer space.
 	TryAppend(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error)
-	// Limits returns the limits of a log's batches.
+	// Limits returns the limits of a log's batches. It cannot tell an unknown log from one that was just created.
+	// Errors: those for a deleted log.
 	Limits(log fragment.LogID) (fragment.Limits, error)
 	// MayBeImporting reports whether a log is importing, or is not known at this node yet.
 	MayBeImporting(log fragment.LogID) bool
+	// WantsJournals reports whether a log's settings ask for journals. It returns false for a log that is not known yet.
+	WantsJournals(log fragment.LogID) bool
+	WantsJournalsByName(name string) bool
 	// Withdrawal signals when the clients of a sick node should go to another.
 	Withdrawal() *health.Withdrawal
 }
@@ -64,91 +66,182 @@ type Embedded interface {
 
 // Logs is the cluster's logs, wherever they are written.
 type Logs interface {
-	api.Service
-	api.Forks
-	api.Eraser
+	Catalog
 	Appends
 	Reads
 	Retention
 	Snapshots
 	Trash
 
-	// EraseLog is api.Eraser.Erase with a request.
-	EraseLog(ctx context.Context, r Delete) error
 	Imports() importing.Service
-	// Lacks is the zero value, except for an adapted service.
-	Lacks() Lacking
 }
 
-// Appends is the calls of writers, besides those of api.Service.
+// Catalog is the calls that create, find, change and delete logs.
+type Catalog interface {
+	// Create creates an empty log. Errors: ErrExists, ErrInvalid.
+	Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error)
+	// Fork creates a log that shares entries of another without copying them. Errors:
+	// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, ErrInvalid.
+	Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error)
+	// Lookup finds a log by name. It needs the metadata alone, not the object
+	// store. Errors: ErrNotFound.
+	Lookup(ctx context.Context, name string) (Found, error)
+	// Info describes a log, including all changes made before the call. If no leader answers soon, it returns what the node
+	// knows. Errors: ErrDeleted; ErrUnavailable if the log's size cannot be read from the store.
+	Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error)
+	// List returns a page of logs, by name.
+	List(ctx context.Context, r Listing) ([]api.LogInfo, error)
+	// ListWritten answers another node's List. A row needs only Name, ID, First, Tail and Epoch.
+	ListWritten(ctx context.Context, r Written) ([]api.LogInfo, error)
+	// Configure replaces the configuration, if it is still at the version
+	// that LogInfo gave. Errors: *StaleError, ErrDeleted, ErrInvalid.
+	Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error)
+	// Delete removes a log for ever. Errors: ErrDeleted, *HeldError.
+	Delete(ctx context.Context, r Delete) error
+	// Erase deletes an encrypted log and destroys its key. Errors: those of Delete; ErrInvalid
+	// (the log is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose text says
+	// how to finish.
+	Erase(ctx context.Context, r Delete) error
+}
+
+// Appends is the calls of writers.
 type Appends interface {
-	api.Writers
-	api.ProducerDeleter
 	FenceChecker
 
-	// AppendIf has the contract of wpd.Client.AppendIf.
-	AppendIf(ctx context.Context, r Conditional) (api.Ack, error)
+	// OpenProducer starts (or, by a higher epoch, restarts) a producer and
+	// says how far it got; see OpenRequest. The raised epoch is durable on
+	// return. Errors: *LimitError, *FencedError, ErrUnknownProducer,
+	// ErrDeleted. After ErrUnavailable the epoch may be raised or not: opening
+	// again is harmless.
+	OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error)
+	// CloseProducer gives an anonymous producer back, at its present epoch. It then
+	// no longer counts against the log's limit, and another writer may get it. The caller
+	// must have a final answer to each of its batches, and must send no more.
+	CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error
+	// ReleaseExclusive fences the log's exclusive writer and admits ordinary writers
+	// again. It does nothing to a log that is not exclusive. Errors: ErrDeleted.
+	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
+	// DeleteProducer removes a named producer, and returns once that is durable. Its later batches get
+	// ErrUnknownProducer, and so do retries of stored ones. Opening the name again makes a new producer.
+	// Errors: ErrNotFound, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
+	DeleteProducer(ctx context.Context, log fragment.LogID, name string) error
+	// Producer describes a named producer. Errors: ErrNotFound.
+	Producer(ctx context.Context, log fragment.LogID, name string) (api.ProducerInfo, error)
+	// Producers returns up to limit named producers whose names come after the
+	// given one, by name. limit 0 means 1,000. Errors: ErrDeleted.
+	Producers(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.ProducerInfo, error)
+	// Append submits a batch, whose bytes belong to the service from then on. ctx bounds only the wait until the batch is
+	// accepted. If Append returns an error, the batch was not accepted and done is never called. Otherwise done is called
+	// once. A producer's acknowledgements come in the order of its appends, but an error may overtake them. done must not
+	// block or call back into the service.
+	Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error
+	// AppendIf has the contract of wpd.Client.AppendIf. It also returns the log that had the name.
+	AppendIf(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
 	// SetValueSpan replaces the span of a large value. It is safe to repeat.
-	// Errors: *api.LevelError, *api.BeyondTailError, api.ErrInvalid, api.ErrDeleted, api.ErrUnavailable.
+	// Errors: *LevelError, *BeyondTailError, ErrInvalid, ErrDeleted, ErrUnavailable.
 	SetValueSpan(ctx context.Context, s largevalue.Span) error
 }
 
-// Reads is the calls of readers, besides those of api.Service.
+// Reads is the calls of readers.
 type Reads interface {
-	api.Filters
 	prefixread.Reader
 
-	// TailAge is Tail, and how old the answer may be.
-	TailAge(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error)
-	// ListConfirmed is List with all that was acknowledged before the call. It asks the leader, and once each node that
-	// writes a log of the page. It sets TailUnconfirmed where that fails. An empty page without the leader is an error.
-	ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
-	// ListWritten answers another node's ListConfirmed. A row needs only Name, ID, First, Tail and Epoch.
-	ListWritten(ctx context.Context, r Written) ([]api.LogInfo, error)
+	// Tail returns the durable tail, which is the LSN after the last durable entry, and how old that answer may be.
+	Tail(ctx context.Context, log fragment.LogID, l api.Level) (_ fragment.LSN, age time.Duration, _ error)
+	// Read opens a stream at a position. Errors: *TrimmedError,
+	// *BeyondTailError, ErrDeleted, ErrInvalid.
+	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
+	// Filter opens a stream of the entries that match an expression. Errors: those of
+	// Read, with ErrInvalid for a wrong expression.
+	Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error)
 }
 
-// Written selects the logs of a page that one node writes.
-type Written struct {
-	Prefix, After string
-	UpTo          string // the page's last name
-	Limit         int
-}
-
-// Retention is the holds, and the trims that the trash does not keep.
+// Retention is the trims, and the holds that limit them.
 type Retention interface {
-	api.Retention
-	api.FencedTrimmer
+	// Trim drops what lies before an LSN; it is durable on return. Trimming
+	// less than was trimmed already does nothing. Errors: *BeyondTailError,
+	// *HeldError, ErrDeleted.
+	Trim(ctx context.Context, r Trim) error
+	// TrimByTime drops the entries that were appended before a time, and returns the oldest retained LSN.
+	// Errors: *HeldError, ErrDeleted.
+	TrimByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
+	// TrimFenced is Trim for an exclusive writer. It trims only if the log is still at the
+	// writer's generation, and checks that in the same step. Further errors: *FencedError.
+	TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error
+	// SetHold creates a hold, or moves the one of that name, and returns it. From 0 means the oldest
+	// retained LSN. Errors: *TrimmedError, ErrDeleted, ErrInvalid.
+	SetHold(ctx context.Context, log fragment.LogID, h api.Hold) (api.Hold, error)
+	// ReleaseHold removes a hold. Errors: ErrNotFound, ErrDeleted.
+	ReleaseHold(ctx context.Context, log fragment.LogID, name string) error
 }
 
-// Snapshots is the calls on the snapshots of logs.
+// Snapshots is the calls on the snapshots of logs. A snapshot's bytes are the entries of a data log, whose id is
+// api.SnapshotInfo.ID. A client begins the snapshot, appends to the data log, and commits. A data log
+// takes only the calls for appending and reading. Every method may return ErrDeleted.
 type Snapshots interface {
-	api.Snapshots
-
-	// KnownSnapshots is ListSnapshots, but answers with what the node knows if no leader confirms that.
-	KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error)
+	// BeginSnapshot returns a new data log. Errors: *FencedError, *BeyondTailError, *TrimmedError,
+	// *StaleError (the log has a newer snapshot), *LimitError, ErrInvalid.
+	BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (data fragment.LogID, err error)
+	// CommitSnapshot makes a snapshot the log's newest. It is safe to repeat. Errors: those of BeginSnapshot.
+	CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api.SnapshotInfo, error)
+	// AbortSnapshot deletes an unfinished snapshot. It does nothing if the snapshot is committed or gone.
+	AbortSnapshot(ctx context.Context, log, data fragment.LogID) error
+	// ListSnapshots returns the committed snapshots, the newest last. It needs only the metadata.
+	ListSnapshots(ctx context.Context, r SnapshotListing) ([]api.SnapshotInfo, error)
+	// DeleteSnapshot removes a committed snapshot. Errors: ErrNotFound.
+	DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error
 	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
-	// Errors: api.ErrNotFound, api.ErrDeleted, *api.LevelError, api.ErrInvalid, api.ErrUnavailable.
+	// Errors: ErrNotFound, ErrDeleted, *LevelError, ErrInvalid, ErrUnavailable.
 	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
 }
 
-// Trash is the calls on the trash, and those that may add an item to it.
+// Trash is the calls on the trash.
 type Trash interface {
-	api.Trash
-
-	// KnownTrash is ListTrash, but answers with what the node knows if no leader confirms that.
-	KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error)
-	TrimLog(ctx context.Context, r Trim) error
-	TrimLogByTime(ctx context.Context, r TrimByTime) (first fragment.LSN, _ error)
-	DeleteLog(ctx context.Context, r Delete) error
+	// TrashWindow returns how long the trash keeps an item. 0 means that it is off.
+	TrashWindow(ctx context.Context) (time.Duration, error)
+	// SetTrashWindow also applies to the items that the trash has. Errors: ErrInvalid.
+	SetTrashWindow(ctx context.Context, window time.Duration) error
+	// ListTrash returns a page of items, the oldest first. An empty page is the last.
+	ListTrash(ctx context.Context, r TrashListing) ([]api.TrashItem, error)
+	// RestoreTrash restores a log or topic from a trash item, and removes the item. It copies no entry. After
+	// ErrUncertain, the same call finishes it. Errors: ErrNotFound, ErrExists, ErrInvalid, *LimitError.
+	RestoreTrash(ctx context.Context, r api.TrashRestore) (api.TrashRestored, error)
+	// PurgeTrash removes the item with that name and id, or all of that name for id 0, and returns their number.
+	// Errors: ErrNotFound.
+	PurgeTrash(ctx context.Context, name string, id uint64) (int, error)
+	// EmptyTrash removes all items, and returns their number.
+	EmptyTrash(ctx context.Context) (int, error)
 }
 
-// Cursors is the calls on cursors.
-type Cursors interface {
-	api.Cursors
+// Transactions appends to several logs at once.
+type Transactions interface {
+	// AppendAtomic stores all entries or none, and returns an Ack for each part. The same request may be
+	// sent again: it is stored once. After ErrUncertain the entries may be stored. Further errors:
+	// *TailError, *SequenceError, ErrStored, *FencedError, *LimitError, ErrDeleted, ErrInvalid.
+	AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error)
+}
 
-	// CommitCursorFrom is CommitCursor for a position that was read in an incarnation; 0: in an unknown one. After a
-	// recovery, a commit must not move the cursor past new entries that have taken the LSNs of lost ones.
-	CommitCursorFrom(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN, incarnation uint64) (api.Cursor, error)
+// Cursors is the named, durable positions of a log's consumers. Every method may return ErrDeleted, ErrInvalid
+// (a name) and ErrUnavailable.
+type Cursors interface {
+	// OpenCursor gives the cursor a new epoch, which fences earlier readers. A cursor that
+	// does not exist is created at start, unless that is CursorStays. Opening again is
+	// harmless. Errors: ErrNotFound, *TrimmedError and *BeyondTailError (start), *LimitError.
+	OpenCursor(ctx context.Context, log fragment.LogID, name string, start api.CursorStart) (api.Cursor, error)
+	// CommitCursor moves the cursor forward, durably. A lower position changes nothing, so a commit can safely be
+	// repeated after ErrUnavailable or ErrUncertain. Errors: *FencedError, ErrNotFound, *BeyondTailError.
+	CommitCursor(ctx context.Context, r Commit) (api.Cursor, error)
+	// SetCursor creates the cursor or moves it anywhere, and fences its reader. With CursorStays
+	// it changes only hold. A nil hold keeps the present one. Errors: those of OpenCursor,
+	// ErrUncertain.
+	SetCursor(ctx context.Context, log fragment.LogID, name string, to api.CursorStart, hold *bool) (api.Cursor, error)
+	// DeleteCursor removes the cursor. Errors: ErrNotFound, ErrUncertain.
+	DeleteCursor(ctx context.Context, log fragment.LogID, name string) error
+	// Cursor returns a cursor with its lag. Errors: ErrNotFound.
+	Cursor(ctx context.Context, log fragment.LogID, name string) (api.Cursor, error)
+	// Cursors returns up to limit cursors whose names come after the given one, by name and
+	// with their lag. limit 0 means 1,000.
+	Cursors(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.Cursor, error)
 }
 
 // Collector frees space and accounts for it. Any node serves it for the whole cluster.
@@ -159,9 +252,9 @@ type Collector interface {
 	SetGCPaused(ctx context.Context, paused bool) error
 	// RunGC does a whole cycle of retention, compaction and collection, and returns
 	// when the space is free. The cycle stops when ctx ends or the node closes. Completed work is not
-	// undone, and is in the report even if the cycle fails. Errors: api.ErrGCPaused.
+	// undone, and is in the report even if the cycle fails. Errors: ErrGCPaused.
 	RunGC(ctx context.Context, r Cycle) (api.GCReport, error)
-	// StartGC begins the same cycle, and does not wait for it. Errors: api.ErrGCPaused.
+	// StartGC begins the same cycle, and does not wait for it. Errors: ErrGCPaused.
 	StartGC(ctx context.Context, r Cycle) error
 	// PlanGC calls each for every object that a whole cycle would delete now, and changes nothing. The
 	// function each may be nil. If it returns an error, PlanGC stops and returns that error.
@@ -171,8 +264,23 @@ type Collector interface {
 	Usage(ctx context.Context, prefix string) (api.Usage, error)
 }
 
-// Tokens is the calls on tokens and logins.
+// Tokens is the management of tokens. A password is never passed on. It is replaced by its verifier, which
+// token.proto describes.
 type Tokens interface {
-	api.Tokens
-	api.Logins
+	// CreateToken stores a token with the SHA-256 of its secret, which is nil for a client
+	// certificate. Errors: ErrExists, ErrInvalid, *LimitError.
+	CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error)
+	// ListTokens returns some of the tokens whose names come after the given one, by name.
+	// An empty page is the end.
+	ListTokens(ctx context.Context, after string) ([]api.Token, error)
+	// RevokeToken permanently revokes a token. Errors: ErrNotFound.
+	RevokeToken(ctx context.Context, name string) error
+	// ResumeToken makes a suspended token active. Errors: ErrNotFound; ErrInvalid if it is revoked.
+	ResumeToken(ctx context.Context, name string) error
+	// CreateLogin stores a token that has c.Certificate, c.Claim, or c.User and a verifier.
+	// c.Password must be empty. Errors: ErrExists, ErrInvalid, *LimitError.
+	CreateLogin(ctx context.Context, name string, verifier []byte, c api.TokenConfig) (api.Token, error)
+	// SetToken changes a token, and its password if there is a verifier. c.Password must be empty.
+	// Errors: ErrNotFound, ErrInvalid, *LimitError, *StaleError.
+	SetToken(ctx context.Context, name string, verifier []byte, c api.TokenChange) (api.Token, error)
 }

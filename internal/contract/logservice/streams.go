@@ -7,14 +7,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// api.Stream is released, so it cannot gain methods. The functions here find those that only some streams have.
+// TrailerTailUnconfirmed is in the gRPC trailer of a read that has ended as api.Chunk.TailUnconfirmed describes.
+const TrailerTailUnconfirmed = "wpd-tail-unconfirmed"
 
 // Remote is a stream that comes over the network. Only such a stream knows its cluster's incarnation, because a client
 // in the node's process does not outlive a recovery.
 type Remote interface{ Incarnation() uint64 }
-
-// RemoteOf returns nil unless an api.Stream or api.FilterStream is Remote.
-func RemoteOf(stream any) Remote { return optional[Remote](stream, nil) }
 
 // Routed is a stream of the router.
 type Routed interface {
@@ -29,9 +27,6 @@ func ReadsAt(stream api.Stream) string {
 	}
 	return ""
 }
-
-// PlannerOf returns nil unless a stream is a Planner.
-func PlannerOf(stream api.Stream) Planner { return optional[Planner](stream, nil) }
 
 // Planner is implemented by a node's own streams. It is for a front end that serves many logs to
 // one client and may choose their order. If the front end reads the streams that are ready, and else

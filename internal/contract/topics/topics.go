@@ -81,7 +81,7 @@ type Admin interface {
 	Configure(ctx context.Context, name string, change func(*Config) error, checkOnly bool) (*Topic, error)
 	// Delete removes all partitions at once. Errors: api.ErrNotFound, *api.HeldError.
 	Delete(ctx context.Context, name string) error
-	// Erase is Delete, and destroys the topic's key too. Errors: those of api.Eraser.
+	// Erase is Delete, and destroys the topic's key too. Errors: those of logservice.Catalog.Erase.
 	Erase(ctx context.Context, t *Topic) error
 	// Describe is Find, but sees all changes before the call if a leader answers soon.
 	Describe(ctx context.Context, name string) (*Topic, error)

@@ -28,7 +28,7 @@ func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ err
 	}
 }
 
-// ReadFunc is api.Service.Read.
+// ReadFunc is logservice.Reads.Read.
 type ReadFunc func(context.Context, api.ReadRequest) (api.Stream, error)
 
 // AwaitEnded waits as the default level does for the transactions that are open in the LSNs [from, to) of a log.

@@ -41,10 +41,6 @@ var contextValues = map[string]struct {
 
 	// A node, a backup and a recovery open their buckets themselves.
 	"internal/storage/blobcore/open_defaults.go": {1, "a command's logger and wrapper for all buckets"},
-
-	// A released signature lies between the two ends.
-	"internal/contract/logservice/journal.go":       {2, "that a log has journals, through api.Service's Append and Lookup"},
-	"internal/contract/logservice/adapt_context.go": {1, "requests that pass another program's api.Service"},
 }
 
 func TestContextValues(t *testing.T) {

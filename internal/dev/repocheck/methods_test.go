@@ -25,7 +25,7 @@ var largeTypes = []struct {
 
 	{"node", "Node", methodCount{Exported: 31, Unexported: 95}},
 
-	{"wal", "Service", methodCount{Exported: 73, Unexported: 68}},
+	{"wal", "Service", methodCount{Exported: 70, Unexported: 66}},
 }
 
 func TestLargeTypesDoNotGrow(t *testing.T) {

@@ -50,7 +50,7 @@ type Scan struct {
 	core       readquota.Core   // held during fill
 }
 
-// Open compiles the request's expression, and then opens the log. Errors: those of api.Filters.
+// Open compiles the request's expression, and then opens the log. Errors: those of logservice.Reads.Filter.
 func Open(ctx context.Context, logs Logs, r api.FilterRequest) (*Scan, error) {
 	return open(ctx, logs, r, false)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/cursors"
@@ -41,10 +42,8 @@ type Node interface {
 	View(f func(*fsm.State))
 	// Rows returns index rows of a log, beginning with the one that holds from.
 	Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
-	// List is api.Service.List.
-	List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
-	// ListConfirmed is that of logservice.Reads.
-	ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
+	// List is that of logservice.Catalog.
+	List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error)
 	// Cursors returns the cursors of all logs.
 	Cursors(ctx context.Context) ([]cursors.OfLog, error)
 	// Groups returns all Kafka consumer groups.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -61,7 +62,7 @@ func (c *console) sortLogs(ctx context.Context, logs []*fsm.Log, grouped partiti
 func (c *console) loadSizes(ctx context.Context) (map[fragment.LogID]logSize, error) {
 	sizes := make(map[fragment.LogID]logSize)
 	for after := ""; ; {
-		page, err := c.Node.List(ctx, "", after, 0)
+		page, err := c.Node.List(ctx, logservice.Listing{After: after, AllowStale: true})
 		if err != nil || len(page) == 0 {
 			return sizes, err
 		}

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -39,10 +40,7 @@ func (c *console) getLog(ctx context.Context, who caller, which logChoice) (mess
 // describeLogs lists the first logs of a prefix. It sets TailUnconfirmed where no confirmation came.
 func (c *console) describeLogs(ctx context.Context, prefix string, limit int) ([]api.LogInfo, error) {
 	logs, stale, err := browse.ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) ([]api.LogInfo, error) {
-		if allowStale {
-			return c.Node.List(ctx, prefix, "", limit)
-		}
-		return c.Node.ListConfirmed(ctx, prefix, "", limit)
+		return c.Node.List(ctx, logservice.Listing{Prefix: prefix, Limit: limit, AllowStale: allowStale})
 	})
 	for i := range logs {
 		logs[i].TailUnconfirmed = logs[i].TailUnconfirmed || stale

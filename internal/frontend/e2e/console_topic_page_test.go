@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/node"
@@ -180,7 +181,7 @@ func TestLiveRecords(t *testing.T) {
 		require.Equal(t, []string{"added"}, poll())
 
 		x.append(0, append(make([]wpd.Entry, 50), keyed("k", "kept"))...)
-		require.NoError(t, x.n.Logs().Trim(t.Context(), x.ids[0], 52))
+		require.NoError(t, x.n.Logs().Trim(t.Context(), logservice.Trim{Log: x.ids[0], Before: 52}))
 		require.Equal(t, []string{"kept"}, poll())
 		require.Equal(t, []browse.Gap{{Range: browse.Range{From: 2, To: 52}}}, page.Gaps)
 		require.Empty(t, x.read(browse.Query{}).Gaps, "a new page begins at what is left")

@@ -24,7 +24,7 @@ import (
 )
 
 // trashAt talks to one node.
-func (w *cursorWorld) trashAt(i int) api.Trash {
+func (w *cursorWorld) trashAt(i int) logservice.Trash {
 	s, err := client.Dial(w.ctx, client.Config{Addrs: []string{w.Node(i).Addr()}, Dialer: w.Net.Host(testcluster.ClientHost).Dial})
 	require.NoError(w, err)
 	w.Cleanup(func() { require.NoError(w, s.Close()) })
@@ -97,14 +97,14 @@ func TestCursorsComeBackWithTheirLog(t *testing.T) {
 
 func TestAnItemHasTheCursorsOfItsTime(t *testing.T) {
 	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
-		require.NoError(w, w.Client().Service().TrimLog(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 2, Keep: true}))
+		require.NoError(w, w.Client().Service().Trim(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 2, Keep: true}))
 		original := w.log
 		require.Zero(w, w.undo(0, "without").Cursors)
 		require.Empty(w, w.cursorShards())
 
 		w.log = original
 		w.set("billing", 3, false)
-		require.NoError(w, w.Client().Service().TrimLog(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 8, Keep: true}))
+		require.NoError(w, w.Client().Service().Trim(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 8, Keep: true}))
 		w.set("late", 9, false)
 		for i := range 40 { // until the shard has a new snapshot
 			w.set("billing", wpd.LSN(8+i%2), false)
@@ -165,7 +165,7 @@ func TestARestoreThatIsNeverFinished(t *testing.T) {
 		require.NoError(w, err)
 		w.add(10)
 		w.set("billing", 4, true)
-		require.NoError(w, w.Client().Service().TrimLog(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 2, Keep: true}))
+		require.NoError(w, w.Client().Service().Trim(w.ctx, logservice.Trim{Log: w.log.ID(), Before: 2, Keep: true}))
 		checkpoints := faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "checkpoints/", Before: blobtest.ErrFault})
 		_, err = w.trashAt(0).RestoreTrash(w.ctx, api.TrashRestore{Name: "orders", As: "old"})
 		require.ErrorIs(w, err, api.ErrUncertain)

@@ -68,7 +68,7 @@ func (l *faultyLogs) serve(t *testing.T, responseBytes int64) func(method, query
 		Logs: l, Ready: func(context.Context) error { return nil }, Requests: 10, Logger: slog.Default(),
 		BodyBytes: 16 << 20, ResponseBytes: responseBytes, FetchBytes: 16 << 20,
 	})
-	s.HandleLogs(l.a.Logs())
+	s.HandleLogs(l.a.Client().Service())
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	return func(method, query, body string) (int, string, error) {

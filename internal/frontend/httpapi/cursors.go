@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -40,14 +41,14 @@ func (r cursorRequest) cursorWithLag(c api.Cursor) cursorJSON {
 // cursorRequest is a request about the cursors of a log.
 type cursorRequest struct {
 	server  *Server
-	cursors api.Cursors
+	cursors logservice.Cursors
 	stream  stream
 	name    string
 	query   url.Values
 }
 
 // HandleCursors adds the routes of the cursors. cursors is called once the node is open.
-func (s *Server) HandleCursors(cursors func() api.Cursors) {
+func (s *Server) HandleCursors(cursors func() logservice.Cursors) {
 	route := func(pattern string, h func(cursorRequest, context.Context) (any, error), parameters ...string) {
 		s.Handle(pattern, func(w http.ResponseWriter, r *http.Request) error {
 			query, err := url.ParseQuery(r.URL.RawQuery)
@@ -173,6 +174,6 @@ func (r cursorRequest) commit(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.cursors.CommitCursor(ctx, r.stream.ID, r.name, epoch, next)
+	c, err := r.cursors.CommitCursor(ctx, logservice.Commit{Log: r.stream.ID, Name: r.name, Epoch: epoch, Next: next})
 	return r.cursorTo(c), err
 }

@@ -10,19 +10,20 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 const logsPageMax = 1000
 
 // HandleLogs adds the routes that serve any log as JSON Lines, and the list of logs.
-func (s *Server) HandleLogs(logs api.Service) {
+func (s *Server) HandleLogs(logs logservice.Logs) {
 	s.Handle("GET /v1/entries/{name...}", s.getEntries)
 	s.Handle("POST /v1/entries/{name...}", s.traced(s.postEntries), appendConditions...)
 	s.Handle("GET /v1/logs", func(w http.ResponseWriter, r *http.Request) error { return s.listLogs(w, r, logs) })
 }
 
-func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Service) error {
+func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs logservice.Logs) error {
 	query, err := parseParameters(r.URL.RawQuery, "prefix", "after", "limit", "strict")
 	if err != nil {
 		return err
@@ -30,9 +31,6 @@ func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Servi
 	strict, err := parseStrict(query)
 	if err != nil {
 		return err
-	}
-	if strict {
-		logs = logservice.Confirming(logs)
 	}
 	asked, err := parseCount(query, "limit", 1)
 	if err != nil {
@@ -46,7 +44,7 @@ func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Servi
 	// A page is short if a log is deleted meanwhile, so only an empty one proves the end.
 	var found []api.LogInfo
 	for after := query.Get("after"); len(found) <= limit; after = found[len(found)-1].Name {
-		page, err := call.List(ctx, logs, query.Get("prefix"), after, limit+1-len(found))
+		page, err := logcall.List(ctx, call, logs, logservice.Listing{Prefix: query.Get("prefix"), After: after, Limit: limit + 1 - len(found), AllowStale: !strict})
 		if err != nil {
 			return err
 		} else if len(page) == 0 {

@@ -160,13 +160,9 @@ func (x transferRoutes) listSnapshots(w http.ResponseWriter, r *http.Request) er
 	if err != nil {
 		return err
 	}
-	list := x.snapshots.KnownSnapshots
-	if strict {
-		list = x.snapshots.ListSnapshots
-	}
 	var body bytes.Buffer
 	err = x.server.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
-		all, err := list(ctx, st.ID)
+		all, err := x.snapshots.ListSnapshots(ctx, logservice.SnapshotListing{Log: st.ID, AllowStale: !strict})
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ var errOtherWriter = Errorf(http.StatusGone, "%s belongs to another stream, for 
 // Writers is the node as the routes of exclusive writers need it.
 type Writers interface {
 	OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error)
-	api.FencedTrimmer
+	TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error
 	logservice.FenceChecker
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -70,7 +71,8 @@ func checkUnambiguous(ctx context.Context, logs logservice.Router, call *auth.Ca
 		return err
 	}
 	other, err := topics.OtherLog(topic, func(prefix string) (string, error) {
-		found, err := call.List(ctx, logs, prefix, "", 1) // the caller cannot mean a log that it may not see
+		// The caller cannot mean a log that it may not see.
+		found, err := logcall.List(ctx, call, logs, logservice.Listing{Prefix: prefix, Limit: 1, AllowStale: true})
 		if len(found) == 0 {
 			return "", err
 		}
@@ -310,7 +312,7 @@ func (h *adminHandler) trim(ctx context.Context, topic string, partition int32, 
 		err = refuse(kerr.OffsetOutOfRange, "the offset is %d; want 0 or more, or -1 for the end", offset)
 	}
 	if err == nil {
-		err = h.logs.Trim(ctx, p.Log, before)
+		err = h.logs.Trim(ctx, logservice.Trim{Log: p.Log, Before: before})
 	}
 	if err != nil {
 		return 0, err

@@ -9,14 +9,13 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // adminHandler serves the APIs with which tools describe and change topics and brokers.
 type adminHandler struct {
 	topics       topics.Service
 	logs         logservice.Router
-	cursors      api.Cursors
+	cursors      logservice.Cursors
 	offsets      *offsetHandler
 	groups       *groups.Service         // for its settings
 	transactions *txncoordinator.Service // for the open transactions of a partition

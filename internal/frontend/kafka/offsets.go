@@ -123,7 +123,7 @@ func (h *offsetHandler) position(ctx context.Context, log fragment.LogID, at int
 	var found timesearch.Record
 	switch at {
 	case latest:
-		tail, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true})
+		tail, _, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true})
 		return tail, -1, err
 	case earliest, earliestLocal:
 		stream, err := h.logs.Read(ctx, api.ReadRequest{Log: log})
@@ -149,13 +149,13 @@ func (h *offsetHandler) isolatedPosition(ctx context.Context, log fragment.LogID
 	if isolation != readCommitted || !mayBeUnstable {
 		return h.position(ctx, log, at)
 	}
-	stable, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
+	stable, _, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
 	if err != nil || at == latest {
 		return stable, -1, err
 	}
 	lsn, timestamp, err := h.position(ctx, log, at)
 	if lsn >= stable && err == nil { // the log may have grown meanwhile
-		stable, err = h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
+		stable, _, err = h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
 		if lsn >= stable {
 			return 0, -1, err
 		}

@@ -58,7 +58,7 @@ func (r *partitionReader) open(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	planner := logservice.PlannerOf(stream)
+	planner, _ := stream.(logservice.Planner)
 	if planner == nil {
 		_ = stream.Close() // it only frees
 		r.err = fmt.Errorf("a stream of type %T cannot serve Kafka clients", stream)

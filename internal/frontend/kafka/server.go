@@ -35,7 +35,6 @@ import (
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The defaults of Config.
@@ -59,7 +58,7 @@ type Config struct {
 	KeepAlive func(fragment.LogID)
 
 	Transactions *txncoordinator.Service
-	Cursors      api.Cursors
+	Cursors      logservice.Cursors
 	// Withdrawal says when clients must leave this node. nil: never.
 	Withdrawal *health.Withdrawal
 

@@ -144,7 +144,7 @@ func (r *rig) read(name string) (n int) {
 
 // entries counts what all logs retain.
 func (r *rig) entries() (n int) {
-	logs, err := r.node.Logs().List(r.b.Context(), "", "", 0)
+	logs, _, err := r.node.Logs().List(r.b.Context(), logservice.Listing{AllowStale: true})
 	require.NoError(r.b, err)
 	for _, l := range logs {
 		n += int(l.Tail - l.First)

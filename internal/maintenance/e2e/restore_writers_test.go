@@ -151,7 +151,7 @@ func TestStateBeforeATrimHasItsProducersUnderLoad(t *testing.T) {
 	inRestoreWorld(t, 3, func(w *restoreWorld) {
 		l := w.create("log", wpd.LogConfig{})
 		w.appendAs(l, "p", 3)
-		require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: l.ID(), Before: 3, Keep: true}))
+		require.NoError(w, w.Client().Service().Trim(w.Context(), logservice.Trim{Log: l.ID(), Before: 3, Keep: true}))
 		var stop atomic.Bool
 		ended := make(chan error)
 		writer := value(l.Writer(w.Context(), wpd.ProducerID("p")))
@@ -217,7 +217,7 @@ func TestTrashRestorePausesTheSizeLimitOfALogThatLivedOn(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		l := w.create("ring", wpd.LogConfig{RetentionBytes: 1})
 		w.append("ring", 1)
-		require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: l.ID(), Before: 2, Keep: true}))
+		require.NoError(w, w.Client().Service().Trim(w.Context(), logservice.Trim{Log: l.ID(), Before: 2, Keep: true}))
 		w.append("ring", 5)
 		restored := value(w.Client().RestoreTrash(w.Context(), wpd.TrashRestore{Name: "ring", As: "before"}))
 		require.Contains(w, fmt.Sprint(restored.Warnings), "wpd gc resume --retention before")
@@ -248,7 +248,7 @@ func TestInterruptedTrashRestoreIsFinishedBeforeItsItemGoes(t *testing.T) {
 				w.appendAs(w.create("log", wpd.LogConfig{}), "p", 3)
 				require.NoError(w, w.Client().Delete(w.Context(), "log"))
 				logs := w.Node(0).Node().Logs()
-				items := func() []api.TrashItem { return value(logs.Trash().ListTrash(w.Context(), "", 0)) }
+				items := func() []api.TrashItem { return value(logs.Trash().ListTrash(w.Context(), logservice.TrashListing{})) }
 				logs.SetTrashNode(trash.Node{Checkpoint: func(context.Context) error { return blobtest.ErrFault }})
 				require.ErrorIs(w, errorOf(logs.Trash().RestoreTrash(w.Context(), api.TrashRestore{Name: "log"})), api.ErrUncertain)
 				require.Equal(w, name == "purge", remove(w) != nil, "a cycle goes on without the item")

@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
-	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -36,7 +33,7 @@ func newTrashWorld(t *testing.T) *trashWorld {
 	p, err := site.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })
-	w := &trashWorld{T: t, node: p.Node, client: p.Node.Client(), dialled: p.Service().(*client.Service)}
+	w := &trashWorld{T: t, node: p.Node, client: p.Node.Client(), dialled: p.Client().Service().(*client.Service)}
 	require.NoError(t, w.client.SetTrashWindow(t.Context(), time.Hour))
 	return w
 }
@@ -56,65 +53,34 @@ func (w *trashWorld) newLog() *wpd.Log {
 }
 
 func (w *trashWorld) trashed(prefix string) []api.TrashItem {
-	items, err := w.dialled.ListTrash(w.Context(), prefix, 0)
+	items, err := w.dialled.ListTrash(w.Context(), logservice.TrashListing{Prefix: prefix})
 	require.NoError(w, err)
 	return items
 }
 
-// wrapper is another program's service, which has only the released interfaces.
-type wrapper struct {
-	api.Service
-	api.Retention
-	logservice.Collector
-}
-
-func (wrapper) Limits(fragment.LogID) (fragment.Limits, error) { return fragment.Limits{}, nil }
-
-func (w *trashWorld) wrapped() wrapper { return wrapper{w.dialled, w.dialled, w.dialled} }
-
-// proxied returns a client of another program's server, which passes the calls on to the node.
-func (w *trashWorld) proxied() *client.Service {
-	s, err := server.New(server.Config{Logs: w.wrapped(), Collector: w.wrapped(), Admin: w.node, ClusterID: "5f1c5e0e-9a4d-4d0a-8d5e-6d1c7a0d5c11"})
-	require.NoError(w, err)
-	network := &testcluster.Network{}
-	listener := network.Listen()
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(listener) }) // until it is closed
-	dialled, err := client.Dial(w.Context(), client.Config{Addrs: []string{"proxy:1"}, Dialer: network.DialContext})
-	require.NoError(w, err)
-	w.Cleanup(func() {
-		require.NoError(w, dialled.Close())
-		require.NoError(w, s.Close(context.Background()))
-		serving.Wait()
-	})
-	return dialled
-}
-
 func TestRequestsReachTheTrash(t *testing.T) {
-	for name, service := range map[string]func(*trashWorld) api.Service{
-		"dialled": func(w *trashWorld) api.Service { return w.dialled },
-		"wrapped": func(w *trashWorld) api.Service { return w.wrapped() },
-		"proxied": func(w *trashWorld) api.Service { return w.proxied() },
-		"engine":  func(w *trashWorld) api.Service { return w.node.Logs() },
+	for name, service := range map[string]func(*trashWorld) logservice.Logs{
+		"dialled":  func(w *trashWorld) logservice.Logs { return w.dialled },
+		"embedded": func(w *trashWorld) logservice.Logs { return w.client.Service() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				w, ctx := newTrashWorld(t), t.Context()
-				logs := wpd.NewClient(service(w)).Service()
+				logs := service(w)
 				for keep, items := range map[bool]int{false: 0, true: 1} {
 					log := w.newLog()
-					require.NoError(t, logs.TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: keep}))
+					require.NoError(t, logs.Trim(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: keep}))
 					require.Len(t, w.trashed(log.Name()), items)
 
 					log = w.newLog()
-					first, err := logs.TrimLogByTime(ctx, logservice.TrimByTime{Log: log.ID(), Before: fragment.Micros(time.Now().UnixMicro()), Keep: keep})
+					first, err := logs.TrimByTime(ctx, logservice.TrimByTime{Log: log.ID(), Before: fragment.Micros(time.Now().UnixMicro()), Keep: keep})
 					require.NoError(t, err)
 					require.EqualValues(t, 2, first)
 					require.Len(t, w.trashed(log.Name()), items)
 				}
 
 				log := w.newLog()
-				require.NoError(t, logs.DeleteLog(ctx, logservice.Delete{Log: log.ID(), Owner: "ann"}))
+				require.NoError(t, logs.Delete(ctx, logservice.Delete{Log: log.ID(), Owner: "ann"}))
 				items := w.trashed(log.Name())
 				require.Len(t, items, 1)
 				require.Equal(t, "ann", items[0].By)
@@ -127,8 +93,6 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 	for name, service := range map[string]func(*trashWorld) *wpd.Client{
 		"embedded": func(w *trashWorld) *wpd.Client { return w.client },
 		"dialled":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.dialled) },
-		"wrapped":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.wrapped()) },
-		"proxied":  func(w *trashWorld) *wpd.Client { return wpd.NewClient(w.proxied()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -137,7 +101,7 @@ func TestCyclesPurgeOnlyWhatTheRequestSays(t *testing.T) {
 				for range 3 {
 					log, err := c.Log(ctx, w.newLog().Name())
 					require.NoError(t, err)
-					require.NoError(t, c.Service().TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: true}))
+					require.NoError(t, c.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: 2, Keep: true}))
 				}
 				items := w.trashed("")
 				require.Len(t, items, 3)

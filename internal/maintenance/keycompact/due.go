@@ -147,7 +147,7 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 	defer cancel()
 	level := api.Level{Uploaded: true, Stable: true}
 	if v.pass.Eager && !v.pass.OnReserve {
-		tail, err := v.cfg.Router.Tail(ctx, v.id, api.Level{Linearizable: true})
+		tail, _, err := v.cfg.Router.Tail(ctx, v.id, api.Level{Linearizable: true})
 		if err != nil {
 			return 0, err
 		}
@@ -155,10 +155,10 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 			level.AtLeast = tail - 1
 		}
 	}
-	tail, err := v.cfg.Logs.Tail(ctx, v.id, level)
+	tail, _, err := v.cfg.Logs.Tail(ctx, v.id, level)
 	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && lost.Covers(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
 		level.AtLeast = 0 // the log ends with an accepted loss, and all before that is uploaded
-		tail, err = v.cfg.Logs.Tail(ctx, v.id, level)
+		tail, _, err = v.cfg.Logs.Tail(ctx, v.id, level)
 	}
 	return max(tail, v.log.First), err
 }

@@ -133,7 +133,7 @@ func (n *fakeNode) store(id fragment.LogID, b fragment.Batch) {
 
 func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
-func (n *fakeNode) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, error) {
+func (n *fakeNode) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error) {
 	tail := n.tailOf(id)
 	if level.Uploaded && n.notUploaded > level.AtLeast {
 		tail = n.notUploaded
@@ -141,7 +141,7 @@ func (n *fakeNode) Tail(_ context.Context, id fragment.LogID, level api.Level) (
 	if level.Stable && n.unstable != 0 {
 		tail = min(tail, n.unstable)
 	}
-	return tail, n.before(stepTail, id)
+	return tail, 0, n.before(stepTail, id)
 }
 
 // Rows has one slice for each batch.

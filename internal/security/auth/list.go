@@ -1,48 +1,19 @@
 package auth
 
-import (
-	"context"
-	"errors"
-
-	"github.com/wpd-io/wpd/wal/api"
-)
-
-// List is api.Service.List for the logs that the caller may see. It asks only for those, so
-// other callers' logs cost nothing and never make a page look like the last one. limit is positive.
-func (c *Call) List(ctx context.Context, logs api.Service, prefix, after string, limit int) ([]api.LogInfo, error) {
-	if c == nil || c.who.grants().allowEverywhere(Any) {
-		return logs.List(ctx, prefix, after, limit)
-	}
-	var all []api.LogInfo
-	for _, scope := range c.who.grants().withPartitions().visible(prefix) {
-		for len(all) < limit {
-			page, err := listScope(ctx, logs, scope, after, limit-len(all))
-			if err != nil {
-				return nil, err
-			}
-			if len(page) == 0 {
-				break
-			}
-			all, after = append(all, page...), page[len(page)-1].Name
-		}
-	}
-	return all, nil
+// Scope is the name of a log, or a prefix of names.
+type Scope struct {
+	Name   string
+	Prefix bool
 }
 
-func listScope(ctx context.Context, logs api.Service, scope Grant, after string, limit int) ([]api.LogInfo, error) {
-	if scope.prefix {
-		return logs.List(ctx, scope.name, after, limit)
+// Scopes returns which logs with a prefix the caller may see, in the order of their names. all says that it may see
+// every log, and then there are no scopes.
+func (c *Call) Scopes(prefix string) (scopes []Scope, all bool) {
+	if c == nil || c.who.grants().allowEverywhere(Any) {
+		return nil, true
 	}
-	if scope.name <= after {
-		return nil, nil
+	for _, g := range c.who.grants().withPartitions().visible(prefix) {
+		scopes = append(scopes, Scope{Name: g.name, Prefix: g.prefix})
 	}
-	var info api.LogInfo
-	id, err := logs.Lookup(ctx, scope.name)
-	if err == nil {
-		info, err = logs.Info(ctx, id)
-	}
-	if errors.Is(err, api.ErrNotFound) {
-		return nil, nil
-	}
-	return []api.LogInfo{info}, err
+	return scopes, false
 }

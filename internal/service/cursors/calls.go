@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
@@ -29,8 +30,6 @@ const (
 	// perShardMax keeps a snapshot within one entry, whatever the names.
 	perShardMax = 40_000
 )
-
-var _ api.Cursors = (*Service)(nil)
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-][A-Za-z0-9._-]*$`)
 
@@ -102,7 +101,7 @@ func atLSN(lsn fragment.LSN) api.CursorStart {
 	return api.CursorStart{From: api.FromLSN, Value: uint64(lsn)}
 }
 
-// OpenCursor implements api.Cursors.
+// OpenCursor implements logservice.Cursors.
 func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name string, start api.CursorStart) (api.Cursor, error) {
 	if err := s.shards.Writable(); err != nil {
 		return api.Cursor{}, err
@@ -126,7 +125,7 @@ func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name strin
 func (s *Service) open(ctx context.Context, k key, start place) (api.Cursor, error) {
 	return onCursor(ctx, s, k.name, operation[api.Cursor]{
 		log: k.log, creates: start.next != 0, repeatable: true,
-		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
+		remote: func(ctx context.Context, at logservice.Cursors) (api.Cursor, error) {
 			return at.OpenCursor(ctx, k.log, k.name, start.start())
 		},
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
@@ -152,38 +151,40 @@ func (s *Service) open(ctx context.Context, k key, start place) (api.Cursor, err
 	})
 }
 
-// CommitCursor implements api.Cursors.
-func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN) (api.Cursor, error) {
+// CommitCursor implements logservice.Cursors. It ignores c.Incarnation: the gRPC server has checked that, and a node's own
+// client knows only one incarnation.
+func (s *Service) CommitCursor(ctx context.Context, c logservice.Commit) (api.Cursor, error) {
+	c.Incarnation = 0
 	if err := s.shards.Writable(); err != nil {
 		return api.Cursor{}, err
 	}
-	if epoch == 0 || next == 0 {
+	if c.Epoch == 0 || c.Next == 0 {
 		return api.Cursor{}, fmt.Errorf("%w: a commit needs the epoch that opening the cursor gave, and an LSN from 1", api.ErrInvalid)
 	}
 	if !rpc.Forwarded(ctx) {
-		tail, err := s.cfg.Logs.Tail(ctx, log, logcall.KnownTail())
-		if err == nil && next > tail { // this node may lag
-			_, err = s.resolve(ctx, log, atLSN(next))
+		tail, _, err := s.cfg.Logs.Tail(ctx, c.Log, logcall.KnownTail())
+		if err == nil && c.Next > tail { // this node may lag
+			_, err = s.resolve(ctx, c.Log, atLSN(c.Next))
 		}
 		if err != nil && !errs.Has[*api.TrimmedError](err) {
 			return api.Cursor{}, err
 		}
 	}
-	return onCursor(ctx, s, name, operation[api.Cursor]{
-		log: log, repeatable: true,
-		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
-			return at.CommitCursor(ctx, log, name, epoch, next)
+	return onCursor(ctx, s, c.Name, operation[api.Cursor]{
+		log: c.Log, repeatable: true,
+		remote: func(ctx context.Context, at logservice.Cursors) (api.Cursor, error) {
+			return at.CommitCursor(ctx, c)
 		},
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
 			return shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
-				r, err := s.find(t, key{log, name}, false)
+				r, err := s.find(t, key{c.Log, c.Name}, false)
 				switch {
 				case err != nil:
 					return api.Cursor{}, err
-				case r.epoch != epoch:
-					return api.Cursor{}, &api.FencedError{What: "cursor epoch", Have: epoch, Want: r.epoch}
-				case next > r.next:
-					r.advance(next)
+				case r.epoch != c.Epoch:
+					return api.Cursor{}, &api.FencedError{What: "cursor epoch", Have: c.Epoch, Want: r.epoch}
+				case c.Next > r.next:
+					r.advance(c.Next)
 					t.change(r)
 				}
 				return r.public(), nil
@@ -192,7 +193,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 	})
 }
 
-// SetCursor implements api.Cursors.
+// SetCursor implements logservice.Cursors.
 func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string, to api.CursorStart, hold *bool) (api.Cursor, error) {
 	if err := s.shards.Writable(); err != nil {
 		return api.Cursor{}, err
@@ -205,7 +206,7 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 	return change{key{log, name}, next, hold}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
 		return onCursor(ctx, s, name, operation[api.Cursor]{
 			log: log, creates: next != 0,
-			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
+			remote: func(ctx context.Context, at logservice.Cursors) (api.Cursor, error) {
 				return at.SetCursor(ctx, log, name, p.start(), hold)
 			},
 			local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
@@ -224,7 +225,7 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 	})
 }
 
-// DeleteCursor implements api.Cursors.
+// DeleteCursor implements logservice.Cursors.
 func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name string) error {
 	if err := s.shards.Writable(); err != nil {
 		return err
@@ -232,7 +233,7 @@ func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name str
 	_, err := change{key: key{log, name}}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
 		return onCursor(ctx, s, name, operation[api.Cursor]{
 			log: log,
-			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
+			remote: func(ctx context.Context, at logservice.Cursors) (api.Cursor, error) {
 				return api.Cursor{}, at.DeleteCursor(ctx, log, name)
 			},
 			local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
@@ -281,11 +282,11 @@ func (s *Service) replace(ctx context.Context, sh *shard, k key, create, unlessH
 	return c, err
 }
 
-// Cursor implements api.Cursors.
+// Cursor implements logservice.Cursors.
 func (s *Service) Cursor(ctx context.Context, log fragment.LogID, name string) (api.Cursor, error) {
 	c, err := onCursor(ctx, s, name, operation[api.Cursor]{
 		log: log, repeatable: true,
-		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) { return at.Cursor(ctx, log, name) },
+		remote: func(ctx context.Context, at logservice.Cursors) (api.Cursor, error) { return at.Cursor(ctx, log, name) },
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
 			return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (api.Cursor, error) {
 				r, err := s.find(t, key{log, name}, false)
@@ -300,14 +301,14 @@ func (s *Service) Cursor(ctx context.Context, log fragment.LogID, name string) (
 	return one[0], err
 }
 
-// Cursors implements api.Cursors.
+// Cursors implements logservice.Cursors.
 func (s *Service) Cursors(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.Cursor, error) {
 	if limit <= 0 || limit > rpc.PageMax {
 		limit = rpc.PageMax
 	}
 	all, err := operation[[]api.Cursor]{
 		log: log, repeatable: true, lists: true,
-		remote: func(ctx context.Context, at api.Cursors) ([]api.Cursor, error) {
+		remote: func(ctx context.Context, at logservice.Cursors) ([]api.Cursor, error) {
 			return at.Cursors(ctx, log, after, limit)
 		},
 		local: func(ctx context.Context, sh *shard) ([]api.Cursor, error) {
@@ -337,7 +338,7 @@ func (s *Service) addLag(ctx context.Context, log fragment.LogID, all []api.Curs
 	if err := s.shards.Confirm(ctx); err != nil {
 		return err
 	}
-	tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true})
+	tail, _, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true})
 	first := s.shards.First(log)
 	for i, c := range all {
 		all[i].Lag, all[i].Trimmed = uint64(tail-min(tail, c.Next)), c.Next < first

@@ -34,7 +34,7 @@ type Config struct {
 	History func() positions.History // see shardlog.Config
 	// AtWriter calls f with the service of the node that writes a log, or with nil if that is this
 	// node. A repeatable f is called again after a take-over.
-	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error
+	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, logservice.Cursors) error) error
 	// Restore returns once those logs of item.Restored that belong to a shard have their cursors. It may be nil.
 	Restore func(ctx context.Context, item *fsm.TrashItem, shard int) error
 	// HideNames keeps the names of logs out of the metrics.
@@ -43,7 +43,7 @@ type Config struct {
 	Logger    *slog.Logger // nil: silent
 }
 
-// Service implements api.Cursors on one node. Safe for concurrent use.
+// Service implements logservice.Cursors on one node. Safe for concurrent use.
 type Service struct {
 	cfg    Config
 	shards *shardlog.Set
@@ -101,7 +101,7 @@ type operation[T any] struct {
 	creates    bool // a cursor, and so perhaps the shard
 	repeatable bool
 	lists      bool // an operator asks, and must learn of a loss soon
-	remote     func(context.Context, api.Cursors) (T, error)
+	remote     func(context.Context, logservice.Cursors) (T, error)
 	local      func(context.Context, *shard) (T, error)
 }
 
@@ -130,7 +130,7 @@ func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error)
 	if err != nil {
 		return result, err
 	}
-	err = s.cfg.AtWriter(ctx, log, o.repeatable, func(ctx context.Context, remote api.Cursors) (err error) {
+	err = s.cfg.AtWriter(ctx, log, o.repeatable, func(ctx context.Context, remote logservice.Cursors) (err error) {
 		if remote != nil {
 			result, err = o.remote(ctx, remote)
 		} else {

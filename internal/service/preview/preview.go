@@ -34,7 +34,7 @@ type Meta interface {
 // Router reaches the logs. The contracts are those of router.Router.
 type Router interface {
 	AwaitLocal(ctx context.Context) (*wal.Service, error)
-	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error)
+	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }
 
@@ -114,7 +114,7 @@ func (s *Service) log(id fragment.LogID) (l *fsm.Log, _ error) {
 	return l, nil
 }
 
-// ConfigureLog previews api.Service.Configure.
+// ConfigureLog previews logservice.Catalog.Configure.
 func (s *Service) ConfigureLog(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Admin, log)
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *Service) trim(ctx context.Context, t target, before fragment.LSN, keep 
 		answer.FirstLsn = uint64(l.Start())
 		return answer, nil
 	}
-	tail, err := s.Router.Tail(ctx, l.ID, s.levelFor(l))
+	tail, _, err := s.Router.Tail(ctx, l.ID, s.levelFor(l))
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (s *Service) trim(ctx context.Context, t target, before fragment.LSN, keep 
 	return answer, nil
 }
 
-// DeleteLog previews api.Service.Delete, or api.Eraser.Erase.
+// DeleteLog previews logservice.Catalog.Delete, or logservice.Catalog.Erase.
 func (s *Service) DeleteLog(ctx context.Context, log fragment.LogID, erase bool) (*logv1.PreviewChangeResponse, error) {
 	t, err := s.find(ctx, auth.Delete, log)
 	if err != nil {
@@ -239,7 +239,8 @@ func (s *Service) deletion(ctx context.Context, t target, topic, erase bool) (*l
 		others, unknown = s.otherKeys(ctx, t)
 	}
 	answer := s.survey(ctx, t, func(ctx context.Context, p *part) (fragment.LSN, error) {
-		return s.Router.Tail(ctx, p.log.ID, s.levelFor(p.log))
+		tail, _, err := s.Router.Tail(ctx, p.log.ID, s.levelFor(p.log))
+		return tail, err
 	})
 	if erase {
 		answer.OtherKeys = others

@@ -100,7 +100,7 @@ func (s *Service) releasedBy(ctx context.Context, p *part, next *fsm.Log, cleans
 	level := s.levelFor(next)
 	level.Stable = true // neither retention nor cleaning passes an open transaction
 	if cleans {         // only reading all keys could tell which entries stay
-		end, err := s.Router.Tail(ctx, next.ID, level)
+		end, _, err := s.Router.Tail(ctx, next.ID, level)
 		if hold, held := next.TrimLimit(); held {
 			end = min(end, hold.From)
 		}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Append implements api.Service. It appends locally if this node writes the log, and
+// Append implements logservice.Appends. It appends locally if this node writes the log, and
 // forwards the batch to the writer otherwise. A batch that must wait, for example for a
 // hand-over, delays only later batches of the same log.
 func (s *Router) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
@@ -88,7 +88,7 @@ func (s *Router) appendWaiting(ctx context.Context, arrived time.Time, r api.App
 // forward connects to the node at addr and sends it a batch. The caller has entered the
 // log's route.
 func (s *Router) forward(ctx context.Context, addr string, r api.AppendRequest, done func(api.Ack, error)) error {
-	var at api.Service
+	var at *client.Service
 	err := s.untilTakeover(ctx, r.Log, addr, true, func(ctx context.Context) (err error) {
 		at, err = s.remotes.at(ctx, addr)
 		return err
@@ -102,10 +102,9 @@ func (s *Router) forward(ctx context.Context, addr string, r api.AppendRequest, 
 
 // sendTo sends a batch to another node. The caller has entered the log's route; sendTo
 // leaves it when the batch is answered or refused.
-func (s *Router) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
-	if _, writer := s.journalWriter(r.Log); writer != "" {
-		ctx = logservice.WithJournalLog(ctx)
-	}
+func (s *Router) sendTo(ctx context.Context, at *client.Service, r api.AppendRequest, done func(api.Ack, error)) error {
+	_, writer := s.journalWriter(r.Log)
+	r.Journal = writer != ""
 	span := tracing.From(ctx).Child(tracing.Forward)
 	err := at.Append(span.Into(ctx), r, func(a api.Ack, err error) {
 		span.End(err)

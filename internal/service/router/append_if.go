@@ -23,14 +23,8 @@ const appendIfTimeout = 30 * time.Second
 
 var errNotEncrypted = fmt.Errorf("%w: only a new log can be encrypted", api.ErrInvalid)
 
-// AppendIf implements logservice.Appends.
-func (s *Router) AppendIf(ctx context.Context, r logservice.Conditional) (api.Ack, error) {
-	_, ack, err := s.AppendIfNamed(ctx, r)
-	return ack, err
-}
-
-// AppendIfNamed implements logservice.Router. The entries go to the log's writer as a post without a producer.
-func (s *Router) AppendIfNamed(ctx context.Context, r logservice.Conditional) (_ fragment.LogID, ack api.Ack, err error) {
+// AppendIf implements logservice.Appends. The entries go to the log's writer as a post without a producer.
+func (s *Router) AppendIf(ctx context.Context, r logservice.Conditional) (_ fragment.LogID, ack api.Ack, err error) {
 	if err := r.Check(); err != nil {
 		return 0, api.Ack{}, err
 	}

@@ -29,21 +29,20 @@ func locally[T any](ctx context.Context, s *Router, f func(*wal.Service) (T, err
 // nothing is the answer of a call that has none.
 type nothing struct{}
 
-// Create implements api.Service.
+// Create implements logservice.Catalog.
 func (s *Router) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) { return l.Create(ctx, name, c) })
 }
 
-// Lookup implements api.Service.
-func (s *Router) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
-	id, err := locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Lookup(ctx, name) })
-	if err == nil && s.WantsJournals(id) {
-		logservice.ReportJournalLog(ctx)
-	}
-	return id, err
+// Lookup implements logservice.Catalog.
+func (s *Router) Lookup(ctx context.Context, name string) (logservice.Found, error) {
+	return locally(ctx, s, func(l *wal.Service) (logservice.Found, error) {
+		id, err := l.Lookup(ctx, name)
+		return logservice.Found{ID: id, Journal: err == nil && s.WantsJournals(id)}, err
+	})
 }
 
-// Info implements api.Service.
+// Info implements logservice.Catalog.
 func (s *Router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) {
 		_, addr := s.journalWriter(log)
@@ -58,29 +57,13 @@ func (s *Router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, err
 	})
 }
 
-// List implements api.Service.
-func (s *Router) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) { return l.List(ctx, prefix, after, limit) })
-}
-
-// Configure implements api.Service.
+// Configure implements logservice.Catalog.
 func (s *Router) Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) { return l.Configure(ctx, log, version, c) })
 }
 
-// Trim implements api.Service.
-func (s *Router) Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error {
-	return s.TrimLog(ctx, logservice.TrimFrom(ctx, log, before))
-}
-
-// Tail implements api.Service.
-func (s *Router) Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error) {
-	tail, _, err := s.TailAge(ctx, log, level)
-	return tail, err
-}
-
-// TailAge implements logservice.Router.
-func (s *Router) TailAge(ctx context.Context, log fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+// Tail implements logservice.Reads.
+func (s *Router) Tail(ctx context.Context, log fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
 	_, err = locally(ctx, s, func(l *wal.Service) (_ nothing, err error) {
 		if err := s.checkPosition(ctx, log, level.AtLeast+1, level.Incarnation); err != nil {
 			return nothing{}, err
@@ -88,18 +71,18 @@ func (s *Router) TailAge(ctx context.Context, log fragment.LogID, level api.Leve
 		level.Incarnation = 0
 		_, addr := s.journalWriter(log)
 		_, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (_ nothing, err error) {
-			tail, age, err = writer.TailAge(ctx, log, level)
+			tail, age, err = writer.Tail(ctx, log, level)
 			return nothing{}, err
 		})
 		if !done {
-			tail, age, err = l.TailAge(ctx, log, level)
+			tail, age, err = l.Tail(ctx, log, level)
 		}
 		return nothing{}, err
 	})
 	return tail, age, err
 }
 
-// Read implements api.Service.
+// Read implements logservice.Reads.
 func (s *Router) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	stream, err := s.openRead(ctx, r)
 	if err != nil {
@@ -130,12 +113,12 @@ func (s *Router) RowsByRecordTime(ctx context.Context, log fragment.LogID, from,
 	return logs.RowsByRecordTime(ctx, log, from, to, millis)
 }
 
-// Producer implements api.Service.
+// Producer implements logservice.Appends.
 func (s *Router) Producer(ctx context.Context, log fragment.LogID, name string) (api.ProducerInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.ProducerInfo, error) { return l.Producer(ctx, log, name) })
 }
 
-// Producers implements api.Service.
+// Producers implements logservice.Appends.
 func (s *Router) Producers(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.ProducerInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.ProducerInfo, error) { return l.Producers(ctx, log, after, limit) })
 }
@@ -148,16 +131,11 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 	return fragment.Limits{}, fmt.Errorf("%w: %s", api.ErrUnavailable, s.Starting())
 }
 
-// Erase implements api.Eraser.
-func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
-	return s.EraseLog(ctx, logservice.DeleteFrom(ctx, log))
-}
-
-// EraseLog implements logservice.Logs.
-func (s *Router) EraseLog(ctx context.Context, r logservice.Delete) (outcome error) {
+// Erase implements logservice.Catalog.
+func (s *Router) Erase(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Erased)(&outcome)
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
-		return nothing{}, l.EraseAfter(ctx, r.Log, func() error { return s.DeleteLog(ctx, r) })
+		return nothing{}, l.EraseAfter(ctx, r.Log, func() error { return s.Delete(ctx, r) })
 	})
 	return err
 }
@@ -168,7 +146,7 @@ func (s *Router) EraseKey(ctx context.Context, id keys.ID) error {
 	return err
 }
 
-// OpenProducer implements api.Service.
+// OpenProducer implements logservice.Appends.
 func (s *Router) OpenProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
 	err = s.atWriter(ctx, r.Log, r.Epoch == 0, func(ctx context.Context, l writer) (err error) {
 		o, err = l.OpenProducer(ctx, r)
@@ -177,7 +155,7 @@ func (s *Router) OpenProducer(ctx context.Context, r api.OpenRequest) (o api.Ope
 	return o, err
 }
 
-// CloseProducer implements api.Writers.
+// CloseProducer implements logservice.Appends.
 func (s *Router) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
 	if identity, _ := s.OwnerOf(log); identity == "" && !s.single() {
 		return nil // no table would keep it, so the log is not placed for this
@@ -185,18 +163,18 @@ func (s *Router) CloseProducer(ctx context.Context, log fragment.LogID, id fragm
 	return s.atWriter(ctx, log, true, func(ctx context.Context, l writer) error { return l.CloseProducer(ctx, log, id, epoch) })
 }
 
-// ReleaseExclusive implements api.Writers.
+// ReleaseExclusive implements logservice.Appends.
 func (s *Router) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
 	return s.atWriter(ctx, log, false, func(ctx context.Context, l writer) error { return l.ReleaseExclusive(ctx, log) })
 }
 
-// DeleteProducer implements api.ProducerDeleter.
+// DeleteProducer implements logservice.Appends.
 func (s *Router) DeleteProducer(ctx context.Context, log fragment.LogID, name string) error {
 	return s.atWriter(ctx, log, false, func(ctx context.Context, l writer) error { return l.DeleteProducer(ctx, log, name) })
 }
 
 // CursorsAtWriter implements cursors.Config.AtWriter.
-func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error {
+func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, logservice.Cursors) error) error {
 	return s.atWriter(ctx, log, repeatable, func(ctx context.Context, l writer) error {
 		if remote, ok := l.(*client.Service); ok {
 			return f(ctx, remote)
@@ -205,7 +183,7 @@ func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeat
 	})
 }
 
-// Fork implements api.Forks.
+// Fork implements logservice.Catalog.
 func (s *Router) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) {
 		if r.At == 0 { // a transaction without a marker is aborted in the fork, even if its commit was acknowledged
@@ -217,7 +195,7 @@ func (s *Router) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, erro
 	})
 }
 
-// Filter implements api.Filters.
+// Filter implements logservice.Reads.
 func (s *Router) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
 	scan, err := filter.Open(ctx, s, r)
 	if err != nil {
@@ -226,18 +204,13 @@ func (s *Router) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStr
 	return scan, nil
 }
 
-// SetHold implements api.Retention.
+// SetHold implements logservice.Retention.
 func (s *Router) SetHold(ctx context.Context, log fragment.LogID, h api.Hold) (api.Hold, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.Hold, error) { return l.SetHold(ctx, log, h) })
 }
 
-// ReleaseHold implements api.Retention.
+// ReleaseHold implements logservice.Retention.
 func (s *Router) ReleaseHold(ctx context.Context, log fragment.LogID, name string) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.ReleaseHold(ctx, log, name) })
 	return err
-}
-
-// TrimBefore implements api.Retention.
-func (s *Router) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
-	return s.TrimLogByTime(ctx, logservice.TrimByTimeFrom(ctx, log, t))
 }

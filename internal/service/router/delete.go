@@ -20,7 +20,7 @@ func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error 
 	tried := false
 	try := func(ctx context.Context, l writer) error {
 		tried = true
-		err := trashCallsOf(l).DeleteLog(ctx, r)
+		err := l.Delete(ctx, r)
 		if errors.Is(err, api.ErrUncertain) {
 			unknown = err
 		}
@@ -54,7 +54,7 @@ func (s *Router) deleteAtWriter(ctx context.Context, r logservice.Delete) error 
 func (s *Router) announceDeletionToAll(ctx context.Context, log fragment.LogID) error {
 	what := fmt.Sprint("log ", uint64(log))
 	// This node may be the last writer, and keeps its state of a log for a moment after the metadata have changed.
-	if err := s.Local().Delete(ctx, log); err != nil && !errors.Is(err, api.ErrNotFound) {
+	if err := s.Local().Delete(ctx, logservice.Delete{Log: log}); err != nil && !errors.Is(err, api.ErrNotFound) {
 		return errNotAnnounced(what, s.meta.Identity(), err)
 	}
 	addrs := make(map[string]string) // by identity
@@ -80,7 +80,7 @@ func (s *Router) announceDeletion(ctx context.Context, what string, log fragment
 	err := s.untilSealed(ctx, writer.Addr, func(ctx context.Context) error {
 		at, err := s.remotes.at(ctx, writer.Addr)
 		if err == nil {
-			err = at.Delete(ctx, log)
+			err = at.Delete(ctx, logservice.Delete{Log: log})
 		}
 		if err == nil || errors.Is(err, api.ErrNotFound) {
 			return nil

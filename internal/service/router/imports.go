@@ -49,8 +49,8 @@ func (i imports) SetMirrorState(ctx context.Context, first fragment.LogID, versi
 
 // Importing implements importing.Service.
 func (i imports) Importing(ctx context.Context, name string) (bool, error) {
-	log, err := i.router.Lookup(ctx, name)
-	return err == nil && i.router.MayBeImporting(log), err
+	found, err := i.router.Lookup(ctx, name)
+	return err == nil && i.router.MayBeImporting(found.ID), err
 }
 
 // Open implements importing.Service.

@@ -84,7 +84,7 @@ func (s *Router) addWritersTail(ctx context.Context, info *api.LogInfo) {
 	if !ok {
 		return
 	}
-	tail, done, err := s.askTail(ctx, addr, info.ID)
+	tail, done, err := s.askTail(ctx, addr, info.ID, api.Level{})
 	info.TailUnconfirmed = !done
 	if !done || err != nil || tail <= info.Tail {
 		return // without the writer, the bucket's tail is the answer
@@ -140,7 +140,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 		case part != nil:
 			st.drop()
 			st.src, st.uploaded = part, part
-			st.planner = logservice.PlannerOf(part.Stream)
+			st.planner, _ = part.Stream.(logservice.Planner)
 			endsAtTail := st.r.Level.Linearizable && !st.r.Follow && !readopts.MayEndBelowTail(st.r)
 			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
@@ -159,7 +159,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 func (st *routedStream) openLocal(ctx context.Context) (err error) {
 	st.drop()
 	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
-	st.planner = logservice.PlannerOf(st.src)
+	st.planner, _ = st.src.(logservice.Planner)
 	return err
 }
 

@@ -45,9 +45,10 @@ func describedChain(m *fsm.State, info *api.LogInfo) (*fsm.Chain, bool) {
 }
 
 // askTail asks the node at addr for a log's tail. The results are those of askWriter.
-func (s *Router) askTail(ctx context.Context, addr string, log fragment.LogID) (tail fragment.LSN, done bool, err error) {
+func (s *Router) askTail(ctx context.Context, addr string, log fragment.LogID, level api.Level) (tail fragment.LSN, done bool, err error) {
 	return askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
-		return writer.Tail(ctx, log, api.Level{})
+		tail, _, err := writer.Tail(ctx, log, level)
+		return tail, err
 	})
 }
 
@@ -64,6 +65,6 @@ func (st *routedStream) endsWithoutWriter(ctx context.Context) bool {
 	if st.r.Until == 0 {
 		return true
 	}
-	uploaded, err := st.logs.Tail(ctx, st.r.Log, logcall.KnownTail())
+	uploaded, _, err := st.logs.Tail(ctx, st.r.Log, logcall.KnownTail())
 	return err != nil || st.Position() >= uploaded
 }

@@ -48,9 +48,7 @@ type uploadedPart struct {
 // or this node cannot read it. done and err are those of askWriter.
 func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploadedPart, done bool, err error) {
 	s, r := st.s, st.r
-	end, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
-		return writer.Tail(ctx, r.Log, api.Level{Uploaded: true, Stable: !r.Uncommitted})
-	})
+	end, done, err := s.askTail(ctx, addr, r.Log, api.Level{Uploaded: true, Stable: !r.Uncommitted})
 	if !done {
 		return nil, false, nil
 	}
@@ -105,7 +103,7 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 func (p *uploadedPart) ask(ctx context.Context, level api.Level) (done bool, err error) {
 	_, done, err = askWriter(ctx, p.s, p.addr, func(ctx context.Context, writer *client.Service) (struct{}, error) {
 		asked := time.Now()
-		tail, age, err := writer.TailAge(ctx, p.log, level)
+		tail, age, err := writer.Tail(ctx, p.log, level)
 		if err == nil {
 			p.tail, p.age, p.asked = tail, age, asked
 		}
@@ -120,9 +118,7 @@ func (p *uploadedPart) linearEnd(ctx context.Context, r api.ReadRequest) fragmen
 	if !p.skips || r.Uncommitted || p.end >= p.tail {
 		return p.tail
 	}
-	stable, done, err := askWriter(ctx, p.s, p.addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
-		return writer.Tail(ctx, p.log, api.Level{Linearizable: true, Stable: true})
-	})
+	stable, done, err := p.s.askTail(ctx, p.addr, p.log, api.Level{Linearizable: true, Stable: true})
 	asksForLess := r.To != 0 && r.To < stable
 	if !done || err != nil || stable < p.tail || asksForLess {
 		return r.To

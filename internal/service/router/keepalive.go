@@ -24,7 +24,7 @@ func (s *Router) keepingAlive(ctx context.Context, log fragment.LogID, stream ap
 		return stream
 	}
 	read := renewingRead{Stream: stream, release: release}
-	if planner := logservice.PlannerOf(stream); planner != nil {
+	if planner, _ := stream.(logservice.Planner); planner != nil {
 		return plannedRenewingRead{renewingRead: read, Planner: planner}
 	}
 	return read

@@ -27,14 +27,14 @@ const (
 	confirmationsAtOnce = 16
 )
 
-// ListConfirmed implements logservice.Reads.
-func (s *Router) ListConfirmed(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+// List implements logservice.Catalog.
+func (s *Router) List(ctx context.Context, r logservice.Listing) ([]api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) {
-		page, final, err := l.ListCurrent(ctx, prefix, after, limit)
+		page, final, err := l.List(ctx, r)
 		if err != nil || final || len(page) == 0 {
 			return page, err
 		}
-		request := logservice.Written{Prefix: prefix, After: after, UpTo: page[len(page)-1].Name, Limit: limit}
+		request := logservice.Written{Prefix: r.Prefix, After: r.After, UpTo: page[len(page)-1].Name, Limit: r.Limit}
 		logsAt, moving := s.byWriter(page)
 		var asking sync.WaitGroup
 		var mu sync.Mutex
@@ -52,7 +52,7 @@ func (s *Router) ListConfirmed(ctx context.Context, prefix, after string, limit 
 	})
 }
 
-// ListWritten implements logservice.Reads.
+// ListWritten implements logservice.Catalog.
 func (s *Router) ListWritten(ctx context.Context, r logservice.Written) ([]api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.LogInfo, error) { return l.ListWritten(ctx, r) })
 }
@@ -116,7 +116,7 @@ func (s *Router) confirmEach(ctx context.Context, logs []*api.LogInfo) {
 	calls.SetLimit(confirmationsAtOnce)
 	for _, info := range logs {
 		calls.Go(func() error {
-			tail, err := s.Tail(ctx, info.ID, api.Level{Linearizable: true})
+			tail, _, err := s.Tail(ctx, info.ID, api.Level{Linearizable: true})
 			info.TailUnconfirmed = err != nil && !errors.Is(err, api.ErrDeleted)
 			raiseTail(info, tail)
 			return nil

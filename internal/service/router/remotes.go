@@ -95,7 +95,7 @@ func (r *remotes) at(ctx context.Context, addr string) (*client.Service, error) 
 
 // connected returns the log service of a node that there is a connection to; nil:
 // there is none yet.
-func (r *remotes) connected(addr string) api.Service {
+func (r *remotes) connected(addr string) *client.Service {
 	r.mu.Lock()
 	x := r.all[addr]
 	r.mu.Unlock()

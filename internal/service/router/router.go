@@ -129,9 +129,6 @@ func (s *Router) Refuse(err error) { s.refuse(err) }
 // concern the node's own client, which has no other node to go to.
 func (s *Router) Withdrawal() *health.Withdrawal { return &s.withdrawal }
 
-// Lacks implements logservice.Logs.
-func (s *Router) Lacks() logservice.Lacking { return logservice.Lacking{} }
-
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {
 	err := s.remotes.close()
@@ -299,9 +296,11 @@ func (s *Router) route(ctx context.Context, log fragment.LogID, try func(addr st
 
 // writer is the calls that only a log's writer serves: a *wal.Service or a *client.Service.
 type writer interface {
-	api.Service
-	api.Writers
-	api.ProducerDeleter
+	OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error)
+	CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error
+	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
+	DeleteProducer(ctx context.Context, log fragment.LogID, name string) error
+	Delete(ctx context.Context, r logservice.Delete) error
 }
 
 // atWriter calls f with a log's writer. If that is another node and the log is taken over

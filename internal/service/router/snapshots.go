@@ -4,29 +4,30 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The metadata check the fence of these calls, so they need not run at the log's writer.
 
-// TrimFenced implements api.FencedTrimmer.
+// TrimFenced implements logservice.Retention.
 func (s *Router) TrimFenced(ctx context.Context, log fragment.LogID, g fragment.Generation, before fragment.LSN) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.TrimFenced(ctx, log, g, before) })
 	return err
 }
 
-// BeginSnapshot implements api.Snapshots.
+// BeginSnapshot implements logservice.Snapshots.
 func (s *Router) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
 	return locally(ctx, s, func(l *wal.Service) (fragment.LogID, error) { return l.Snapshots().BeginSnapshot(ctx, r) })
 }
 
-// CommitSnapshot implements api.Snapshots.
+// CommitSnapshot implements logservice.Snapshots.
 func (s *Router) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api.SnapshotInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.SnapshotInfo, error) { return l.Snapshots().CommitSnapshot(ctx, r) })
 }
 
-// AbortSnapshot implements api.Snapshots.
+// AbortSnapshot implements logservice.Snapshots.
 func (s *Router) AbortSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.Snapshots().AbortSnapshot(ctx, log, data)
@@ -34,21 +35,14 @@ func (s *Router) AbortSnapshot(ctx context.Context, log, data fragment.LogID) er
 	return err
 }
 
-// ListSnapshots implements api.Snapshots.
-func (s *Router) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+// ListSnapshots implements logservice.Snapshots.
+func (s *Router) ListSnapshots(ctx context.Context, r logservice.SnapshotListing) ([]api.SnapshotInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) ([]api.SnapshotInfo, error) {
-		return l.Snapshots().ListSnapshots(ctx, log)
+		return l.Snapshots().ListSnapshots(ctx, r)
 	})
 }
 
-// KnownSnapshots implements logservice.Snapshots.
-func (s *Router) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.SnapshotInfo, error) {
-		return l.Snapshots().KnownSnapshots(ctx, log)
-	})
-}
-
-// DeleteSnapshot implements api.Snapshots.
+// DeleteSnapshot implements logservice.Snapshots.
 func (s *Router) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.Snapshots().DeleteSnapshot(ctx, log, data)

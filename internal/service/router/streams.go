@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/streams"
@@ -56,7 +57,7 @@ func (s *Streams) Read(ctx context.Context, r api.ReadRequest) (api.Stream, erro
 
 // Delete implements httpapi.Logs.
 func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
-	return s.router.Delete(ctx, log)
+	return s.router.Delete(ctx, logservice.Delete{Log: log})
 }
 
 // Create implements httpapi.Logs.
@@ -253,7 +254,7 @@ func (s *Streams) unlessDeleted(ctx context.Context, log fragment.LogID, err err
 func (s *Streams) waitHere(ctx context.Context, r streams.Request) {
 	ctx, cancel := context.WithTimeout(ctx, r.Wait)
 	defer cancel()
-	if stable, err := s.router.logs.Tail(ctx, r.Log, api.Level{AtLeast: r.Tail, Stable: true}); errors.Is(err, api.ErrUnavailable) || stable == r.Tail {
+	if stable, _, err := s.router.logs.Tail(ctx, r.Log, api.Level{AtLeast: r.Tail, Stable: true}); errors.Is(err, api.ErrUnavailable) || stable == r.Tail {
 		_ = retry.Sleep(ctx, time.Second) // the writer is asked next, and has the last word
 	}
 }

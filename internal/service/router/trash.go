@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
-	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -96,7 +95,7 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 		g.SetLimit(tailsAtOnce)
 		for p, l := range logs {
 			g.Go(func() (err error) {
-				tails[p], err = s.Tail(ctx, l.ID, api.Level{Linearizable: true})
+				tails[p], _, err = s.Tail(ctx, l.ID, api.Level{Linearizable: true})
 				return err
 			})
 		}
@@ -112,32 +111,19 @@ func (s *Router) tailsForTrash(ctx context.Context, logs []*fsm.Log) ([]fragment
 	return tails, s.betweenCommits(ctx, name, read)
 }
 
-// trashCallsOf returns the calls of this node's logs, or of another node's.
-func trashCallsOf(l writer) logservice.Trash {
-	if local, ok := l.(*wal.Service); ok {
-		return local.Trash()
-	}
-	return l.(*client.Service)
-}
-
-// TrimLog implements logservice.Trash.
-func (s *Router) TrimLog(ctx context.Context, r logservice.Trim) error {
-	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, trashCallsOf(l).TrimLog(ctx, r) })
+// Trim implements logservice.Retention.
+func (s *Router) Trim(ctx context.Context, r logservice.Trim) error {
+	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.Trim(ctx, r) })
 	return err
 }
 
-// TrimLogByTime implements logservice.Trash.
-func (s *Router) TrimLogByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
-	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return trashCallsOf(l).TrimLogByTime(ctx, r) })
+// TrimByTime implements logservice.Retention.
+func (s *Router) TrimByTime(ctx context.Context, r logservice.TrimByTime) (fragment.LSN, error) {
+	return locally(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return l.TrimByTime(ctx, r) })
 }
 
-// Delete implements api.Service.
-func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
-	return s.DeleteLog(ctx, logservice.DeleteFrom(ctx, log))
-}
-
-// DeleteLog implements logservice.Trash.
-func (s *Router) DeleteLog(ctx context.Context, r logservice.Delete) (outcome error) {
+// Delete implements logservice.Catalog.
+func (s *Router) Delete(ctx context.Context, r logservice.Delete) (outcome error) {
 	defer s.logOutcome(ctx, r.Log, changelog.Deleted)(&outcome)
 	r.Owner = cmp.Or(auth.From(ctx).Creator(), r.Owner)
 	if _, err := s.AwaitLocal(ctx); err != nil {
@@ -152,12 +138,12 @@ func (s *Router) DeleteLog(ctx context.Context, r logservice.Delete) (outcome er
 	return s.betweenCommits(ctx, name, func() error { return s.deleteAtWriter(ctx, r) })
 }
 
-// TrashWindow implements api.Trash.
+// TrashWindow implements logservice.Trash.
 func (s *Router) TrashWindow(ctx context.Context) (time.Duration, error) {
 	return locally(ctx, s, func(l *wal.Service) (time.Duration, error) { return l.Trash().TrashWindow(ctx) })
 }
 
-// SetTrashWindow implements api.Trash.
+// SetTrashWindow implements logservice.Trash.
 func (s *Router) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.Trash().SetTrashWindow(ctx, window)
@@ -165,29 +151,22 @@ func (s *Router) SetTrashWindow(ctx context.Context, window time.Duration) error
 	return err
 }
 
-// ListTrash implements api.Trash.
-func (s *Router) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) { return l.Trash().ListTrash(ctx, prefix, after) })
+// ListTrash implements logservice.Trash.
+func (s *Router) ListTrash(ctx context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
+	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) { return l.Trash().ListTrash(ctx, r) })
 }
 
-// KnownTrash implements logservice.Trash.
-func (s *Router) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	return locally(ctx, s, func(l *wal.Service) ([]api.TrashItem, error) {
-		return l.Trash().KnownTrash(ctx, prefix, after)
-	})
-}
-
-// RestoreTrash implements api.Trash.
+// RestoreTrash implements logservice.Trash.
 func (s *Router) RestoreTrash(ctx context.Context, r api.TrashRestore) (api.TrashRestored, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.TrashRestored, error) { return l.Trash().RestoreTrash(ctx, r) })
 }
 
-// PurgeTrash implements api.Trash.
+// PurgeTrash implements logservice.Trash.
 func (s *Router) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
 	return locally(ctx, s, func(l *wal.Service) (int, error) { return l.Trash().PurgeTrash(ctx, name, id) })
 }
 
-// EmptyTrash implements api.Trash.
+// EmptyTrash implements logservice.Trash.
 func (s *Router) EmptyTrash(ctx context.Context) (int, error) {
 	return locally(ctx, s, func(l *wal.Service) (int, error) { return l.Trash().EmptyTrash(ctx) })
 }

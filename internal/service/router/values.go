@@ -11,7 +11,7 @@ import (
 // SetValueSpan implements logservice.Appends.
 func (s *Router) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	if x.Last != 0 { // a span beyond the tail would hold back the trims of entries that are not appended yet
-		tail, err := s.Tail(ctx, x.Log, api.Level{Linearizable: true})
+		tail, _, err := s.Tail(ctx, x.Log, api.Level{Linearizable: true})
 		if err != nil {
 			return err
 		}

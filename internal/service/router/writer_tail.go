@@ -7,7 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
-	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -21,11 +20,10 @@ func (s *Router) WriterTail(ctx context.Context, log fragment.LogID) (fragment.L
 		}
 	})
 	if addr == "" {
-		return s.Tail(ctx, log, logcall.KnownTail())
+		tail, _, err := s.Tail(ctx, log, logcall.KnownTail())
+		return tail, err
 	}
-	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
-		return writer.Tail(ctx, log, api.Level{})
-	})
+	tail, done, err := s.askTail(ctx, addr, log, api.Level{})
 	if !done {
 		return 0, fmt.Errorf("%w: the writer of log %d does not answer at %s", api.ErrUnavailable, log, addr)
 	}

@@ -16,7 +16,7 @@ func (sh *Shard) catchUp(ctx context.Context) error {
 		return err
 	}
 	t := sh.table
-	tail, err := sh.set.cfg.Logs.Tail(ctx, sh.Log, api.Level{Linearizable: true})
+	tail, _, err := sh.set.cfg.Logs.Tail(ctx, sh.Log, api.Level{Linearizable: true})
 	if err != nil || tail <= t.progress().Tail() {
 		return err
 	}

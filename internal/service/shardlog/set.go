@@ -175,7 +175,7 @@ func (sh *Shard) Trim(ctx context.Context, base fragment.LSN) error {
 	if base <= sh.set.First(sh.Log) {
 		return nil
 	}
-	return sh.set.cfg.Logs.Trim(ctx, sh.Log, base)
+	return sh.set.cfg.Logs.Trim(ctx, logservice.Trim{Log: sh.Log, Before: base})
 }
 
 // Retry calls try until it gets past a take-over. A forwarded call is left to its sender.

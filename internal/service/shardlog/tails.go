@@ -24,7 +24,8 @@ func (s *Set) TailAt(level api.Level) TailFunc {
 		level = logcall.KnownTail()
 	}
 	return func(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
-		return s.cfg.Logs.Tail(ctx, log, level)
+		tail, _, err := s.cfg.Logs.Tail(ctx, log, level)
+		return tail, err
 	}
 }
 

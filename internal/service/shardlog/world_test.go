@@ -8,6 +8,7 @@ import (
 	"iter"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -177,15 +178,15 @@ func (w *world) View(f func(*fsm.State)) { f(w.state) }
 
 func (w *world) Confirm(context.Context) error { return nil }
 
-func (w *world) Trim(_ context.Context, log fragment.LogID, before fragment.LSN) error {
-	w.apply(fsm.NewTrim(log, before, w.tail()))
-	w.first = before
+func (w *world) Trim(_ context.Context, r logservice.Trim) error {
+	w.apply(fsm.NewTrim(r.Log, r.Before, w.tail()))
+	w.first = r.Before
 	w.trims++
 	return nil
 }
 
-func (w *world) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error) {
-	return w.tail(), nil
+func (w *world) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
+	return w.tail(), 0, nil
 }
 
 func (w *world) OpenProducer(context.Context, api.OpenRequest) (api.Opened, error) {

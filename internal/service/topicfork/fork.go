@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
@@ -34,7 +35,7 @@ const pausedTailsAtOnce = 256
 // Service forks topics. Safe for concurrent use.
 type Service struct {
 	View       func(func(*fsm.State))
-	Logs       api.Service
+	Logs       logservice.Logs
 	Topics     topics.Admin
 	Forker     topics.Forker
 	Groups     logv1.GroupServiceServer
@@ -153,7 +154,7 @@ func (c *call) cleanedSince(before []*fsm.Log) bool {
 func (c *call) findTails(ctx context.Context) error {
 	tails := func(atOnce int) error {
 		return c.each(ctx, atOnce, func(ctx context.Context, p *partition) (err error) {
-			p.at, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Linearizable: true})
+			p.at, _, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Linearizable: true})
 			return err
 		})
 	}
@@ -177,7 +178,7 @@ func (c *call) findTails(ctx context.Context) error {
 // upload brings a partition into the bucket up to its fork point, and sets its markersEnd.
 func (c *call) upload(ctx context.Context, p *partition) (err error) {
 	if p.log.Config.Journal && p.at > p.log.OwnFirst() { // its writer would wait for the upload interval
-		_, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Uploaded: true, AtLeast: p.at - 1})
+		_, _, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Uploaded: true, AtLeast: p.at - 1})
 	}
 	if err == nil || errs.Has[*api.DataLossError](err) { // the fork's readers get that too
 		p.markersEnd, err = c.Forker.MarkersEnd(ctx, p.log.ID, p.at)

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/topicfork"
@@ -225,18 +226,18 @@ func (w *world) pause(_ context.Context, _ uint64, resume bool) ([]uint64, error
 }
 
 type fakeLogs struct {
-	api.Service
+	logservice.Logs
 	w *world
 }
 
-func (f fakeLogs) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, error) {
+func (f fakeLogs) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error) {
 	p := f.w.partitionOf(id)
 	if level.Uploaded {
 		p.uploaded = max(p.uploaded, level.AtLeast)
 	} else if !level.Linearizable {
-		return 1, nil // this node lags
+		return 1, 0, nil // this node lags
 	}
-	return p.tail(), p.err
+	return p.tail(), 0, p.err
 }
 
 func (f fakeLogs) Read(_ context.Context, r api.ReadRequest) (api.Stream, error) {

@@ -22,7 +22,7 @@ import (
 // atomicTimeout is how long the transaction of an atomic append may stay open before it is aborted.
 const atomicTimeout = callPatience
 
-// AppendAtomic implements api.Transactions. The id's coordinator is the producer.
+// AppendAtomic implements logservice.Transactions. The id's coordinator is the producer.
 func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error) {
 	if _, err := txn.CheckAtomic(r); err != nil {
 		return nil, err

@@ -50,8 +50,8 @@ func (l *lone) Confirm(context.Context) error           { return nil }
 func (l *lone) Identity() string                        { return "a" }
 func (l *lone) OwnerOf(fragment.LogID) (_, addr string) { return "a", "" }
 
-func (l *lone) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error) {
-	return l.tail, nil
+func (l *lone) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
+	return l.tail, 0, nil
 }
 
 func (l *lone) OpenProducer(context.Context, api.OpenRequest) (api.Opened, error) {

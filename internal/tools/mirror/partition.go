@@ -399,7 +399,7 @@ func (p *partition) followStart(ctx context.Context) {
 			return err
 		}
 		if !final {
-			return p.t.m.cfg.Client.Service().TrimLog(ctx, logservice.Trim{Log: log.ID(), Before: batches.LSN(before), Keep: true})
+			return p.t.m.cfg.Client.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: batches.LSN(before), Keep: true})
 		}
 		return log.Trim(ctx, batches.LSN(before))
 	})

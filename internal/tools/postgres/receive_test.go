@@ -8,20 +8,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // logAtTerm refuses the first open as fenced, and ends the test's call at the second.
 type logAtTerm struct {
-	api.Service
+	servicetest.Stub
 	term  uint64
 	given []uint64
 }
 
 var errSecondOpen = errors.New("the second open")
 
-func (l *logAtTerm) Lookup(context.Context, string) (fragment.LogID, error) { return 1, nil }
+func (l *logAtTerm) Lookup(context.Context, string) (logservice.Found, error) {
+	return logservice.Found{ID: 1}, nil
+}
 
 func (l *logAtTerm) OpenProducer(_ context.Context, r api.OpenRequest) (api.Opened, error) {
 	given := r.Term

@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // fakeService has logs in memory, for the real client.
 type fakeService struct {
-	api.Service
+	servicetest.Stub
 	beforeLookup func() // unless nil, it runs under the lock
 
 	mu      sync.Mutex
@@ -61,7 +63,7 @@ func (s *fakeService) change(f func()) {
 	s.changed = make(chan struct{})
 }
 
-func (s *fakeService) Lookup(_ context.Context, name string) (fragment.LogID, error) {
+func (s *fakeService) Lookup(_ context.Context, name string) (logservice.Found, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.beforeLookup != nil {
@@ -69,10 +71,10 @@ func (s *fakeService) Lookup(_ context.Context, name string) (fragment.LogID, er
 	}
 	for i, l := range s.logs {
 		if l.name == name && l.err != api.ErrDeleted {
-			return fragment.LogID(i + 1), nil
+			return logservice.Found{ID: fragment.LogID(i + 1)}, nil
 		}
 	}
-	return 0, api.ErrNotFound
+	return logservice.Found{}, api.ErrNotFound
 }
 
 func (s *fakeService) Info(_ context.Context, id fragment.LogID) (api.LogInfo, error) {
@@ -82,14 +84,14 @@ func (s *fakeService) Info(_ context.Context, id fragment.LogID) (api.LogInfo, e
 	return api.LogInfo{Name: l.name, Partitions: l.partitions, Cleaning: api.CleaningInfo{To: l.cleaned.To}}, l.err
 }
 
-func (s *fakeService) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, error) {
+func (s *fakeService) Tail(_ context.Context, id fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.logs[id-1]
 	if level.Stable && l.unstable != 0 {
-		return l.unstable, l.err
+		return l.unstable, 0, l.err
 	}
-	return l.tail, l.err
+	return l.tail, 0, l.err
 }
 
 func (s *fakeService) Read(_ context.Context, r api.ReadRequest) (api.Stream, error) {

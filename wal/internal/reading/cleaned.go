@@ -193,7 +193,7 @@ func cleanedPartOf(m *fsm.Log) api.CleanedPart {
 func (st *stream) planBase(ctx context.Context, owner any, m *fsm.Log) logservice.NextSlice {
 	if st.enterBase(ctx, m) == nil {
 		pieces, at := st.cleaned.Unload(st.next)
-		st.cleaned.planned = logservice.PlannerOf(pieces)
+		st.cleaned.planned, _ = pieces.(logservice.Planner)
 		if st.cleaned.planned != nil {
 			return st.cleaned.planned.Plan(ctx, owner, at)
 		}

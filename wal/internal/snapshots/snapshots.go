@@ -26,12 +26,12 @@ const idleMax = time.Hour
 // pinStep is the least by which a pin is extended, so that many readers cost no more commands than one.
 const pinStep = logservice.PinLease / 4
 
-// Service implements api.Snapshots. Safe for concurrent use.
+// Service implements logservice.Snapshots. Safe for concurrent use.
 type Service struct {
 	Meta *metadata.Client
 	// AwaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError, api.ErrNotFound.
 	AwaitUploaded func(ctx context.Context, log fragment.LogID, before fragment.LSN) error
-	// Info is that of api.Service.
+	// Info is that of logservice.Logs.
 	Info func(ctx context.Context, log fragment.LogID) (api.LogInfo, error)
 	// ValueStart returns where the large value begins that a trim before lsn would cut, or else lsn.
 	ValueStart func(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
@@ -39,9 +39,7 @@ type Service struct {
 	Unfinished *Unfinished
 }
 
-var _ api.Snapshots = Service{}
-
-// BeginSnapshot implements api.Snapshots.
+// BeginSnapshot implements logservice.Snapshots.
 func (s Service) BeginSnapshot(ctx context.Context, r api.SnapshotRequest) (fragment.LogID, error) {
 	if err := s.check(ctx, r); err != nil {
 		return 0, err
@@ -66,7 +64,7 @@ func (s Service) checkRoom(ctx context.Context, r api.SnapshotRequest) error {
 	return Refusal(s.Meta.CheckRoom(ctx, logbudget.Unnamed(1)))
 }
 
-// CommitSnapshot implements api.Snapshots.
+// CommitSnapshot implements logservice.Snapshots.
 func (s Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api.SnapshotInfo, error) {
 	if err := s.check(ctx, r); err != nil {
 		return api.SnapshotInfo{}, err
@@ -167,34 +165,34 @@ func (s Service) wasBegun(log, data fragment.LogID) bool {
 	return ok && owner == log
 }
 
-// AbortSnapshot implements api.Snapshots.
+// AbortSnapshot implements logservice.Snapshots.
 func (s Service) AbortSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := s.Meta.Propose(ctx, fsm.NewAbortSnapshot(log, data))
 	return metadata.Refusal(err)
 }
 
-// ListSnapshots implements api.Snapshots.
-func (s Service) ListSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
+// ListSnapshots implements logservice.Snapshots.
+func (s Service) ListSnapshots(ctx context.Context, r logservice.SnapshotListing) ([]api.SnapshotInfo, error) {
+	find := s.confirmedLog
+	if r.AllowStale {
+		find = s.freshLog
+	}
+	m, err := find(ctx, r.Log)
+	if err != nil {
+		return nil, err
+	}
+	return Describe(m), nil
+}
+
+// confirmedLog returns a log's metadata, once the leader has confirmed them.
+func (s Service) confirmedLog(ctx context.Context, log fragment.LogID) (*fsm.Log, error) {
 	if err := s.Meta.ConfirmListing(ctx); err != nil {
 		return nil, err
 	}
-	m, err := s.Meta.Log(log)
-	if err != nil {
-		return nil, err
-	}
-	return Describe(m), nil
+	return s.Meta.Log(log)
 }
 
-// KnownSnapshots implements logservice.Snapshots.
-func (s Service) KnownSnapshots(ctx context.Context, log fragment.LogID) ([]api.SnapshotInfo, error) {
-	m, err := s.freshLog(ctx, log)
-	if err != nil {
-		return nil, err
-	}
-	return Describe(m), nil
-}
-
-// freshLog returns a log's metadata, as fresh as those of api.Service.Info.
+// freshLog returns a log's metadata, as fresh as those of logservice.Catalog.Info.
 func (s Service) freshLog(ctx context.Context, log fragment.LogID) (*fsm.Log, error) {
 	if err := s.Meta.Refresh(ctx); err != nil {
 		return nil, err
@@ -209,7 +207,7 @@ func (s Service) freshLog(ctx context.Context, log fragment.LogID) (*fsm.Log, er
 	return s.Meta.Log(log)
 }
 
-// DeleteSnapshot implements api.Snapshots.
+// DeleteSnapshot implements logservice.Snapshots.
 func (s Service) DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error {
 	_, err := s.Meta.Propose(ctx, fsm.NewDeleteSnapshot(log, data))
 	return metadata.Refusal(err)

@@ -30,7 +30,7 @@ type Options struct {
 func (s *Service) ForExpiry(l *fsm.Log) Options {
 	var keep bool
 	s.Meta.View(func(m *fsm.State) {
-		gap := s.Gaps.Look(m)
+		gap := s.GapWatch.Look(m)
 		keep = gap.Recent && l.Created < gap.Time && timegap.Room(m) > 0
 	})
 	return Options{Routine: !keep, Expired: keep}

@@ -44,7 +44,7 @@ type restore struct {
 	remembered []logEnd // see Service.ends
 }
 
-// RestoreTrash implements api.Trash. The caller must have checked the permissions.
+// RestoreTrash implements logservice.Trash. The caller must have checked the permissions.
 func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.TrashRestored, error) {
 	items, err := s.named(ctx, q.Name, q.ID)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -24,12 +25,12 @@ import (
 // pageMax keeps a page of items within one message.
 const pageMax = 500
 
-// Service implements api.Trash. Safe for concurrent use.
+// Service implements logservice.Trash. Safe for concurrent use.
 type Service struct {
-	Meta *metadata.Client
-	Keys *encryption.Keys
-	Node trash.Node // may be zero; set before the first call
-	Gaps *timegap.Watch
+	Meta     *metadata.Client
+	Keys     *encryption.Keys
+	Node     trash.Node // may be zero; set before the first call
+	GapWatch *timegap.Watch
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
 	// Record attaches a log, which puts its state into the bucket. Errors: *api.ElsewhereError.
@@ -44,20 +45,18 @@ type Service struct {
 	ends map[logEnd]fragment.LogState
 }
 
-var _ api.Trash = (*Service)(nil)
-
 func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
 func duration(m fragment.Micros) time.Duration { return time.Duration(m) * time.Microsecond }
 
-// TrashWindow implements api.Trash.
+// TrashWindow implements logservice.Trash.
 func (s *Service) TrashWindow(ctx context.Context) (window time.Duration, _ error) {
 	s.Meta.CatchUp(ctx)
 	s.Meta.View(func(m *fsm.State) { window = duration(m.TrashWindow()) })
 	return window, nil
 }
 
-// SetTrashWindow implements api.Trash.
+// SetTrashWindow implements logservice.Trash.
 func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	if err := trash.CheckWindow(window); err != nil {
 		return err
@@ -72,18 +71,14 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 	return err
 }
 
-// ListTrash implements api.Trash. It leaves out the items that the caller may not see.
-func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	if err := s.Meta.ConfirmListing(ctx); err != nil {
+// ListTrash implements logservice.Trash. It leaves out the items that the caller may not see.
+func (s *Service) ListTrash(ctx context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
+	if r.AllowStale {
+		s.Meta.CatchUp(ctx)
+	} else if err := s.Meta.ConfirmListing(ctx); err != nil {
 		return nil, err
 	}
-	return s.page(auth.From(ctx), prefix, after), nil
-}
-
-// KnownTrash implements logservice.Trash.
-func (s *Service) KnownTrash(ctx context.Context, prefix string, after uint64) ([]api.TrashItem, error) {
-	s.Meta.CatchUp(ctx)
-	return s.page(auth.From(ctx), prefix, after), nil
+	return s.page(auth.From(ctx), r.Prefix, r.After), nil
 }
 
 func (s *Service) page(caller *auth.Call, prefix string, after uint64) (page []api.TrashItem) {
@@ -161,7 +156,7 @@ func missing(m *fsm.State, name string, id uint64) error {
 	return notInTrash(fmt.Sprintf("the trash has no %.300q: it may have expired or been purged; wpd trash list shows what the trash has", name))
 }
 
-// PurgeTrash implements api.Trash.
+// PurgeTrash implements logservice.Trash.
 func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
 	items, err := s.named(ctx, name, id)
 	if err != nil {
@@ -170,7 +165,7 @@ func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, 
 	return s.purge(ctx, items, "it was purged")
 }
 
-// EmptyTrash implements api.Trash.
+// EmptyTrash implements logservice.Trash.
 func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	if err := s.Meta.Writable(); err != nil {
 		return 0, err
@@ -191,4 +186,13 @@ func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string)
 	}
 	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger, items, why, changelog.Caller(ctx)...)
 	return n, metadata.Refusal(err)
+}
+
+// Gaps implements retention.Trash.
+func (s *Service) Gaps() *timegap.Watch { return s.GapWatch }
+
+// TrimExpired implements retention.Trash.
+func (s *Service) TrimExpired(ctx context.Context, x fsm.Expiry) error {
+	_, err := s.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), Options{Expired: true})
+	return err
 }

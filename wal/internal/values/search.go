@@ -64,7 +64,7 @@ func (s Service) search(ctx context.Context, log fragment.LogID, until time.Time
 }
 
 func (s Service) searchStep(ctx context.Context, m *fsm.Log) error {
-	tail, err := s.Logs.Tail(ctx, m.ID, api.Level{Linearizable: true})
+	tail, _, err := s.Logs.Tail(ctx, m.ID, api.Level{Linearizable: true})
 	if err != nil {
 		return err
 	}

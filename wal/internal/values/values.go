@@ -17,10 +17,10 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// Logs are the calls of api.Service that this package needs.
+// Logs are the calls of logservice.Logs that this package needs.
 type Logs interface {
 	largevalue.Logs
-	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error)
+	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 }
 
 // Service is safe for concurrent use.
@@ -119,7 +119,7 @@ func (s Service) Expire(ctx context.Context) error {
 	})
 	var failures []error
 	for log, open := range idle {
-		tail, err := s.Logs.Tail(ctx, log, api.Level{Linearizable: true, Uploaded: true})
+		tail, _, err := s.Logs.Tail(ctx, log, api.Level{Linearizable: true, Uploaded: true})
 		if err == nil {
 			err = s.Close(ctx, log, open, tail)
 		}

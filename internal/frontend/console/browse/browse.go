@@ -30,7 +30,7 @@ const workers = 32
 // Logs reads partitions. It checks no permissions.
 type Logs interface {
 	filter.Logs
-	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error)
+	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 }
 
 // Position is the place before a record. With only a Time, it is before all records of that time.
@@ -165,7 +165,7 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 			tail, err := s.tailOf(ctx, log)
 			var stable fragment.LSN
 			if err == nil {
-				stable, err = s.logs.Tail(ctx, log, api.Level{Stable: true})
+				stable, _, err = s.logs.Tail(ctx, log, api.Level{Stable: true})
 			}
 			if err == nil {
 				undecided.Add(uint64(tail - min(tail, stable)))
@@ -191,13 +191,16 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
 	follows := len(s.Since) > 0 // and so gets every record in the end
 	if follows || s.unconfirmed.Load() {
-		return s.logs.Tail(ctx, log, api.Level{})
+		tail, _, err := s.logs.Tail(ctx, log, api.Level{})
+		return tail, err
 	}
 	tail, stale, err := ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (fragment.LSN, error) {
+		level := readopts.DefaultLevel()
 		if allowStale {
-			return s.logs.Tail(ctx, log, api.Level{})
+			level = api.Level{}
 		}
-		return s.logs.Tail(ctx, log, readopts.DefaultLevel())
+		tail, _, err := s.logs.Tail(ctx, log, level)
+		return tail, err
 	})
 	if stale {
 		s.unconfirmed.Store(true)

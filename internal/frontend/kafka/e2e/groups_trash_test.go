@@ -43,7 +43,7 @@ func (w *world) deleteTopic(name string) {
 }
 
 // trashAt talks to one node.
-func (w *world) trashAt(i int) api.Trash {
+func (w *world) trashAt(i int) logservice.Trash {
 	c := client.Config{Addrs: []string{w.Node(i).Addr()}, Dialer: w.Net.Host(testcluster.ClientHost).Dial, Token: w.Token}
 	if w.TLS != nil {
 		c.TLS = func() *tls.Config { return w.TLS.Clone() }
@@ -51,7 +51,7 @@ func (w *world) trashAt(i int) api.Trash {
 	return w.dialTrash(c)
 }
 
-func (w *world) dialTrash(c client.Config) api.Trash {
+func (w *world) dialTrash(c client.Config) logservice.Trash {
 	s, err := client.Dial(w.Context(), c)
 	require.NoError(w, err)
 	w.Cleanup(func() { require.NoError(w, s.Close()) })
@@ -150,7 +150,7 @@ func TestAnItemHasTheOffsetsOfItsTime(t *testing.T) {
 		require.NoError(w, err)
 		for _, offset := range []int64{2, 5} {
 			require.NoError(w, g.commit(offset))
-			require.NoError(w, w.Client().Service().TrimLog(w.Context(), logservice.Trim{Log: partition.ID(), Before: wpd.LSN(offset + 3), Keep: true}))
+			require.NoError(w, w.Client().Service().Trim(w.Context(), logservice.Trim{Log: partition.ID(), Before: wpd.LSN(offset + 3), Keep: true}))
 		}
 		late := w.member(inShardOf("g"))
 		require.NoError(w, errors.Join(g.commit(10), late.commit(9)))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/wal/api"
@@ -95,7 +96,7 @@ func TestWatcherHearsOfChanges(t *testing.T) {
 		w.await(watcher, free, is(topics.Bounds{First: 1, Tail: 1}))
 		w.await(watcher, deleted, is(topics.Bounds{First: 1, Tail: 1}))
 
-		require.NoError(w, w.Node(1).Node().Logs().Trim(w.Context(), here, 3))
+		require.NoError(w, w.Node(1).Node().Logs().Trim(w.Context(), logservice.Trim{Log: here, Before: 3}))
 		w.await(watcher, here, is(topics.Bounds{First: 3, Tail: 6}))
 		w.warm(1, free, api.DurabilityBucket)
 		w.await(watcher, free, fails(api.ErrMoved))

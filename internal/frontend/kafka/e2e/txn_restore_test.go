@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -82,7 +83,7 @@ func TestUnfinishedRestoreHasTheMissedCommit(t *testing.T) {
 		warnings := make(chan string)
 		go func() { warnings <- w.restoreWarnings("") }()
 		time.Sleep(time.Second)
-		require.Equal(w, "t", must(w.Node(0).Node().Logs().Trash().ListTrash(w.Context(), "", 0))[0].RestoredAs)
+		require.Equal(w, "t", must(w.Node(0).Node().Logs().Trash().ListTrash(w.Context(), logservice.TrashListing{}))[0].RestoredAs)
 		w.ok(p.send(0, "2"), p.end(false))
 		require.Equal(w, "1", w.committed("t~0"))
 		require.Equal(w, "1", w.committed("t~1"))

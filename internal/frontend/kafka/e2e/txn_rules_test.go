@@ -14,7 +14,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
@@ -254,7 +253,7 @@ func (w *world) plant(entry []byte) {
 	logs := w.Node(0).Node().Logs()
 	for owned := range logs.Owned() {
 		if owned.Name == shardOf("x") {
-			must(logcall.Once(w.Context(), logservice.Adapt(logs), logcall.Request{Log: owned.Log, Entries: []fragment.Entry{{Data: entry}}}))
+			must(logcall.Once(w.Context(), w.Node(0).Node().Client().Service(), logcall.Request{Log: owned.Log, Entries: []fragment.Entry{{Data: entry}}}))
 		}
 	}
 	w.kill(0)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -32,7 +33,7 @@ type Index interface {
 
 // Searcher searches logs. Safe for concurrent use.
 type Searcher struct {
-	Logs  api.Service
+	Logs  logservice.Logs
 	Index Index
 	// Enter waits until one more stream may be open, and Leave follows when that is closed.
 	Enter func(context.Context) error
@@ -66,7 +67,7 @@ type search struct {
 }
 
 func (x *Searcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
-	tail, err := x.Logs.Tail(ctx, log, api.Level{Linearizable: true})
+	tail, _, err := x.Logs.Tail(ctx, log, api.Level{Linearizable: true})
 	return &search{Searcher: x, log: log, tail: tail}, err
 }
 

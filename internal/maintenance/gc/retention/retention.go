@@ -34,7 +34,7 @@ type Meta interface {
 
 // Logs reads the logs. The contracts are those of wal.Service.
 type Logs interface {
-	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error)
+	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 	Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
 	StoredAt(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.Micros, error)
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)

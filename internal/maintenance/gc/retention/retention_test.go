@@ -80,9 +80,9 @@ func (w *world) takeGrown() (grown []fragment.LogID, complete bool) {
 
 func (w *world) tail(id fragment.LogID) fragment.LSN { return fragment.LSN(len(w.times[id]) + 1) }
 
-func (w *world) Tail(_ context.Context, id fragment.LogID, _ api.Level) (fragment.LSN, error) {
+func (w *world) Tail(_ context.Context, id fragment.LogID, _ api.Level) (fragment.LSN, time.Duration, error) {
 	w.tails.Add(1)
-	return w.tail(id), nil
+	return w.tail(id), 0, nil
 }
 
 func (w *world) Rows(_ context.Context, id fragment.LogID, from fragment.LSN, most int) (rows []fragment.Row, _ error) {

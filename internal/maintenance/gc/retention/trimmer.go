@@ -95,7 +95,7 @@ func (t *trimmer) byLimits(ctx context.Context) (fragment.LSN, error) {
 	if !aged && limit == 0 || t.settled {
 		return first, nil
 	}
-	tail, err := t.logs.Tail(ctx, t.log.ID, t.level)
+	tail, _, err := t.logs.Tail(ctx, t.log.ID, t.level)
 	t.settled = tail <= first
 	if err != nil || t.settled {
 		return first, err

@@ -18,6 +18,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -69,7 +70,7 @@ type Lister func(context.Context, Offline) ([]Position, error)
 type Cluster struct {
 	View    func(func(*fsm.State))
 	Confirm func(context.Context) error // makes View show all that was committed before the call
-	Tail    func(context.Context, fragment.LogID, api.Level) (fragment.LSN, error)
+	Tail    func(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error)
 }
 
 // Recovery is the first recovery after some positions were stored. Not safe for concurrent use.
@@ -131,7 +132,7 @@ func (r *Recovery) Limit(ctx context.Context, log fragment.LogID, lsn fragment.L
 		return lsn, nil
 	}
 	if end == 0 {
-		tail, err := r.cluster.Tail(ctx, log, api.Level{Linearizable: true})
+		tail, _, err := r.cluster.Tail(ctx, log, api.Level{Linearizable: true})
 		if err == nil {
 			err = r.cluster.Confirm(ctx)
 		}

@@ -22,7 +22,7 @@ var errPlainPassword = fmt.Errorf("%w: give the password's verifier, not the pas
 // distinguishedName matches a certificate's whole subject, as Kafka and OpenSSL print it.
 var distinguishedName = regexp.MustCompile(`(?i)^(User:|subject=)?[/ ]*(CN|O|OU|C|L|ST|DC|UID|EMAILADDRESS) ?=|^[^:]*, ?CN ?=`)
 
-// CreateLogin implements api.Logins.
+// CreateLogin implements logservice.Tokens.
 func (s *Store) CreateLogin(ctx context.Context, name string, verifier []byte, c api.TokenConfig) (api.Token, error) {
 	t := fsm.Token{Name: name, Subject: c.Certificate, User: c.User, Verifier: string(verifier), Claim: c.Claim}
 	logins := slices.DeleteFunc([]string{c.Certificate, c.User, c.Claim}, func(s string) bool { return s == "" })
@@ -51,7 +51,7 @@ func (s *Store) CreateLogin(ctx context.Context, name string, verifier []byte, c
 	return s.create(ctx, t, c)
 }
 
-// SetToken implements api.Logins. It applies the change to the token as it is, and does that again if
+// SetToken implements logservice.Tokens. It applies the change to the token as it is, and does that again if
 // another change came first.
 func (s *Store) SetToken(ctx context.Context, name string, verifier []byte, c api.TokenChange) (api.Token, error) {
 	if err := checkChange(name, verifier, c); err != nil {

@@ -31,7 +31,7 @@ const (
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@:/-]{0,254}$`)
 
-// Store implements api.Tokens, api.Logins and auth.Metadata.
+// Store implements logservice.Tokens and auth.Metadata.
 type Store struct {
 	member *cluster.Member
 	seen   []*fsm.Token // by Tokens
@@ -99,7 +99,7 @@ func (s *Store) Confirm(ctx context.Context) error { return s.member.Confirm(ctx
 // Confirmed tells package auth when a read-only member's metadata were last confirmed. It is zero for any other member.
 func (s *Store) Confirmed() time.Time { return s.member.Following().Confirmed }
 
-// CreateToken implements api.Tokens.
+// CreateToken implements logservice.Tokens.
 func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
 	switch {
 	case c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "":
@@ -152,7 +152,7 @@ func levelOf(grants []auth.Grant) uint64 {
 	return fsm.LevelServed
 }
 
-// ListTokens implements api.Tokens.
+// ListTokens implements logservice.Tokens.
 func (s *Store) ListTokens(ctx context.Context, after string) (page []api.Token, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -171,7 +171,7 @@ func (s *Store) ListTokens(ctx context.Context, after string) (page []api.Token,
 	return page, nil
 }
 
-// RevokeToken implements api.Tokens.
+// RevokeToken implements logservice.Tokens.
 func (s *Store) RevokeToken(ctx context.Context, name string) error {
 	if name == "root" {
 		return fmt.Errorf("%w: the root token is not stored: replace it in the root token file of every node", api.ErrInvalid)
@@ -179,7 +179,7 @@ func (s *Store) RevokeToken(ctx context.Context, name string) error {
 	return s.propose(ctx, name, fsm.NewRevokeToken(name), anyLevel)
 }
 
-// ResumeToken implements api.Tokens.
+// ResumeToken implements logservice.Tokens.
 func (s *Store) ResumeToken(ctx context.Context, name string) error {
 	return s.propose(ctx, name, fsm.NewResumeToken(name), anyLevel)
 }

@@ -35,7 +35,7 @@ func Resolve(ctx context.Context, logs logservice.Router, t Target) (fragment.Lo
 		return log, nil
 	}
 	// One check is enough, because no node outlives its incarnation.
-	if _, err := logs.Tail(ctx, log, api.Level{AtLeast: t.Next - 1, Incarnation: t.Incarnation}); err != nil {
+	if _, _, err := logs.Tail(ctx, log, api.Level{AtLeast: t.Next - 1, Incarnation: t.Incarnation}); err != nil {
 		return 0, err
 	}
 	return log, nil
@@ -48,14 +48,15 @@ func identify(ctx context.Context, logs logservice.Router, name string, id fragm
 	if name == "" {
 		return id, nil
 	}
-	log, err := logs.Lookup(ctx, name)
+	found, err := logs.Lookup(ctx, name)
+	log := found.ID
 	switch {
 	case id == 0 || err == nil && log == id:
 		return log, err
 	case err != nil && !errors.Is(err, api.ErrNotFound):
 		return 0, err
 	case err == nil && log < id: // ids grow, so this node may not know yet that the name has a newer log
-		_, err := logs.Tail(ctx, log, api.Level{Linearizable: true})
+		_, _, err := logs.Tail(ctx, log, api.Level{Linearizable: true})
 		if err != nil && !errors.Is(err, api.ErrReadOnly) {
 			return 0, fmt.Errorf("%w: look up log %q: %v", api.ErrUnavailable, name, err)
 		}

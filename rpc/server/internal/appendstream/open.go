@@ -27,12 +27,8 @@ const patience = 30 * time.Second
 
 // Config is what the streams of a node share.
 type Config struct {
-	Logs        logservice.Router
-	Fences      logservice.FenceChecker // nil: a stream learns of a fence only from its next batch
-	Cluster     string                  // its id
-	Incarnation func() uint64
-	// WantsJournals reports whether a log's settings ask for journals. It must not wait.
-	WantsJournals func(fragment.LogID) bool
+	Logs    logservice.Router
+	Cluster string // its id
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
 	// Logs that have few may exceed NodeBytes by an eighth, and journal logs by another.
 	StreamBytes, NodeBytes int
@@ -48,7 +44,7 @@ type Streams struct {
 // New returns Streams that need no closing.
 func New(c Config) *Streams {
 	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
-	return &Streams{cfg: c, budget: budget, watcher: watcher{fences: c.Fences}}
+	return &Streams{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
 }
 
 // Opened says what is stored when a stream begins.
@@ -63,7 +59,7 @@ type Opened struct {
 
 var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
 
-// Open opens a named producer, which fences its earlier streams. Errors: those of api.Service.OpenProducer.
+// Open opens a named producer, which fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
 func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) {
 	if r.Name == "" {
 		return nil, errNoName
@@ -74,7 +70,7 @@ func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) 
 	}
 	s := Session{
 		Claim:       logservice.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
-		incarnation: x.cfg.Incarnation(),
+		incarnation: x.cfg.Logs.Incarnation(),
 		first:       o.Last + 1,
 	}
 	return x.newStream(s, Opened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
@@ -104,11 +100,11 @@ func (x *Streams) check(ctx context.Context, s Session, producer string) (Opened
 		return Opened{}, lookup
 	}
 	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
-	if now := x.cfg.Incarnation(); now != s.incarnation {
+	if now := x.cfg.Logs.Incarnation(); now != s.incarnation {
 		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
 		return Opened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
 	}
-	tail, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
+	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
 	switch {
 	case err != nil:
 		return Opened{}, err
@@ -126,10 +122,7 @@ func (x *Streams) check(ctx context.Context, s Session, producer string) (Opened
 
 // checkGeneration needs no confirmation of its own, because it follows a linearizable call.
 func (x *Streams) checkGeneration(ctx context.Context, s Session) error {
-	if x.cfg.Fences == nil {
-		return nil
-	}
-	result, err := x.cfg.Fences.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
+	result, err := x.cfg.Logs.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
 	if err != nil {
 		return err
 	}

@@ -269,7 +269,7 @@ func (x *Streams) acquire(ctx context.Context, log fragment.LogID, bytes int) er
 	if x.budget.TryAcquire(uint64(log), bytes) {
 		return nil
 	}
-	x.budget.SetIndependent(uint64(log), x.cfg.WantsJournals(log))
+	x.budget.SetIndependent(uint64(log), x.cfg.Logs.WantsJournals(log))
 	return x.budget.Acquire(ctx, nil, uint64(log), bytes)
 }
 

@@ -23,7 +23,7 @@ const (
 
 // watcher ends the streams that are fenced. One goroutine checks all of a node together, while there are any.
 type watcher struct {
-	fences logservice.FenceChecker // may be nil
+	fences logservice.FenceChecker
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -32,9 +32,6 @@ type watcher struct {
 
 // add watches a stream until remove is called.
 func (w *watcher) add(s *Stream) (remove func()) {
-	if w.fences == nil {
-		return func() {}
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.streams) == 0 {

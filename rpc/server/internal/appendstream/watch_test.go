@@ -67,21 +67,3 @@ func TestClosedNodeEndsItsStreams(t *testing.T) {
 		require.Equal(t, api.ErrClosed, c.end())
 	})
 }
-
-func TestWithoutACheckerOnlyABatchFindsTheFence(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		config := w.config()
-		config.Fences = nil
-		w.streams = New(config)
-		resume := w.open().Opened.Resume
-		w.change(func(s *state) { s.generation++ })
-		c := w.run(w.resume(resume))
-		time.Sleep(time.Minute)
-		require.True(t, c.running())
-
-		fenced := &api.FencedError{What: "generation", Have: 2, Want: 3}
-		c.send(1)
-		w.take(1)[0].fail(fenced)
-		require.Equal(t, fenced, c.end())
-	})
-}

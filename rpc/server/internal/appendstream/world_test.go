@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -81,12 +82,12 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 }
 
 func (w *world) config() Config {
-	return Config{
-		Logs: w, Fences: w, Cluster: "east", Incarnation: func() uint64 { return w.now().incarnation },
-		WantsJournals: func(fragment.LogID) bool { return false },
-		StreamBytes:   streamBatches * costMin, NodeBytes: nodeBatches * costMin,
-	}
+	return Config{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
 }
+
+func (w *world) Incarnation() uint64 { return w.now().incarnation }
+
+func (w *world) WantsJournals(fragment.LogID) bool { return false }
 
 func (w *world) now() state {
 	w.mu.Lock()
@@ -127,8 +128,8 @@ func (w *world) Producer(context.Context, fragment.LogID, string) (api.ProducerI
 	return w.now().producer, w.fault(callProducer)
 }
 
-func (w *world) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error) {
-	return w.now().tail, w.fault(callTail)
+func (w *world) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, time.Duration, error) {
+	return w.now().tail, 0, w.fault(callTail)
 }
 
 func (w *world) Limits(fragment.LogID) (fragment.Limits, error) {
