@@ -441,7 +441,7 @@ func (m *model) Append(ctx context.Context, r api.AppendRequest, done func(api.A
 // watchLocked checks what a writer owes the service.
 func (m *model) watchLocked(l *modelLog, r api.AppendRequest) {
 	b := r.Batch
-	if _, err := fragment.OpenBatch(b.Bytes(), fragment.Limits{EntryBytesMax: int(l.info.Config.EntryBytesMax)}); err != nil {
+	if _, err := new(fragment.Intake).Open(b.Bytes(), fragment.Limits{EntryBytesMax: int(l.info.Config.EntryBytesMax)}); err != nil {
 		m.broken = append(m.broken, err.Error())
 	}
 	number := [3]uint64{uint64(b.Producer()), uint64(b.ProducerEpoch()), b.FirstSeq()}

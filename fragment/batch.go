@@ -54,7 +54,7 @@ var le = binary.LittleEndian
 // producer to reader, but for the fields that Stamp fills in. A batch with
 // CodecKafka may have more entries.
 //
-// A Batch was made by a builder, or was checked by OpenBatch or
+// A Batch was made by a builder, or was checked by Intake.Open or
 // ReadBatch; its accessors never fail. The zero Batch is empty.
 type Batch struct{ b []byte }
 

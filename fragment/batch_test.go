@@ -129,7 +129,7 @@ func TestNewerBatch(t *testing.T) {
 		b := c.forge(slices.Clone(stored))
 		for _, err := range []error{
 			func() error { _, _, err := ReadBatch(b, 4); return err }(),
-			func() error { _, err := OpenBatch(b, Limits{}); return err }(),
+			func() error { _, err := new(Intake).Open(b, Limits{}); return err }(),
 		} {
 			v, ok := At(err, "x", 1000).(*VersionError)
 			require.True(t, ok, "%s: %v", name, err)
@@ -155,7 +155,7 @@ func TestBuilder(t *testing.T) {
 	before := b.Len()
 	requireLimit(t, b.Add(nil, make([]byte, EntryBytesDefault)), "batch bytes")
 	require.Equal(t, before, b.Len())
-	_, err := OpenBatch(b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}).Bytes(), Limits{})
+	_, err := new(Intake).Open(b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}).Bytes(), Limits{})
 	require.NoError(t, err)
 	require.Zero(t, b.Len()+b.Count())
 

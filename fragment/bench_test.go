@@ -82,7 +82,7 @@ func BenchmarkOpenBatch(b *testing.B) {
 			b.SetBytes(1000 * 1024)
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := OpenBatch(batch.Bytes(), Limits{}); err != nil {
+				if _, err := new(Intake).Open(batch.Bytes(), Limits{}); err != nil {
 					b.Fatal(err)
 				}
 			}

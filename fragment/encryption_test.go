@@ -36,7 +36,7 @@ func TestEncryptRoundTrip(t *testing.T) {
 		require.NotContains(t, string(stored.Bytes()), "words")
 		_, err = stored.Entries()
 		require.ErrorIs(t, err, ErrEncrypted)
-		_, err = OpenBatch(stored.Unstamped().Bytes(), Limits{})
+		_, err = new(Intake).Open(stored.Unstamped().Bytes(), Limits{})
 		require.ErrorContains(t, err, "only a node")
 
 		got, err := d.Decrypt(nil, stored, 4, testKey)

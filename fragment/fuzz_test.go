@@ -190,7 +190,7 @@ func FuzzOpenBatch(f *testing.F) {
 			clear(sealed[offBatchStampSum:offBatchCount])
 		}
 		for _, b := range [][]byte{b, sealed} {
-			batch, err := OpenBatch(b, Limits{})
+			batch, err := new(Intake).Open(b, Limits{})
 			var half Intake
 			half.See(b[:len(b)/2])
 			half.See(b)
@@ -262,7 +262,7 @@ func FuzzEntries(f *testing.F) {
 			rawLen = uint32(len(entries))
 		}
 		b := rawBatch(Codec(codec), int(count), int(rawLen), entries)
-		batch, err := OpenBatch(b, Limits{})
+		batch, err := new(Intake).Open(b, Limits{})
 		if err != nil {
 			requireTyped(t, err, max(len(b), Limits{}.BatchBytesMax()))
 			return

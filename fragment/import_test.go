@@ -58,7 +58,7 @@ func TestImportedBatchLosesProducerAndTransaction(t *testing.T) {
 	require.Equal(t, member.Bytes()[batchHeaderLen:], b.Bytes()[batchHeaderLen:], "it is not compressed again")
 	require.Zero(t, member.Importer())
 
-	_, err = OpenBatch(b.Bytes(), Limits{})
+	_, err = new(Intake).Open(b.Bytes(), Limits{})
 	require.ErrorIs(t, err, ErrCorrupt)
 	_, err = NewMarker(4, true, 0).ForImport(1, 77)
 	require.ErrorIs(t, err, ErrCorrupt)

@@ -41,13 +41,9 @@ func (i *Intake) See(b []byte) {
 	}
 }
 
-// OpenBatch checks a batch that comes from outside, once, against the limits
-// of its log: framing, payload checksum, counts, codec, and every entry. The
-// stamped fields must still be zero. On success the batch shares b's bytes.
-// Errors: *CorruptError, *VersionError, *LimitError.
-func OpenBatch(b []byte, limits Limits) (Batch, error) { return (&Intake{}).Open(b, limits) }
-
-// Open is OpenBatch of the bytes that were seen as they came, or of others.
+// Open checks a batch that comes from outside, once, against the limits of its log: framing, payload checksum, counts,
+// codec, and every entry. The stamped fields must still be zero. b need not be the bytes that were seen as they came.
+// On success the batch shares them. Errors: *CorruptError, *VersionError, *LimitError.
 func (i *Intake) Open(b []byte, limits Limits) (Batch, error) {
 	if most := limits.BatchBytesMax(); len(b) > most {
 		return Batch{}, &LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(len(b))}

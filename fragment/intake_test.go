@@ -134,10 +134,10 @@ func TestOpenBatch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			good := plain(2, []byte{2, 'a', 4, 'b', 'b'})
-			_, err := OpenBatch(good, Limits{})
+			_, err := new(Intake).Open(good, Limits{})
 			require.NoError(t, err)
 			bad := c.forge(good)
-			_, err = OpenBatch(bad, Limits{})
+			_, err = new(Intake).Open(bad, Limits{})
 			var seen Intake
 			arrive(r, &seen, bad)
 			_, same := seen.Open(bad, Limits{})
@@ -175,7 +175,7 @@ func TestIntake(t *testing.T) {
 			require.Equal(t, 10, i.count)
 			require.Equal(t, len(b), i.at)
 		}
-		_, want = OpenBatch(b, limits)
+		_, want = new(Intake).Open(b, limits)
 		return got, want
 	}
 	sameWhenDamaged(t, b, 1, open)
@@ -231,7 +231,7 @@ func TestOpenBatchTakes(t *testing.T) {
 			return sealBatch(b)
 		}(),
 	} {
-		_, err := OpenBatch(b, Limits{EntryBytesMax: EntryBytesMax})
+		_, err := new(Intake).Open(b, Limits{EntryBytesMax: EntryBytesMax})
 		require.NoError(t, err, name)
 	}
 	require.Equal(t, 4<<20, Limits{}.BatchBytesMax())

@@ -99,7 +99,7 @@ func TestBrokerFieldsAreSet(t *testing.T) {
 func TestKafkaBatchIsNoClientsBatch(t *testing.T) {
 	b, _, err := finishKafka(recordtest.Encode(0, recordtest.Values("a")...), KafkaOptions{})
 	require.NoError(t, err)
-	_, err = OpenBatch(b.Bytes(), Limits{})
+	_, err = new(Intake).Open(b.Bytes(), Limits{})
 	require.ErrorContains(t, err, "only a node stores")
 }
 

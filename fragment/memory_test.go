@@ -98,7 +98,7 @@ func TestHostileBatches(t *testing.T) {
 	zeros := make([]byte, 8<<20)
 	bomb := zstdFrames(t, nil, zeros)
 	most := uint64(Limits{}.BatchBytesMax())
-	_, _ = OpenBatch(rawBatch(CodecZstd, 1, 50, bomb), Limits{}) // warm up
+	_, _ = new(Intake).Open(rawBatch(CodecZstd, 1, 50, bomb), Limits{}) // warm up
 	for name, c := range map[string]struct {
 		b    []byte
 		most uint64
@@ -115,7 +115,7 @@ func TestHostileBatches(t *testing.T) {
 		"1,000 batches of length": {bytes.Repeat([]byte(batchMagic), 1<<18), 0},
 	} {
 		var err error
-		used := allocated(func() { _, err = OpenBatch(c.b, Limits{}) })
+		used := allocated(func() { _, err = new(Intake).Open(c.b, Limits{}) })
 		require.LessOrEqual(t, used, c.most+fixedBytes, "%s: %v", name, err)
 	}
 }

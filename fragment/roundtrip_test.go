@@ -62,7 +62,7 @@ func TestRoundTripBatch(t *testing.T) {
 		if batch.Codec() == CodecNone {
 			m.Codec = CodecNone
 		}
-		opened, err := OpenBatch(batch.Bytes(), Limits{})
+		opened, err := new(Intake).Open(batch.Bytes(), Limits{})
 		require.NoError(t, err)
 		require.Equal(t, m, BatchMeta{
 			Producer: opened.Producer(), ProducerEpoch: opened.ProducerEpoch(), FirstSeq: opened.FirstSeq(),

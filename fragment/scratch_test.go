@@ -69,7 +69,7 @@ func TestBuildAcrossChunks(t *testing.T) {
 				want += encodedLen(nil, data) + encodedLen(headers, data[:size/2])
 			}
 			require.Equal(t, batchHeaderLen+want, b.Len())
-			batch, err := OpenBatch(b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, LowestSeq: 1}).Bytes(), Limits{})
+			batch, err := new(Intake).Open(b.Finish(BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1, LowestSeq: 1}).Bytes(), Limits{})
 			require.NoError(t, err, "%d bytes", size)
 			require.Zero(t, b.Len())
 			entries, err := batch.Entries()

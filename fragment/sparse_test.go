@@ -47,7 +47,7 @@ func TestSparseBatch(t *testing.T) {
 		_, err = read(s.Finish(3, to, BatchMeta{}).Bytes())
 		require.ErrorIs(t, err, ErrCorrupt, "an entry beyond the range")
 	}
-	_, err = OpenBatch(Batch{stored}.Unstamped().Bytes(), Limits{})
+	_, err = new(Intake).Open(Batch{stored}.Unstamped().Bytes(), Limits{})
 	require.ErrorContains(t, err, "sparse")
 }
 

@@ -225,7 +225,7 @@ func receiveBatches(s appendStream, message func(parts, bytes int), take func(re
 
 // acked acknowledges a batch at an LSN.
 func acked(b received, from uint64) *logv1.AppendResult {
-	x, err := fragment.OpenBatch(b.data, fragment.Limits{EntryBytesMax: 8 << 20})
+	x, err := new(fragment.Intake).Open(b.data, fragment.Limits{EntryBytesMax: 8 << 20})
 	if err != nil {
 		return &logv1.AppendResult{Request: b.Request, Error: rpc.ToError(err)}
 	}

@@ -287,7 +287,7 @@ func (h *house) append(s appendStream) error {
 // take stores a batch, as a node does: once, and in its producer's order.
 func (h *house) take(b received) (r *logv1.AppendResult, hint string) {
 	r = &logv1.AppendResult{Request: b.Request}
-	x, err := fragment.OpenBatch(b.data, fragment.Limits{EntryBytesMax: 8 << 20})
+	x, err := new(fragment.Intake).Open(b.data, fragment.Limits{EntryBytesMax: 8 << 20})
 	if err != nil {
 		r.Error = rpc.ToError(err)
 		return r, ""

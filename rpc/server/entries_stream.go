@@ -172,7 +172,7 @@ func (c *streamClient) Receive(ctx context.Context) (appendstream.Batch, error) 
 }
 
 func (c *streamClient) Charge(ctx context.Context, bytes int) error {
-	return auth.From(ctx).ChargeFor(ctx, bytes, c.log)
+	return auth.From(ctx).Charge(ctx, bytes, c.log)
 }
 
 func (c *streamClient) Trace() *tracing.Span {

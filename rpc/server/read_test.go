@@ -188,7 +188,7 @@ func (s *source) Close() error {
 
 func TestReadRefusesBatchesThatTheClientCannotDecode(t *testing.T) {
 	p := producer{id: 1, epoch: 1, next: 1}
-	ordinary, err := fragment.OpenBatch(p.batch([]byte("x")), fragment.Limits{})
+	ordinary, err := new(fragment.Intake).Open(p.batch([]byte("x")), fragment.Limits{})
 	require.NoError(t, err)
 	records := recordtest.Encode(0, recordtest.Values("x")...)
 	kafkaBuilder := fragment.NewKafkaBuilder(len(records))
@@ -239,7 +239,7 @@ func TestReadRefusesBatchesThatTheClientCannotDecode(t *testing.T) {
 func TestLoss(t *testing.T) {
 	p := producer{id: 1, epoch: 1, next: 1}
 	stored := func(lsn fragment.LSN) fragment.Batch {
-		b, err := fragment.OpenBatch(p.batch([]byte("x")), fragment.Limits{})
+		b, err := new(fragment.Intake).Open(p.batch([]byte("x")), fragment.Limits{})
 		require.NoError(t, err)
 		b.Stamp(fragment.Stamp{Log: 7, Attachment: 1, Epoch: 1, From: lsn, Time: 1})
 		return b

@@ -190,7 +190,7 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if caller.HasQuota() {
 		b.ready = 0 // its quota may delay the announced bytes, and a shared fragment must not wait for them
 	}
-	return caller.ChargeFor(r.a.ctx, b.bytes, b.id.log) // before the batch takes memory that all callers share
+	return caller.Charge(r.a.ctx, b.bytes, b.id.log) // before the batch takes memory that all callers share
 }
 
 // discardBytesPerSecond is the total rate at which batches that exceed every log's limit are discarded. wpd's clients

@@ -44,7 +44,7 @@ func besieged() int {
 		return 1
 	}
 	p := producer{id: 1, epoch: 1, next: 1}
-	long, err := fragment.OpenBatch(p.batch(make([]byte, 900_000)), fragment.Limits{})
+	long, err := new(fragment.Intake).Open(p.batch(make([]byte, 900_000)), fragment.Limits{})
 	if err != nil {
 		return fail(err)
 	}

@@ -197,7 +197,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	if p.isOverdue(in.x.begun) {
 		return errOverdue
 	}
-	if err := p.r.call.PaceFor(c.waiting, size, log); err != nil {
+	if err := p.r.call.Pace(c.waiting, size, log); err != nil {
 		return err
 	}
 	defer in.x.frame.Release()

@@ -164,7 +164,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	caller := auth.From(u.ctx)
-	if err := caller.ChargeFor(u.ctx, n, u.log); err != nil {
+	if err := caller.Charge(u.ctx, n, u.log); err != nil {
 		return 0, err
 	}
 	if err := caller.AllowID(u.ctx, auth.Append, u.log); err != nil {

@@ -43,13 +43,10 @@ func (c *Call) quota() *byteQuota {
 	return c.who.access.Load().quota
 }
 
-// Charge takes bytes from the caller's quota, and waits until the quota has them. Errors: an
-// *api.BusyError with the time to wait, if that would pass ctx's deadline or too many calls
-// wait; the cause of ctx; those of Valid.
-func (c *Call) Charge(ctx context.Context, bytes int) error { return c.ChargeFor(ctx, bytes) }
-
-// ChargeFor is Charge for a caller that must keep the permission Append on the logs while it waits.
-func (c *Call) ChargeFor(ctx context.Context, bytes int, logs ...fragment.LogID) error {
+// Charge takes bytes from the caller's quota, and waits until the quota has them. The caller must keep the permission
+// Append on logs while it waits. Errors: an *api.BusyError with the time to wait, if that would pass ctx's deadline or
+// too many calls wait; the cause of ctx; those of Valid.
+func (c *Call) Charge(ctx context.Context, bytes int, logs ...fragment.LogID) error {
 	q := c.quota()
 	if q == nil || q.limiter.AllowN(time.Now(), bytes) {
 		return nil
@@ -60,14 +57,11 @@ func (c *Call) ChargeFor(ctx context.Context, bytes int, logs ...fragment.LogID)
 	if deadline, ok := ctx.Deadline(); waiters.Add(1) > waitersMax || ok && time.Until(deadline) < wait {
 		return &api.BusyError{What: fmt.Sprintf("%s is over its quota of %.0f appended bytes per second", c.who, l.Limit()), RetryAfter: wait}
 	}
-	return c.PaceFor(ctx, bytes, logs...)
+	return c.Pace(ctx, bytes, logs...)
 }
 
 // Pace is Charge without a refusal, for a caller that holds no buffer while it waits.
-func (c *Call) Pace(ctx context.Context, bytes int) error { return c.PaceFor(ctx, bytes) }
-
-// PaceFor is to Pace what ChargeFor is to Charge.
-func (c *Call) PaceFor(ctx context.Context, bytes int, logs ...fragment.LogID) error {
+func (c *Call) Pace(ctx context.Context, bytes int, logs ...fragment.LogID) error {
 	for bytes > 0 {
 		q := c.quota()
 		if q == nil {
