@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
@@ -31,17 +33,11 @@ func (a *Admin) FirstLog(ctx context.Context, prefix string) (string, error) {
 	return m.GetLogs()[0].GetName(), err
 }
 
-// Topics returns the topics whose names have a prefix, by name.
-func (a *Admin) Topics(ctx context.Context, prefix string) ([]*logv1.Topic, error) {
-	return a.listTopics(ctx, &logv1.ListTopicsRequest{Prefix: sendable(prefix)})
-}
-
-// KnownTopics is Topics, but returns what the node knows if no leader confirms that, where Topics fails with ErrUnavailable.
-func (a *Admin) KnownTopics(ctx context.Context, prefix string) ([]*logv1.Topic, error) {
-	return a.listTopics(ctx, &logv1.ListTopicsRequest{Prefix: sendable(prefix), AllowStale: true})
-}
-
-func (a *Admin) listTopics(ctx context.Context, r *logv1.ListTopicsRequest) (all []*logv1.Topic, _ error) {
+// Topics returns all topics whose names have the request's prefix, by name. Without AllowStale, it fails with
+// ErrUnavailable if no leader confirms the list.
+func (a *Admin) Topics(ctx context.Context, q *logv1.ListTopicsRequest) (all []*logv1.Topic, _ error) {
+	r := proto.CloneOf(q)
+	r.Prefix = sendable(r.GetPrefix())
 	for {
 		m, err := ask(ctx, poolOf(a.pool), listing, r, topicsOf, logv1.TopicServiceClient.ListTopics)
 		if err != nil || len(m.GetTopics()) == 0 {

@@ -60,7 +60,7 @@ func StartCleaningCommand(topic string) string { return "wpd topic set " + topic
 
 // UncleanedTopics returns the names of the topics that KeepsEverything applies to.
 func UncleanedTopics(ctx context.Context, a *client.Admin) (names []string, _ error) {
-	all, err := a.Topics(ctx, "")
+	all, err := a.Topics(ctx, &logv1.ListTopicsRequest{})
 	for _, t := range all {
 		if KeepsEverything(SettingsOf(t)[topics.CleanupPolicy], rpc.ConfigFrom(t.GetConfig())) {
 			names = append(names, t.GetName())

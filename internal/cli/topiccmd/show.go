@@ -178,8 +178,7 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 }
 
 func listTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, prefix string) error {
-	list := lookup.Listing(cmd, a.Topics, a.KnownTopics)
-	all, err := list(ctx, prefix)
+	all, err := a.Topics(ctx, &logv1.ListTopicsRequest{Prefix: prefix, AllowStale: lookup.AllowsStale(cmd)})
 	if err != nil {
 		return err
 	}

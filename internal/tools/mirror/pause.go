@@ -53,7 +53,7 @@ func (t *topic) pauseNewCopy(values topics.Values) {
 // keepPausing renews the pauses. It does not use the views, because there are none while the source is down.
 func (m *Mirror) keepPausing(ctx context.Context) {
 	for retry.Sleep(ctx, settingsRetry) == nil {
-		copies, err := m.cfg.Admin.KnownTopics(ctx, "")
+		copies, err := m.cfg.Admin.Topics(ctx, &logv1.ListTopicsRequest{AllowStale: true})
 		if err != nil { // keepRefreshing reports that, and the pauses outlast many tries
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // awaitFirstView is readFirstView. A follower repeats it through an outage of either side.
@@ -52,7 +53,7 @@ func isOutage(err error) bool {
 // pauseExistingCopies is keepPausing for a follower that has not seen its source yet. It cannot tell that source's
 // copies from another's, and a pause deletes nothing.
 func (m *Mirror) pauseExistingCopies(ctx context.Context, waiting map[uint64]*topic) {
-	copies, err := m.cfg.Admin.Topics(ctx, "")
+	copies, err := m.cfg.Admin.Topics(ctx, &logv1.ListTopicsRequest{})
 	if err != nil { // the caller reports an outage, and the pauses outlast many tries
 		return
 	}

@@ -259,7 +259,7 @@ func (m *Mirror) listCopies(ctx context.Context, v *view) ([]*logv1.Topic, error
 	if old := m.view.Load(); old != nil && v.incarnation == 0 { // a node that is starting does not know it yet
 		v.incarnation = old.incarnation
 	}
-	copies, err := m.cfg.Admin.KnownTopics(ctx, "")
+	copies, err := m.cfg.Admin.Topics(ctx, &logv1.ListTopicsRequest{AllowStale: true})
 	if err != nil {
 		return nil, fmt.Errorf("list wpd's topics: %w", err)
 	}

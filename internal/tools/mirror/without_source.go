@@ -85,7 +85,7 @@ func PreviewWithoutSource(ctx context.Context, c *wpd.Client, admin *client.Admi
 }
 
 func selectCopies(ctx context.Context, admin *client.Admin, patterns source.Patterns) ([]*logv1.Topic, error) {
-	all, err := admin.Topics(ctx, "")
+	all, err := admin.Topics(ctx, &logv1.ListTopicsRequest{})
 	if err != nil {
 		return nil, err
 	}

@@ -208,7 +208,7 @@ func TestTopicForkCopiesGroups(t *testing.T) {
 			_, err := w.forkTopic("t", "refused", nil, strings.Fields(groups)...)
 			require.ErrorIs(w, err, want, groups)
 		}
-		require.Empty(w, must(w.firstAdmin().Topics(w.Context(), "refused")))
+		require.Empty(w, must(w.firstAdmin().Topics(w.Context(), &logv1.ListTopicsRequest{Prefix: "refused"})))
 
 		down := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: checkpoint.Prefix, Hang: true})
 		_, err := w.forkTopic("t", "cut", nil, "g=i")

@@ -151,7 +151,7 @@ func (r *run) checkTopics(ctx context.Context) error {
 }
 
 func (r *run) selectTopics(ctx context.Context) ([]kmsg.MetadataResponseTopic, error) {
-	copies, err := r.Admin.Topics(ctx, "")
+	copies, err := r.Admin.Topics(ctx, &logv1.ListTopicsRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("list wpd's topics: %w", err)
 	}

@@ -148,7 +148,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	defer kafka.Close()
 	r := &run{Options: o, source: kafka, positions: make(map[source.Partition][]position)}
-	copies, err := o.Admin.Topics(ctx, "")
+	copies, err := o.Admin.Topics(ctx, &logv1.ListTopicsRequest{})
 	if err != nil {
 		return nil, fmt.Errorf("list wpd's topics: %w", err)
 	}
