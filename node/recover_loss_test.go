@@ -33,7 +33,7 @@ func uncutWorld(t *testing.T, mem *blobtest.Mem) *testcluster.World {
 func recordedAtLevel1(t *testing.T, name string) (original, copied *blobtest.Mem, snapshot []byte) {
 	archive, err := zip.OpenReader("testdata/level1/copies.zip")
 	require.NoError(t, err)
-	defer archive.Close()
+	defer archive.Close() //nolint:errcheck // it is only read
 	bucket := func(folder string) *blobtest.Mem {
 		mem := blobtest.NewMem()
 		for _, file := range archive.File {

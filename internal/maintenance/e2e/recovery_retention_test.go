@@ -74,7 +74,7 @@ func (w *world) backUpLimitedLogs() *blobtest.Mem {
 // recordedBackup returns what backUpLimitedLogs has made at an earlier feature level, and sleeps until that time.
 func recordedBackup(level uint64) *blobtest.Mem {
 	archive := value(zip.OpenReader("testdata/old_backups/backups.zip"))
-	defer archive.Close()
+	defer archive.Close() //nolint:errcheck // it is only read
 	backup := blobtest.NewMem()
 	for _, file := range archive.File {
 		if key, ok := strings.CutPrefix(file.Name, fmt.Sprintf("level%d/", level)); ok {
