@@ -87,6 +87,8 @@ func (x *mate) start() {
 		Bucket: newBucket(), Listen: "fake", GossipListen: "fake", Logger: slog.New(slog.DiscardHandler),
 		Peers: &fakePeers{net: x.g.net, from: x.identity},
 		Wall:  func() time.Time { return time.Now().Add(time.Duration(x.ahead.Load())) },
+		// Unlike Open, the tests propose before a member has caught up, when it does not know the feature level.
+		proposable: func(*fsm.State, *fsmpb.Command) error { return nil },
 	}.validate()
 	require.NoError(t, err)
 	m := newMember(c)

@@ -63,7 +63,7 @@ func Open(ctx context.Context, c Config) (_ *Member, err error) {
 	}
 	m.registered.Store(true)
 	if !c.ReadOnly {
-		if err := m.migrate(ctx); err != nil {
+		if err := migrate(ctx, m); err != nil {
 			return nil, err
 		}
 	}

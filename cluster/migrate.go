@@ -13,7 +13,7 @@ import (
 
 // migrate raises the cluster to fsm.LevelServed, and first waits until every member knows that level.
 // While it waits, this member votes and may lead, but holds no lease, so the older members take its logs.
-func (m *Member) migrate(ctx context.Context) error {
+func migrate(ctx context.Context, m *Member) error {
 	var waitsFor string
 	for {
 		changed := m.Changed()
@@ -29,7 +29,7 @@ func (m *Member) migrate(ctx context.Context) error {
 			return nil
 		}
 		if len(behind) == 0 {
-			err := m.raiseToServed(ctx, level)
+			err := raiseToServed(ctx, m, level)
 			overtaken := errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.FeatureError](err) || errs.Has[*fsm.LevelError](err)
 			if err != nil && !overtaken {
 				return fmt.Errorf("raise the feature level from %d to %d: %w", level, fsm.LevelServed, err)
@@ -53,7 +53,7 @@ func (m *Member) migrate(ctx context.Context) error {
 
 // raiseToServed makes the migration. Each of its commands is atomic, and the level comes last, so the next
 // start completes a migration that a crash has interrupted.
-func (m *Member) raiseToServed(ctx context.Context, from uint64) error {
+func raiseToServed(ctx context.Context, m *Member, from uint64) error {
 	// From fsm.LevelTrash on, the window is the operator's choice.
 	turnsTrashOn := from < fsm.LevelTrash
 	if turnsTrashOn {
@@ -83,7 +83,7 @@ func waitReason(level uint64, behind []*fsm.Node) string {
 }
 
 // migrated reports whether the cluster has a feature level that this version serves.
-func (m *Member) migrated() (ok bool) {
-	m.View(func(s *fsm.State) { ok = s.Cluster().Feature >= fsm.LevelServed })
+func (c *core) migrated() (ok bool) {
+	c.machine.view(func(s *fsm.State) { ok = s.Cluster().Feature >= fsm.LevelServed })
 	return ok
 }

@@ -17,7 +17,7 @@ func TestMigrationKeepsTheOperatorsChoiceOfNoTrash(t *testing.T) {
 		require.NoError(t, err)
 		m.machine.replace(stateAtLevel(t, from, m.ClusterID()))
 
-		require.NoError(t, m.migrate(t.Context()))
+		require.NoError(t, migrate(t.Context(), m))
 		m.View(func(s *fsm.State) {
 			require.Equal(t, fsm.LevelServed, s.Cluster().Feature)
 			require.Equal(t, fragment.Micros(window.Microseconds()), s.TrashWindow())

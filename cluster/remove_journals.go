@@ -27,7 +27,7 @@ func (m *Member) sealJournaled(ctx context.Context, identity string) error {
 		}
 	})
 	if !m.migrated() {
-		return m.checkSealableWithout(identity, chains)
+		return checkSealableWithout(m.machine.copyState(), identity, chains)
 	}
 	for _, c := range chains {
 		if c.State != fsm.ChainOpen {
@@ -50,23 +50,20 @@ func (m *Member) sealJournaled(ctx context.Context, identity string) error {
 
 // checkSealableWithout replaces the seals while the cluster waits for its migration, because this version
 // seals nothing until then. It refuses a removal that would leave a chain without a majority of its journals.
-func (m *Member) checkSealableWithout(identity string, chains []*fsm.Chain) (err error) {
-	m.View(func(s *fsm.State) {
-		for _, c := range chains {
-			left := 0
-			for _, keeper := range c.Journals {
-				if n, ok := s.Node(keeper); ok && !n.Removed && keeper != identity {
-					left++
-				}
-			}
-			if left <= len(c.Journals)/2 {
-				err = &MemberError{Identity: identity, Reason: fmt.Sprintf("keeps a journal without which chain %d cannot be sealed: "+
-					"restart it with this version, or use wpd cluster recover if its disk is lost", uint64(c.Epoch))}
-				return
+func checkSealableWithout(s *fsm.State, identity string, chains []*fsm.Chain) error {
+	for _, c := range chains {
+		left := 0
+		for _, keeper := range c.Journals {
+			if n, ok := s.Node(keeper); ok && !n.Removed && keeper != identity {
+				left++
 			}
 		}
-	})
-	return err
+		if left <= len(c.Journals)/2 {
+			return &MemberError{Identity: identity, Reason: fmt.Sprintf("keeps a journal without which chain %d cannot be sealed: "+
+				"restart it with this version, or use wpd cluster recover if its disk is lost", uint64(c.Epoch))}
+		}
+	}
+	return nil
 }
 
 func (m *Member) awaitSealed(ctx context.Context, e fragment.Epoch) (sealed bool) {

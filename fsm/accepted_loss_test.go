@@ -80,7 +80,6 @@ func TestAcceptedLossIsTheUnionOfItsCommands(t *testing.T) {
 }
 
 func TestAcceptedLossIsCheckedAndBounded(t *testing.T) {
-	require.Equal(t, &LevelError{Need: 8, Have: 7}, withEntries(t, 7).Proposable(NewAcceptLoss(1, nil, nil)))
 
 	r := withEntries(t, LevelAcceptedLoss)
 	var tooMany []LostEntries

@@ -15,7 +15,7 @@ import (
 )
 
 func TestBackupTargets(t *testing.T) {
-	r := newRecovering(t, LevelLastBackup)
+	r := newRecovering(t, 6)
 	record := func(target string, time fragment.Micros) LastBackup {
 		b := LastBackup{Time: time, Target: target, Incarnation: 1}
 		r.do(NewRecordBackup(b, 1000))
@@ -24,10 +24,9 @@ func TestBackupTargets(t *testing.T) {
 	record("s3://retired", 90)
 	b := record("s3://b", 100)
 	require.Equal(t, []LastBackup{b}, BackupTargets(r.State))
-	require.Equal(t, &LevelError{Need: 7, Have: 6}, r.Proposable(NewForgetBackupTarget("s3://b")))
 
 	r.do(NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 2, Feature: levelBackupTargets}))
-	r.do(NewSetFeature(LevelLastBackup, levelBackupTargets))
+	r.do(NewSetFeature(6, levelBackupTargets))
 	record("s3://a", 110)
 	frozen := r.Freeze()
 	a := record("s3://a", 120)

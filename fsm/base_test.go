@@ -32,7 +32,6 @@ func TestSetBase(t *testing.T) {
 	config := plain
 	config.Compaction = fragment.Compaction{Enabled: true, TombstoneAge: 1, MinLag: 2, MaxLag: 3, DirtyRatio: 0.25}
 	do(fsm.NewInitCluster(fragment.ClusterID{1}, 4))
-	require.Equal(t, &fsm.LevelError{Need: 5, Have: 4}, s.Proposable(fsm.NewCreateLog("l", config, 1)))
 	do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 5}))
 	do(fsm.NewSetFeature(4, 5))
 	do(&fsmpb.Command{Command: &fsmpb.Command_GrantChain{GrantChain: &fsmpb.GrantChain{Identity: "n", Boot: 1, Window: 1, Kind: 1}}})

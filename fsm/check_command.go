@@ -7,9 +7,6 @@ import (
 
 // CheckLogCommand returns what a command of NewConfigureLog, NewDeleteLog or NewDeleteTopic would be refused with.
 func (s *State) CheckLogCommand(c *fsmpb.Command) error {
-	if err := s.Proposable(c); err != nil {
-		return err
-	}
 	if configure := c.GetConfigureLog(); configure != nil {
 		_, _, err := s.planConfigureLog(configure)
 		return err

@@ -83,18 +83,12 @@ func TestLateSealAndRetirement(t *testing.T) {
 	requireRefusal[*StaleSealError](t, s, seal)
 }
 
-// Every command that came with level 2 is gated, and a cluster at level 1 keeps no trace of it.
+// A cluster at level 1 keeps no trace of collection.
 func TestLevelOneIsUnchanged(t *testing.T) {
-	fields := (&fsmpb.Command{}).ProtoReflect().Descriptor().Fields()
-	for i := range fields.Len() {
-		f := fields.Get(i)
-		require.Equal(t, f.Number() > 20, levels[f.FullName()] > 1, f.FullName())
-	}
 	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 1))
 	mustApply(t, s, NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1))
 	require.Zero(t, s.Collection())
-	require.Equal(t, &LevelError{Need: 2, Have: 1}, s.Proposable(NewConfigureLog(1, 1, LogConfig{EntryBytesMax: 1, RetentionBytes: 1})))
 	mustApply(t, s, NewSetFeature(1, LevelCollection))
 	require.True(t, s.Collection().Pending())
 }

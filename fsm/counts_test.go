@@ -135,7 +135,7 @@ func (c countingTree) AscendGreaterOrEqual(from *Log, yield btree.ItemIteratorG[
 func TestCommandsDoNotLookAtOtherLogs(t *testing.T) {
 	const logs = 10_000
 	s := New()
-	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelTransactions))
+	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 5))
 	for i := range logs / 2 {
 		mustApply(t, s, NewCreateLog(fmt.Sprint("log", i), LogConfig{EntryBytesMax: 1}, 1))
 		mustApply(t, s, NewCreateInternalLog(fmt.Sprint("$log", i), LogConfig{EntryBytesMax: 1}, 1))

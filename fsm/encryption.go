@@ -10,9 +10,6 @@ import (
 
 // The metadata hold only the ids of keys. A key in them would outlive its erasure in old checkpoints.
 
-// LevelEncryption is the feature level of encrypted logs.
-const LevelEncryption uint64 = 4
-
 // LevelKeyOwner is the feature level at which a key store records its owner, and takes new data keys.
 const LevelKeyOwner uint64 = 5
 
@@ -78,13 +75,13 @@ func (s *State) HasKey(id fragment.KeyID) bool {
 func (s *State) CheckCreation(c *fsmpb.Command) error {
 	if create := c.GetCreateImport(); create != nil {
 		_, err := s.planImport(create)
-		return cmp.Or(s.Proposable(c), err)
+		return err
 	}
 	if c.GetCreateTopic() != nil || c.GetForkTopic() != nil {
 		return s.CheckTopicCommand(c)
 	}
 	_, err := s.checkNewLog(cmp.Or(c.GetCreateLog(), c.GetForkLog().GetCreate()))
-	return cmp.Or(s.Proposable(c), err)
+	return err
 }
 
 func keyProto(k fragment.KeyID) []byte {

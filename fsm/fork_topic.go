@@ -6,9 +6,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelTopicForks is the feature level at which all partitions of a topic are forked at once.
-const LevelTopicForks uint64 = 5
-
 // These bound what one command adds to the metadata; see limits.go for what it takes to change them.
 const (
 	topicSharedExtentsMax = 256 * PartitionsMax

@@ -27,7 +27,6 @@ func TestForkTopic(t *testing.T) {
 	command := fsm.NewForkTopic(fsm.NewCreateTopic("f", config, 2, "").GetCreateTopic(), 1,
 		[]*fsmpb.ForkLog{{Source: 1, At: 1}, {Source: 2, At: 12, TimeMicros: 9, Base: new(uint64(3))}})
 	require.NoError(t, apply(fsm.NewInitCluster(fragment.ClusterID{1}, 4)))
-	require.Equal(t, &fsm.LevelError{Need: 5, Have: 4}, s.Proposable(fsm.NewForkTopic(nil, 1, nil)))
 	config.Compaction.Enabled = true
 	for _, c := range []*fsmpb.Command{
 		fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 5}), fsm.NewSetFeature(4, 5),

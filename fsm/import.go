@@ -12,9 +12,6 @@ import (
 // An importing log is appended to at given LSNs, by one importer, until it is promoted. Importers have
 // generations of their own, so a promoted log is like one that never had an exclusive writer.
 
-// LevelImports is the feature level of importing logs.
-const LevelImports uint64 = 6
-
 // importSourceBytesMax bounds the text that names a source; see limits.go for what it takes to change it.
 const importSourceBytesMax = 512
 

@@ -38,7 +38,6 @@ func TestImport(t *testing.T) {
 	create := fsm.NewCreateImport(fsm.NewCreateTopic("t", config, 2, "").GetCreateTopic(), "a backup", []fragment.LSN{1, 500}, "restore",
 		fragment.CleanedPart{To: 90, Dropped: 40, Entries: 7, Appended: 8, Time: 9}, fragment.CleanedPart{})
 	require.NoError(t, apply(fsm.NewInitCluster(fragment.ClusterID{1}, 5)))
-	require.Equal(t, &fsm.LevelError{Need: 6, Have: 5}, s.Proposable(create))
 	require.NoError(t, apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 6})))
 	require.NoError(t, apply(fsm.NewSetFeature(5, 6)))
 	require.NoError(t, apply(&fsmpb.Command{Command: &fsmpb.Command_GrantChain{GrantChain: &fsmpb.GrantChain{Identity: "n", Boot: 1, Window: 1, Kind: 1}}}))

@@ -12,6 +12,20 @@ import (
 // have such a name, because CheckName refuses the character.
 const InternalPrefix = "$"
 
+// GroupLogsPrefix begins the names of the internal logs that keep consumer groups.
+const GroupLogsPrefix = InternalPrefix + "groups/"
+
+// TransactionLogsPrefix begins the names of the internal logs that keep transactional ids.
+const TransactionLogsPrefix = InternalPrefix + "transactions/"
+
+// UsesTransactions reports whether any log of the cluster may hold a transaction.
+func (s *State) UsesTransactions() bool {
+	for range s.Logs(TransactionLogsPrefix) {
+		return true
+	}
+	return false
+}
+
 // Internal reports whether a name is that of an internal log.
 func Internal(name string) bool { return strings.HasPrefix(name, InternalPrefix) }
 

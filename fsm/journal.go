@@ -9,12 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelJournalCount is the feature level at which a chain's opening says how many journals it has.
-const LevelJournalCount uint64 = 6
-
-// LevelJournalBuckets is the feature level at which buckets can keep a chain's journals.
-const LevelJournalBuckets uint64 = 8
-
 func journalBucketsProto(buckets []fragment.JournalBucket) (all []*fsmpb.JournalBucket) {
 	for _, b := range buckets {
 		all = append(all, &fsmpb.JournalBucket{Id: b.ID, Url: b.URL})

@@ -23,8 +23,8 @@ func journalBucketsNamed(ids ...string) (buckets []fragment.JournalBucket) {
 // withJournalBuckets returns a state whose chain 1 has two journal buckets.
 func withJournalBuckets(t require.TestingT) *State {
 	s := New()
-	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, LevelJournalBuckets))
-	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Nonce: fragment.Nonce{7}, Feature: LevelJournalBuckets}))
+	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 8))
+	mustApply(t, s, NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Nonce: fragment.Nonce{7}, Feature: 8}))
 	mustApply(t, s, NewGrantChain("n", 1, Grant{Window: 8, Buckets: journalBucketsNamed("A", "B")}))
 	return s
 }
@@ -53,7 +53,6 @@ func TestGrantInBucketsIsChecked(t *testing.T) {
 		return c
 	}
 	valid := grant(func(*fsmpb.GrantChain) {})
-	require.Equal(t, &LevelError{Need: 8, Have: 7}, newRecovering(t, 7).Proposable(valid))
 	s := withJournalBuckets(t)
 	require.NoError(t, s.Proposable(valid))
 	for want, change := range map[string]func(*fsmpb.GrantChain){

@@ -9,9 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelLastBackup is the feature level at which the cluster remembers its last good backup.
-const LevelLastBackup uint64 = 6
-
 // levelBackupDetails is the feature level of LastBackup.MountPoint, LastBackup.Keep and KeyCopies.
 const levelBackupDetails uint64 = 9
 

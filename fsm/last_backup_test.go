@@ -13,7 +13,7 @@ import (
 )
 
 func TestLastBackup(t *testing.T) {
-	r := newRecovering(t, LevelLastBackup)
+	r := newRecovering(t, 6)
 	record := func(time, now, want fragment.Micros) {
 		t.Helper()
 		r.do(NewRecordBackup(LastBackup{Time: time, Target: "s3://copy", Incarnation: 1}, now))
@@ -46,5 +46,4 @@ func TestLastBackup(t *testing.T) {
 		require.Error(t, result.Err)
 		require.Equal(t, kept, r.LastBackup())
 	}
-	require.Equal(t, &LevelError{Need: 6, Have: 5}, newRecovering(t, 5).Proposable(NewRecordBackup(kept, 200)))
 }

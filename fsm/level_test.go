@@ -4,41 +4,35 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// A command that came with a later level waits until the cluster has reached it, and so
-// does a known one with a field that did.
-func TestProposable(t *testing.T) {
-	came := func(m protoreflect.ProtoMessage, field protoreflect.Name) {
-		name := m.ProtoReflect().Descriptor().Fields().ByName(field).FullName()
-		levels[name] = 2
-		t.Cleanup(func() { delete(levels, name) })
-	}
-	came(&fsmpb.Command{}, "merge_cuts")
-	came(&fsmpb.LogConfig{}, "dedicated")
+// An old member would stop at a command that it does not know.
+func TestOnlyCommandsOfTheFirstReleaseAreProposedBesideAnOldMember(t *testing.T) {
 	s := New()
-	require.NoError(t, s.Proposable(NewInitCluster(fragment.ClusterID{1}, 1)))
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 1))
-	newer := []*fsmpb.Command{NewMergeCuts(1, 1, 3, Ref{}), NewCreateLog("a", LogConfig{EntryBytesMax: 1, Dedicated: true}, 1)}
-	for _, c := range newer {
-		require.Equal(t, &LevelError{Need: 2, Have: 1}, s.Proposable(c), "%v", c)
+	mustApply(t, s, NewRegisterBoot(Node{Identity: "old", Name: "old", Boot: 1, Feature: LevelServed - 1}))
+	proposable := func() (names []string) {
+		fields := (&fsmpb.Command{}).ProtoReflect().Descriptor().Fields()
+		for i := range fields.Len() {
+			c := new(fsmpb.Command)
+			c.ProtoReflect().Mutable(fields.Get(i))
+			if err := s.Proposable(c); err != nil {
+				require.Equal(t, &LevelError{Need: LevelServed, Have: 1}, err)
+			} else {
+				names = append(names, string(fields.Get(i).Name()))
+			}
+		}
+		return names
 	}
-	require.NoError(t, s.Proposable(NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1)))
-	_, err := s.dispatch(s.applied+1, NewSetFeature(1, 2))
-	require.NoError(t, err)
-	for _, c := range newer {
-		require.NoError(t, s.Proposable(c))
-	}
-}
+	first := []string{"init_cluster", "register_boot", "remove_node", "begin_seal", "set_feature"}
+	require.ElementsMatch(t, first, proposable())
 
-func TestAttachedCreationNeedsItsLevel(t *testing.T) {
-	s := New()
-	mustApply(t, s, NewInitCluster(fragment.ClusterID{1}, 1))
-	create := NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1)
-	create.GetCreateLog().AttachTo = 1
-	require.Equal(t, &LevelError{Need: 7, Have: 1}, s.Proposable(create))
+	mustApply(t, s, NewRemoveNode("old"))
+	require.ElementsMatch(t, append(first, "set_trash_window"), proposable())
+
+	mustApply(t, s, NewSetFeature(1, LevelServed))
+	require.NoError(t, s.Proposable(NewDeleteLog(1)))
 }

@@ -1,8 +1,5 @@
 package fsm
 
-// LevelListeners is the feature level at which a node can register named Kafka listeners.
-const LevelListeners uint64 = 6
-
 // ListenersBytesMax bounds Node.KafkaListeners, so that a node fits into one record of a snapshot.
 const ListenersBytesMax = 1536
 

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"unique"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
@@ -32,18 +30,6 @@ type LogConfig struct {
 	Compaction fragment.Compaction
 	// ProducerExpiry is how long the log's writer keeps an idle named producer. 0 means for ever. It needs feature level 6.
 	ProducerExpiry fragment.Micros
-}
-
-// configLevels is the part of levels for the fields of LogConfig. A new field must be listed here.
-var configLevels = map[protoreflect.FullName]uint64{
-	"wpd.fsm.v1.LogConfig.retention_age_micros":   LevelCollection,
-	"wpd.fsm.v1.LogConfig.retention_bytes":        LevelCollection,
-	"wpd.fsm.v1.LogConfig.attributes":             LevelStreams,
-	"wpd.fsm.v1.LogConfig.journal":                LevelJournal,
-	"wpd.fsm.v1.LogConfig.topic":                  LevelTopics,
-	"wpd.fsm.v1.LogConfig.key_id":                 LevelEncryption,
-	"wpd.fsm.v1.LogConfig.compaction":             LevelCleaning,
-	"wpd.fsm.v1.LogConfig.producer_expiry_micros": LevelDeleteProducers,
 }
 
 func (c LogConfig) proto() *fsmpb.LogConfig {

@@ -17,9 +17,6 @@ import (
 // internal log that BeginSnapshot creates. The snapshot is unfinished until CommitSnapshot puts it
 // into Log.Snapshots. Forks share a data log, and it is deleted with its last reference.
 
-// LevelSnapshots is the feature level of the snapshots of logs, and of trims that a generation fences.
-const LevelSnapshots uint64 = 6
-
 // Limits of a log's snapshots; see limits.go for what it takes to change them.
 const (
 	snapshotsMax           = 8

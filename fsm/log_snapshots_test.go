@@ -24,8 +24,8 @@ type snapshotted struct {
 
 func newSnapshotted(t *testing.T) snapshotted {
 	s := snapshotted{fsm.New(), t}
-	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelSnapshots))
-	s.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: fsm.LevelSnapshots}))
+	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, 6))
+	s.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 6}))
 	s.do(fsm.NewGrantChain("n", 1, fsm.Grant{Window: 1}))
 	s.do(fsm.NewCreateLog("l", fsm.LogConfig{EntryBytesMax: 100, RetentionBytes: 1, Key: fragment.KeyID{7}}, 1))
 	s.do(fsm.NewAttach(1, 1, 1, 0, false))
@@ -84,12 +84,6 @@ func TestFenceRefusesDelayedTrimAndSnapshot(t *testing.T) {
 	s.do(fsm.NewAbortSnapshot(1, 2))
 	require.Equal(t, []fragment.LSN{1, 7, 8}, startAndSnapshots(s.do(ofReplica)))
 	require.Equal(t, 2, s.dataLogs())
-
-	old := snapshotted{fsm.New(), t}
-	old.do(fsm.NewInitCluster(fragment.ClusterID{1}, 5))
-	for _, c := range []*fsmpb.Command{trim, delayed, fsm.NewBeginSnapshot(1, 1, 10, 2), fsm.NewAbortSnapshot(1, 2), fsm.NewDeleteSnapshot(1, 2)} {
-		require.Equal(t, &fsm.LevelError{Need: 6, Have: 5}, old.Proposable(c))
-	}
 }
 
 func TestSnapshotsAreBounded(t *testing.T) {

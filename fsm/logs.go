@@ -8,9 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// levelCreateAttached is the feature level at which one command creates a log and attaches it.
-const levelCreateAttached uint64 = 7
-
 func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 	config, err := s.checkNewLog(c)
 	if err != nil {

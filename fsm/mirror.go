@@ -10,10 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelMirrorState is the feature level at which a copy keeps its mirror's state, and the trash keeps which offsets a
-// mirror has set.
-const LevelMirrorState uint64 = 7
-
 // These keep a MirrorState within one record of a snapshot; see limits.go for what it takes to change them.
 const (
 	mirrorOverridesMax      = 64

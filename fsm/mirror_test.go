@@ -43,7 +43,6 @@ func TestMirrorState(t *testing.T) {
 	config := fsm.LogConfig{EntryBytesMax: 100, Topic: fragment.Topic{Partitions: 2}}
 	require.NoError(t, apply(fsm.NewInitCluster(fragment.ClusterID{1}, 6)))
 	require.NoError(t, apply(fsm.NewCreateImport(fsm.NewCreateTopic("t", config, 2, "").GetCreateTopic(), "a cluster", []fragment.LSN{1, 1}, "")))
-	require.Equal(t, &fsm.LevelError{Need: 7, Have: 6}, s.Proposable(set))
 	require.NoError(t, apply(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 1, Feature: 7})))
 	require.NoError(t, apply(fsm.NewSetFeature(6, 7)))
 

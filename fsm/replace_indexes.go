@@ -10,10 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// levelReplaceIndexes is the level at which the command could be proposed. A recovery applies it directly at
-// any level, because its result is a chain like any other.
-const levelReplaceIndexes uint64 = 7
-
 // NewReplaceIndexes gives a sealed chain rebuilt indexes: that of its seal, and that of a cut unless it is nil.
 // The cut takes the place of those in its range, and may reach up to the seal. Only a recovery applies it.
 // Refused with *ChainStateError, *InvalidError, *NotFoundError.

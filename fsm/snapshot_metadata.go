@@ -2,9 +2,6 @@ package fsm
 
 import "fmt"
 
-// LevelSnapshotMetadata is the feature level at which a snapshot of a log can have its program's own metadata.
-const LevelSnapshotMetadata uint64 = 7
-
 // Every node keeps LogSnapshot.Metadata in memory. See limits.go for what it takes to change these limits.
 const (
 	// SnapshotMetadataBytesMax bounds the metadata of one snapshot, whose record must fit into recordBytesMax.

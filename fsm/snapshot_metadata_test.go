@@ -28,10 +28,6 @@ func commitWithMetadata(t *testing.T, s *State, metadata string) *fsmpb.Command 
 }
 
 func TestSnapshotMetadataIsStored(t *testing.T) {
-	older := stateWithOneLog(t, 6)
-	require.NoError(t, older.Proposable(commitWithMetadata(t, older, "")))
-	require.Equal(t, &LevelError{Need: 7, Have: 6}, older.Proposable(commitWithMetadata(t, older, "x")))
-
 	s := stateWithOneLog(t, 7)
 	commit := commitWithMetadata(t, s, "term 7\xff")
 	mustApply(t, s, commit)

@@ -12,8 +12,6 @@ import (
 // it. Other trims pass a pinned snapshot as they pass any older one, so a reader cannot prevent them.
 
 const (
-	levelSnapshotPins uint64 = 7
-
 	// pinnedSnapshotsMax bounds the snapshots that a log has only because they are pinned.
 	pinnedSnapshotsMax = 8
 )

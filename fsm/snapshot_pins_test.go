@@ -16,7 +16,6 @@ import (
 
 func newPinnable(t *testing.T) snapshotted {
 	s := newSnapshotted(t)
-	require.Equal(t, &fsm.LevelError{Need: 7, Have: 6}, s.Proposable(fsm.NewPinSnapshot(1, 2, 3)))
 	s.do(fsm.NewRegisterBoot(fsm.Node{Identity: "n", Name: "n", Boot: 2, Feature: 7}))
 	s.do(fsm.NewSetFeature(6, 7))
 	return s

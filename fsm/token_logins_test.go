@@ -52,11 +52,8 @@ func TestTokenLogins(t *testing.T) {
 	require.Equal(t, r.Tokens(), restored.Tokens())
 }
 
-func TestTokenLoginsNeedTheirLevel(t *testing.T) {
+func TestTokensCountNoChangesBelowTheLevelOfLogins(t *testing.T) {
 	r := newRecovering(t, LevelLogins-1)
-	for _, c := range []*fsmpb.Command{NewSetToken(Token{Name: "a"}), NewCreateToken(Token{Subject: "a"}), NewCreateToken(Token{User: "a"}), NewCreateToken(Token{Claim: "a=b"})} {
-		require.Equal(t, &LevelError{Need: 6, Have: 5}, r.Proposable(c))
-	}
 	r.do(NewCreateToken(Token{Name: "a"}))
 	r.do(NewRevokeToken("a"))
 	r.do(NewCreateToken(Token{Name: "a"}))

@@ -7,9 +7,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelTopicDefaults is the feature level at which the cluster has defaults for new topics.
-const LevelTopicDefaults uint64 = 6
-
 const topicDefaultsBytesMax = 1 << 10
 
 // TopicDefaults returns the defaults for new topics as text; docs/internals/format.md specifies it. The state only keeps

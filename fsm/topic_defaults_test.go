@@ -14,7 +14,7 @@ import (
 
 func TestTopicDefaults(t *testing.T) {
 	const defaults = "num.partitions=6;retention.ms=604800000"
-	r := newRecovering(t, LevelTopicDefaults)
+	r := newRecovering(t, 6)
 	before := r.Collection().Changed
 	r.do(NewSetTopicDefaults("", defaults))
 	require.Greater(t, r.Collection().Changed, before, "the next checkpoint is due")
@@ -38,5 +38,4 @@ func TestTopicDefaults(t *testing.T) {
 		require.Error(t, result.Err)
 		require.Equal(t, defaults, r.TopicDefaults())
 	}
-	require.Equal(t, &LevelError{Need: 6, Have: 5}, newRecovering(t, 5).Proposable(NewSetTopicDefaults("", defaults)))
 }

@@ -15,9 +15,6 @@ import (
 // "T" can be partition 0 instead, so every log is a topic, and can grow without a new name.
 // All partitions have the same configuration, apart from their attributes.
 
-// LevelTopics is the feature level of topics, brokers and idempotent Kafka producers.
-const LevelTopics uint64 = 4
-
 // PartitionsMax bounds the partitions of a topic; see limits.go for what it takes to change it.
 const PartitionsMax = 1024
 
@@ -104,9 +101,6 @@ func NewDeletePartition(id fragment.LogID) *fsmpb.Command {
 
 // CheckTopicCommand returns why Apply would refuse NewCreateTopic, NewForkTopic or NewConfigureTopic now.
 func (s *State) CheckTopicCommand(c *fsmpb.Command) (err error) {
-	if err := s.Proposable(c); err != nil {
-		return err
-	}
 	if create := c.GetCreateTopic(); create != nil {
 		_, err = s.planNewTopic(create)
 	} else if fork := c.GetForkTopic(); fork != nil {
@@ -305,7 +299,7 @@ func topicOf(t *fsmpb.Topic) fragment.Topic {
 }
 
 // NewRegisterBroker says where a boot of a node serves Kafka clients. It is apart from
-// NewRegisterBoot because a running cluster can reach LevelTopics. Refused with *NotFoundError,
+// NewRegisterBoot because a running cluster can reach the level of topics. Refused with *NotFoundError,
 // *RemovedError, *StaleError, *InvalidError.
 //
 // listeners is as Node.KafkaListeners. With those, address may be empty.

@@ -92,7 +92,6 @@ func TestItemKeepsCommits(t *testing.T) {
 	trimmed := s.keep(fsm.NewTrim(1, 5, 8), 8)
 	deleted := s.keep(fsm.NewDeleteLog(1))
 	command := fsm.NewCommitInTrash([]fragment.LogID{trimmed.ID, deleted.ID, 99}, 70, 80)
-	require.Equal(t, &fsm.LevelError{Need: 7, Have: 6}, s.Proposable(command))
 	s.upgrade()
 	s.do(command)
 	restored := s.do(restoreAt(deleted, "l", 9)).ID

@@ -8,9 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelRestoreGroups is the feature level at which a restore from the trash can give offsets to some groups only.
-const LevelRestoreGroups uint64 = 7
-
 // These bound what an item stores; see limits.go for what it takes to change them.
 const (
 	groupPatternsMax     = 256

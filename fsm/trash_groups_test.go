@@ -34,7 +34,6 @@ func TestARestoreKeepsItsGroups(t *testing.T) {
 		c.GetRestoreTrash().Groups = &fsmpb.GroupPatterns{Patterns: patterns}
 		return c
 	}
-	require.Equal(t, &fsm.LevelError{Need: 7, Have: 6}, s.Proposable(restore("a")))
 	require.NoError(t, apply(fsm.NewSetFeature(6, 7)))
 	require.ErrorContains(t, apply(restore("a", slices.Repeat([]string{"g"}, 257)...)), "the limit is 256")
 

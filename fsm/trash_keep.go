@@ -56,27 +56,6 @@ func KeepInTrash(c *fsmpb.Command, keep *fsmpb.KeepInTrash) {
 	}
 }
 
-// Releases returns the logs whose entries a trim or a change of the configuration would release; nil if it
-// releases none, and for any other command.
-func (s *State) Releases(c *fsmpb.Command) []*Log {
-	if trim := c.GetTrim(); trim != nil {
-		if l, ok := s.Log(fragment.LogID(trim.GetLog())); ok && uint64(l.Start()) < trim.GetBefore() {
-			return []*Log{l}
-		}
-		return nil
-	}
-	config := c.GetConfigureTopic().GetConfig()
-	logs := s.partitionsOf(fragment.LogID(c.GetConfigureTopic().GetLog()))
-	if l, ok := s.Log(fragment.LogID(c.GetConfigureLog().GetLog())); ok {
-		config = c.GetConfigureLog().GetConfig()
-		logs = []*Log{l}
-	}
-	if releaseReason(configOf(config), logs...) == 0 {
-		return nil
-	}
-	return logs
-}
-
 // releaseReason says how a new configuration releases entries of a topic's logs; 0 if it does not. Logs that were
 // never written have none, so a tool that creates a topic and then configures it leaves nothing in the trash.
 func releaseReason(next LogConfig, logs ...*Log) TrashReason {

@@ -95,7 +95,6 @@ func TestTrashTakesOnlyChangesThatRelease(t *testing.T) {
 		config := old.Config
 		step.change(&config)
 		c := kept(fsm.NewConfigureLog(1, old.ConfigVersion, config), "")
-		require.Equal(t, step.want != 0, s.Releases(c) != nil, i)
 		r := s.try(c)
 		require.Equal(t, step.want != 0, r.Trash != nil, i)
 		if r.Trash != nil {
@@ -223,12 +222,6 @@ func TestTrashNeedsItsLevel(t *testing.T) {
 	init.GetInitCluster().TrashWindowMicros = 1
 	require.Error(t, s.try(init).Err)
 	s.do(fsm.NewInitCluster(fragment.ClusterID{1}, 5))
-	for _, c := range []*fsmpb.Command{
-		fsm.NewSetTrashWindow(1), fsm.NewPurgeTrash(nil), fsm.NewFinishRestore(&fsm.TrashItem{}), restoreAt(&fsm.TrashItem{}, "l"), kept(fsm.NewDeleteLog(1), ""), kept(fsm.NewDeleteTopic(1), ""),
-		kept(fsm.NewTrim(1, 1, 1), ""), kept(fsm.NewConfigureLog(1, 1, fsm.LogConfig{}), ""), kept(fsm.NewConfigureTopic(1, 1, fsm.LogConfig{}, 1, ""), ""),
-	} {
-		require.Equal(t, &fsm.LevelError{Need: 6, Have: 5}, s.Proposable(c), c)
-	}
 	s.do(fsm.NewSetFeature(5, 6))
 	require.Zero(t, s.TrashWindow(), "an upgrade leaves it off")
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// LevelValueSpans is the feature level at which a log records where its large values lie.
-const LevelValueSpans uint64 = 7
-
 // Bounds of a log's spans. Beyond them, spans are closed early or joined, which refuses no value.
 const (
 	openSpansMax   = 256

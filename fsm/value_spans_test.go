@@ -15,7 +15,7 @@ import (
 )
 
 func newSpanned(t *testing.T) *recovering {
-	r := newRecovering(t, LevelValueSpans)
+	r := newRecovering(t, 7)
 	r.do(NewGrantChain("n", 1, Grant{Window: 1}))
 	r.do(NewAttach(1, 1, 1, 0, false))
 	return r
@@ -56,7 +56,6 @@ func TestValueSpans(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorAs(t, result.Err, new(*InvalidError))
 	}
-	require.Equal(t, &LevelError{Need: 7, Have: 6}, newRecovering(t, 6).Proposable(NewOpenValueSpan(1, 7, 9, 5)))
 }
 
 // The values always overlap, and there are more of them than a log has spans.

@@ -21,7 +21,7 @@ func TestMarksTheLogsThatMayLackSpans(t *testing.T) {
 		require.EqualValues(t, 1, r.log("plain").UnknownValuesFrom(), "the base has no cut of the chain")
 		require.EqualValues(t, 4, r.log("values").UnknownValuesFrom())
 
-		w.base = newState(t, fsm.LevelValueSpans)
+		w.base = newState(t, fsm.LevelServed)
 		in := w.preview()
 		in.Fresh = true
 		r = w.run(in)
