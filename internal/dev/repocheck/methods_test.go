@@ -19,9 +19,9 @@ var largeTypes = []struct {
 	folder, name string
 	recorded     methodCount
 }{
-	{"fsm", "State", methodCount{Exported: 64, Unexported: 131}},
+	{"fsm", "State", methodCount{Exported: 63, Unexported: 130}},
 
-	{"cluster", "Member", methodCount{Exported: 48, Unexported: 58}},
+	{"cluster", "Member", methodCount{Exported: 48, Unexported: 57}},
 
 	{"node", "Node", methodCount{Exported: 31, Unexported: 94}},
 
