@@ -145,9 +145,9 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 	reviewed := []string{
 		// They need only the last two.
 		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
-		"wal/attach.go", "wal/fork.go", "wal/internal/reading/committed.go",
+		"wal/attach.go", "wal/fork.go", "wal/reading/committed.go",
 		// They have unpacked logs.
-		"internal/maintenance/recovery/adopt/logs.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
+		"internal/maintenance/recovery/adopt/logs.go", "wal/reading/measure.go", "wal/reading/state.go",
 		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals_plan.go",
 		"internal/maintenance/recovery/adopt/collected.go", "wal/offline/logs.go", "wal/offline/metadata.go",
 		// It only names the field.

@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/loginfo"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // Create implements logservice.Catalog.

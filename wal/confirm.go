@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // Every response other than an acknowledgement is valid only if this node still writes the log. Only the metadata can

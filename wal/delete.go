@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // Delete implements logservice.Catalog. It runs on the log's writer, so that no later append is acknowledged. Any node can

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 	"github.com/wpd-io/wpd/wal/internal/protocols"
-	"github.com/wpd-io/wpd/wal/internal/reading"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // log is one log as this node writes and reads it.

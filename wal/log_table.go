@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // logTable holds the logs that this node uses. A log enters it when it is acquired, and leaves when it is deleted or evicted.

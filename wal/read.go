@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/reading"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // Read implements logservice.Reads.

@@ -13,13 +13,13 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 	"github.com/wpd-io/wpd/wal/internal/snapshots"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 	"github.com/wpd-io/wpd/wal/internal/trashops"
 	"github.com/wpd-io/wpd/wal/internal/values"
+	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // Meta is the replicated metadata as this package needs it. cluster.Member implements it.

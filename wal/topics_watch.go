@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
-	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // leaseCheckEvery is how soon waiting consumers are sent away from a node that is cut off.

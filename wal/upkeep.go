@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/reading"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // relocatePause is the time between attempts to move a log to its configured chain.

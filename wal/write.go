@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/protocols"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // write is one append on its way into a chain: batches of a log and a change of its state, which

@@ -58,15 +58,15 @@ var bans = map[string]map[string]string{
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"google.golang.org/grpc":    "gRPC is known in rpc only",
 	},
-	"wal/internal/reading": {
+	"wal/reading": {
 		module + "/wal":                    "reading sees the writer through its own interface",
 		module + "/wal/internal/producers": "reading admits no batches",
 	},
 	"wal/internal/chains": {
-		module + "/wal":                  "a chain does not know what is appended to a log",
-		module + "/wal/internal/reading": "reading is above chains",
+		module + "/wal":         "a chain does not know what is appended to a log",
+		module + "/wal/reading": "reading is above chains",
 	},
-	"wal/internal/metadata": {
+	"wal/metadata": {
 		module + "/wal/internal/chains": "the metadata client is below the other parts of wal",
 	},
 	"internal/service/router": {

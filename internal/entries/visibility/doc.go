@@ -1,4 +1,4 @@
-// Package visibility decides what a reader may see of a log. A node (wal/internal/reading) and the reader without a
+// Package visibility decides what a reader may see of a log. A node (wal/reading) and the reader without a
 // node (internal/maintenance/bucketread) each fetch batches in their own way, and ask this
 // package what the batches mean. It makes no request itself.
 //

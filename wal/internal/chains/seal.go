@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // seal ends a chain. It commits that the chain is being sealed, which is never undone, and then commits the seal. It

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // tailSource is the source of the durable tail of a log on another node's chain. Guarded by Log.mu.
