@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestArchived(t *testing.T) {
@@ -25,11 +25,11 @@ func TestArchived(t *testing.T) {
 				s.refuse(w, c.status, c.code)
 				return true
 			}
-			_, _, err := s.open(t, blobstore.Options{}).ReadRange(t.Context(), "old/key", 0, 1)
-			require.ErrorIs(t, err, blobstore.ErrArchived)
+			_, _, err := s.open(t, blobcore.Options{}).ReadRange(t.Context(), "old/key", 0, 1)
+			require.ErrorIs(t, err, blobcore.ErrArchived)
 			require.ErrorContains(t, err, "old/key")
 			require.ErrorContains(t, err, "restore it")
-			for _, other := range []error{fs.ErrNotExist, fs.ErrPermission, blobstore.ErrUnavailable} {
+			for _, other := range []error{fs.ErrNotExist, fs.ErrPermission, blobcore.ErrUnavailable} {
 				require.NotErrorIs(t, err, other)
 			}
 			require.Len(t, s.requests(), 1, "it is not retried")

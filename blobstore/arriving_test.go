@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
@@ -26,7 +27,7 @@ func TestReadArrivingStores(t *testing.T) {
 }
 
 func arrives(t *testing.T, url string) {
-	b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
 	object := make([]byte, 3<<20+5)

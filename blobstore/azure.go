@@ -19,8 +19,9 @@ import (
 )
 
 func init() {
-	sdks["azblob"] = sdk{open: openAzure, isDirectory: azureListedDirectory}
+	sdks["azblob"] = openAzure
 	blobcore.RegisterSDK(azureAnswer)
+	blobcore.RegisterDirectories(azureListedDirectory)
 }
 
 var _ blobcore.ListsDeleted = (*azureStore)(nil)
@@ -36,10 +37,10 @@ type azureStore struct {
 func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	ctx, sending := withBodies(ctx)
 	defer sending.Wait()
-	body := streaming.NopCloser(newPartsReader(parts))
+	body := streaming.NopCloser(blobcore.NewPartsReader(parts))
 	var res *http.Response
 	_, err := s.client.NewBlockBlobClient(key).Upload(policy.WithCaptureResponse(ctx, &res), body, &blockblob.UploadOptions{
-		HTTPHeaders: &blob.HTTPHeaders{BlobContentType: to.Ptr(contentType)},
+		HTTPHeaders: &blob.HTTPHeaders{BlobContentType: to.Ptr(blobcore.ContentType)},
 		AccessConditions: &blob.AccessConditions{
 			ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfNoneMatch: to.Ptr(azcore.ETagAny)},
 		},
@@ -47,7 +48,7 @@ func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) err
 	if err != nil {
 		return blobcore.ClassifyCreate(ctx, s, key, err)
 	}
-	return etagReceipt(res).confirm(ctx, s, key, parts)
+	return etagReceipt(res).Confirm(ctx, s, key, parts)
 }
 
 func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -55,7 +56,7 @@ func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length i
 		return nil, 0, err
 	}
 	r := blob.HTTPRange{Offset: offset, Count: max(length, 1)}
-	if length > ObjectBytesMax {
+	if length > blobcore.ObjectBytesMax {
 		r.Count = blob.CountToEnd
 	}
 	b := s.client.NewBlobClient(key)

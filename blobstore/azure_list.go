@@ -89,7 +89,7 @@ func azureDirectory(item *container.BlobItem) bool {
 	return false
 }
 
-// azureListedDirectory implements sdk.isDirectory.
+// azureListedDirectory reports whether gocloud's driver has listed a directory as an object.
 func azureListedDirectory(obj *blob.ListObject) bool {
 	item := new(container.BlobItem)
 	return obj.As(item) && azureDirectory(item)

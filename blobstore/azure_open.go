@@ -19,10 +19,11 @@ import (
 	"gocloud.dev/blob/azureblob"
 
 	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // openAzure takes the parameters and the environment of gocloud's azureblob.
-func openAzure(_ context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
+func openAzure(_ context.Context, u *url.URL, log *slog.Logger) (blobcore.Raw, error) {
 	fromEnv := azureblob.NewDefaultServiceURLOptions()
 	service := *fromEnv
 	if err := azureParams(&service, u.Query()); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
@@ -66,7 +67,7 @@ func TestAzureHierarchicalNamespace(t *testing.T) {
 			</Blobs></EnumerationResults>`)
 		return true
 	}
-	got, err := listed(t, s.open(t, blobstore.Options{}), "", "")
+	got, err := listed(t, s.open(t, blobcore.Options{}), "", "")
 	require.NoError(t, err)
 	require.Equal(t, []string{"a-b/1", "a/empty"}, got)
 }
@@ -77,7 +78,7 @@ func TestAzureAccountInURL(t *testing.T) {
 	var sent *http.Request
 	s.answer = func(w http.ResponseWriter, r *http.Request) bool { sent = r; s.created(w); return true }
 	create := func(account string) error {
-		b, err := blobstore.Open(t.Context(), s.bucketURL()+"&storage_account="+account, blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), s.bucketURL()+"&storage_account="+account, blobcore.Options{})
 		if err != nil {
 			return err
 		}
@@ -122,7 +123,7 @@ func TestAzureDocumentedToken(t *testing.T) {
 	t.Setenv("AZURE_STORAGE_SAS_TOKEN", token.Encode())
 	t.Setenv("AZURE_STORAGE_DOMAIN", s.Addr())
 	t.Setenv("AZURE_STORAGE_PROTOCOL", "http")
-	b, err := blobstore.Open(t.Context(), "azblob://"+at.Host, blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), "azblob://"+at.Host, blobcore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 
@@ -132,7 +133,7 @@ func TestAzureDocumentedToken(t *testing.T) {
 	}
 	err = b.Raw().Create(t.Context(), "k/1", nil)
 	require.ErrorIs(t, err, fs.ErrExist)
-	status, _, _ := blobstore.Told(err)
+	status, _, _ := blobcore.Told(err)
 	require.Equal(t, http.StatusForbidden, status)
 	require.NoError(t, b.Delete(t.Context(), "k/1"))
 	keys, err := listed(t, b, "k/", "k/0")

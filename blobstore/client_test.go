@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // forSinks runs a test against a sink of each kind.
@@ -31,7 +31,7 @@ func forSinksOf(t *testing.T, kinds []string, test func(t *testing.T, s *sink)) 
 // fragment, and a listing needs no more than keys.
 func TestClientRequests(t *testing.T) {
 	forSinks(t, func(t *testing.T, s *sink) {
-		b := s.open(t, blobstore.Options{})
+		b := s.open(t, blobcore.Options{})
 		create := map[string]string{"s3": "PUT", "azblob": "PUT", "gs": "POST"}[s.kind]
 		want := func(calls ...string) {
 			t.Helper()
@@ -104,7 +104,7 @@ func TestClientAnswers(t *testing.T) {
 					s.refuse(w, c.status, c.codes[s.kind])
 					return true
 				}
-				raw := s.open(t, blobstore.Options{}).Raw()
+				raw := s.open(t, blobcore.Options{}).Raw()
 				_, _, rerr := raw.ReadRange(t.Context(), "k", 0, 1)
 				var lerr error
 				for _, err := range raw.List(t.Context(), "", "") {
@@ -116,7 +116,7 @@ func TestClientAnswers(t *testing.T) {
 					if err == nil || errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) || c.want != nil && !errors.Is(err, c.want) {
 						t.Errorf("%s = %v, want %v", verb, err, c.want)
 					}
-					e, ok := errors.AsType[*blobstore.ThrottledError](err)
+					e, ok := errors.AsType[*blobcore.ThrottledError](err)
 					if ok != (c.after >= 0) || ok && e.After != c.after {
 						t.Errorf("%s = %v; throttled: %v, want to be left alone for %v", verb, err, ok, c.after)
 					}
@@ -145,14 +145,14 @@ func TestGivenUp(t *testing.T) {
 					}
 					return true
 				}
-				b := s.open(t, blobstore.Options{MaxAttempts: 2, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond})
+				b := s.open(t, blobcore.Options{MaxAttempts: 2, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond})
 				_, _, rerr := b.ReadRange(t.Context(), "k", 0, 1)
 				var lerr error
 				for _, err := range b.List(t.Context(), "", "") {
 					lerr = err
 				}
 				for verb, err := range map[string]error{"read": rerr, "list": lerr, "delete": b.Delete(t.Context(), "k")} {
-					if err == nil || errors.Is(err, blobstore.ErrUnavailable) != want {
+					if err == nil || errors.Is(err, blobcore.ErrUnavailable) != want {
 						t.Errorf("%s = %v, want it to be unavailable: %v", verb, err, want)
 					}
 				}
@@ -165,7 +165,7 @@ func TestGivenUp(t *testing.T) {
 // also where it was one that had served before, which net/http takes for idle.
 func TestClientReset(t *testing.T) {
 	forSinks(t, func(t *testing.T, s *sink) {
-		raw := s.open(t, blobstore.Options{}).Raw()
+		raw := s.open(t, blobcore.Options{}).Raw()
 		if err := raw.Create(t.Context(), "before", nil); err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +203,7 @@ func TestClientNotFound(t *testing.T) {
 					s.refuse(w, http.StatusNotFound, code)
 					return true
 				}
-				raw := s.open(t, blobstore.Options{}).Raw()
+				raw := s.open(t, blobcore.Options{}).Raw()
 				if _, _, err := raw.ReadRange(t.Context(), "k", 0, 1); err == nil || errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("ReadRange = %v, want an error that is not fs.ErrNotExist", err)
 				}
@@ -243,14 +243,14 @@ func TestClientLetsGo(t *testing.T) {
 			read <- append(rest, first)
 			return true
 		}
-		raw := s.open(t, blobstore.Options{}).Raw()
+		raw := s.open(t, blobcore.Options{}).Raw()
 		body := bytes.Repeat([]byte{ours}, 15<<20)
 		err := raw.Create(t.Context(), "k", [][]byte{body})
 		for i := range body {
 			body[i] = later
 		}
 		close(changed)
-		if _, ok := errors.AsType[*blobstore.ThrottledError](err); !ok {
+		if _, ok := errors.AsType[*blobcore.ThrottledError](err); !ok {
 			t.Fatalf("Create = %v, want a ThrottledError", err)
 		}
 		got := <-read
@@ -265,7 +265,7 @@ func TestClientLetsGo(t *testing.T) {
 
 // createBytes is what one create of 8 MiB allocates, in bytes, in this process:
 // with the server.
-func createBytes(t testing.TB, b *blobstore.Bucket, rounds int) uint64 {
+func createBytes(t testing.TB, b *blobcore.Bucket, rounds int) uint64 {
 	body := make([]byte, 8<<20)
 	create := func(i int) {
 		if err := b.Create(t.Context(), fmt.Sprint("k", i), body[:100], body[100:]); err != nil {
@@ -286,7 +286,7 @@ func createBytes(t testing.TB, b *blobstore.Bucket, rounds int) uint64 {
 func TestClientCopiesNothing(t *testing.T) {
 	forSinks(t, func(t *testing.T, s *sink) {
 		s.forget = true
-		n := createBytes(t, s.open(t, blobstore.Options{}), 8)
+		n := createBytes(t, s.open(t, blobcore.Options{}), 8)
 		t.Logf("%d bytes allocated for a create of 8 MiB", n)
 		if n > 1<<20 {
 			t.Errorf("%d bytes allocated for a create of 8 MiB, want at most 1 MiB", n)
@@ -301,7 +301,7 @@ func BenchmarkClientCreate(b *testing.B) {
 		b.Run(kind, func(b *testing.B) {
 			s := newSink(b, kind)
 			s.forget = true
-			bucket := s.open(b, blobstore.Options{})
+			bucket := s.open(b, blobcore.Options{})
 			body := make([]byte, 8<<20)
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -38,7 +39,7 @@ func TestSuspendedVersioningOnS3(t *testing.T) {
 		store.ServeHTTP(w, r)
 	}))
 	defer server.Close()
-	options := blobstore.Options{HedgePercent: -1, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond}
+	options := blobcore.Options{HedgePercent: -1, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond}
 	b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "wal"), options)
 	require.NoError(t, err)
 	defer b.Close()
@@ -72,7 +73,7 @@ func TestVersioningThatBreaksTheConditionOnS3(t *testing.T) {
 				}
 			}))
 			defer server.Close()
-			b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "wal"), blobstore.Options{})
+			b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "wal"), blobcore.Options{})
 			require.NoError(t, err)
 			defer b.Close()
 			require.NoError(t, b.Probe(t.Context()))
@@ -81,7 +82,7 @@ func TestVersioningThatBreaksTheConditionOnS3(t *testing.T) {
 			versioning.Store(true)
 			err = b.Create(t.Context(), "seal", []byte("fragment"))
 			require.Positive(t, store.Broken())
-			require.ErrorAs(t, err, new(*blobstore.ProbeError))
+			require.ErrorAs(t, err, new(*blobcore.ProbeError))
 			require.ErrorContains(t, err, "suspend versioning")
 			require.ErrorContains(t, b.Probe(t.Context()), "suspend versioning")
 		})
@@ -116,12 +117,12 @@ func TestLastingRefusalsOfACreateAreNamedAtOnce(t *testing.T) {
 				}
 				return true
 			}
-			err := s.open(t, blobstore.Options{BackoffMin: time.Millisecond}).Probe(t.Context())
+			err := s.open(t, blobcore.Options{BackoffMin: time.Millisecond}).Probe(t.Context())
 			require.ErrorIs(t, err, c.want)
 			require.ErrorContains(t, err, c.says)
 			require.ErrorContains(t, err, ": 4 attempts")
 			require.NotErrorIs(t, err, fs.ErrPermission)
-			require.NotErrorIs(t, err, blobstore.ErrUnavailable)
+			require.NotErrorIs(t, err, blobcore.ErrUnavailable)
 			require.Positive(t, creates.Load())
 		})
 	}

@@ -9,12 +9,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
 // hasty are options with which a test waits little for what never comes.
-var hasty = blobstore.Options{RequestTimeout: 200 * time.Millisecond, BackoffMin: time.Millisecond, BackoffMax: 10 * time.Millisecond}
+var hasty = blobcore.Options{RequestTimeout: 200 * time.Millisecond, BackoffMin: time.Millisecond, BackoffMax: 10 * time.Millisecond}
 
 // TestCreateTampered: each way in which a store or the way to it goes wrong, on
 // each server, ends in success, because our bytes are there; and each took
@@ -22,7 +22,7 @@ var hasty = blobstore.Options{RequestTimeout: 200 * time.Millisecond, BackoffMin
 func TestCreateTampered(t *testing.T) {
 	onServers(t, func(t *testing.T, s server) {
 		p := s.proxy(t)
-		direct, b := s.open(t, s.addr, blobstore.Options{}), s.open(t, p.Addr(), hasty)
+		direct, b := s.open(t, s.addr, blobcore.Options{}), s.open(t, p.Addr(), hasty)
 		for _, f := range []tamper.Fault{
 			{Do: tamper.Drop},
 			{Do: tamper.Refuse, Status: 500},
@@ -67,7 +67,7 @@ func TestCreateTampered(t *testing.T) {
 func TestCreateOvertaken(t *testing.T) {
 	onServers(t, func(t *testing.T, s server) {
 		p := s.proxy(t)
-		direct, b := s.open(t, s.addr, blobstore.Options{}), s.open(t, p.Addr(), hasty)
+		direct, b := s.open(t, s.addr, blobcore.Options{}), s.open(t, p.Addr(), hasty)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		holds := func(key, want string) {
@@ -94,7 +94,7 @@ func TestCreateOvertaken(t *testing.T) {
 			go func() { done <- b.Create(short, key, []byte("ours")) }()
 			require.NoError(t, late.Wait(ctx, 1))
 			cancel()
-			require.ErrorIs(t, <-done, blobstore.ErrUnknown)
+			require.ErrorIs(t, <-done, blobcore.ErrUnknown)
 			require.NoError(t, late.Await(ctx, givenUp))
 			return late
 		}
@@ -107,7 +107,7 @@ func TestCreateOvertaken(t *testing.T) {
 		// The other way round: the late one is first, and the seal is told so.
 		late = abandoned("overtaken/3")
 		late.Release()
-		var exists *blobstore.ExistsError
+		var exists *blobcore.ExistsError
 		require.ErrorAs(t, b.Create(ctx, "overtaken/3", []byte("a seal")), &exists)
 		require.Equal(t, "ours", string(exists.Head))
 		require.Equal(t, tamper.Count{Hits: 1, Applied: 1, GivenUp: 1}, late.Count())

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
@@ -22,7 +22,7 @@ import (
 // processes have.
 type crew struct {
 	*field
-	buckets []*blobstore.Bucket // of two writers and the seal
+	buckets []*blobcore.Bucket // of two writers and the seal
 }
 
 // crew makes one. If it hedges, its writers send a create twice by themselves
@@ -30,7 +30,7 @@ type crew struct {
 func (f *field) crew(t *testing.T, hedges bool) *crew {
 	c := &crew{field: f}
 	for range 3 {
-		opts := blobstore.Options{
+		opts := blobcore.Options{
 			RequestTimeout: f.timeout, BackoffMin: time.Millisecond, BackoffMax: 10 * time.Millisecond, Registerer: f.metrics,
 		}
 		if hedges {
@@ -88,7 +88,7 @@ func (c *crew) run(ctx context.Context, s *schedule) error {
 }
 
 // create is what a writer does. The wait is part of the schedule.
-func (w writer) create(ctx context.Context, b *blobstore.Bucket, key string) error {
+func (w writer) create(ctx context.Context, b *blobcore.Bucket, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, w.delay+w.deadline)
 	defer cancel()
 	delay := time.NewTimer(w.delay)

@@ -16,12 +16,12 @@ import (
 
 // OpenRawForTest opens what is under a bucket, in a corner of its own that is
 // emptied at the end.
-func OpenRawForTest(t *testing.T, url string) Raw {
-	b, err := Open(t.Context(), url, Options{})
+func OpenRawForTest(t *testing.T, url string) blobcore.Raw {
+	b, err := Open(t.Context(), url, blobcore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw := blobcore.NewAt(b.Raw(), blobcore.Place{Prefix: "test-" + rand.Text() + "/"}, Options{}).Raw()
+	raw := blobcore.NewAt(b.Raw(), blobcore.Place{Prefix: "test-" + rand.Text() + "/"}, blobcore.Options{}).Raw()
 	t.Cleanup(func() {
 		if err := b.Close(); err != nil {
 			t.Error(err)
@@ -31,15 +31,15 @@ func OpenRawForTest(t *testing.T, url string) Raw {
 }
 
 // S3OptionsForTest are those of the client below a bucket of S3.
-func S3OptionsForTest(b *Bucket) s3.Options { return b.Raw().(*s3Store).client.Options() }
+func S3OptionsForTest(b *blobcore.Bucket) s3.Options { return b.Raw().(*s3Store).client.Options() }
 
 // TrustForTest makes a bucket of S3 trust a test's server.
-func TrustForTest(b *Bucket, server *httptest.Server) {
+func TrustForTest(b *blobcore.Bucket, server *httptest.Server) {
 	b.Raw().(*s3Store).transport.http.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig
 }
 
 // ServeForTest has a handler answer the requests of a bucket of S3 in plain HTTP, without a network.
-func ServeForTest(b *Bucket, h http.Handler) {
+func ServeForTest(b *blobcore.Bucket, h http.Handler) {
 	b.Raw().(*s3Store).transport.http.RegisterProtocol("http", handlerTransport{h})
 }
 
@@ -61,7 +61,7 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // GoogleForTest makes a bucket of GCS reach a test's server at every address, and
 // trust it.
-func GoogleForTest(b *Bucket, server *httptest.Server) {
+func GoogleForTest(b *blobcore.Bucket, server *httptest.Server) {
 	t := b.Raw().(*gcsStore).transport.http
 	t.TLSClientConfig = server.Client().Transport.(*http.Transport).TLSClientConfig.Clone()
 	t.TLSClientConfig.ServerName = "example.com" // in the server's certificate
@@ -71,12 +71,12 @@ func GoogleForTest(b *Bucket, server *httptest.Server) {
 }
 
 // OpenDriverForTest opens a directory as if nothing but gocloud knew what it is.
-func OpenDriverForTest(t *testing.T, dir string) Raw {
+func OpenDriverForTest(t *testing.T, dir string) blobcore.Raw {
 	b, err := filebucket.OpenBucket(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw := &cloud{bucket: b}
+	raw := blobcore.ReliableRaw(b)
 	t.Cleanup(func() {
 		if err := raw.Close(); err != nil {
 			t.Error(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
@@ -21,7 +21,7 @@ import (
 type field struct {
 	server
 	proxy *tamper.Proxy
-	truth *blobstore.Bucket // not by way of the proxy
+	truth *blobcore.Bucket // not by way of the proxy
 
 	timeout time.Duration        // of a first attempt
 	metrics *prometheus.Registry // of all writers
@@ -32,7 +32,7 @@ type field struct {
 
 func newField(t *testing.T, s server) *field {
 	f := &field{
-		server: s, proxy: s.proxy(t), truth: s.open(t, s.addr, blobstore.Options{}),
+		server: s, proxy: s.proxy(t), truth: s.open(t, s.addr, blobcore.Options{}),
 		metrics: prometheus.NewRegistry(), told: map[string]int{},
 	}
 	f.timeout = min(max(2*f.slowest(t), timeoutMin), timeoutMax)
@@ -42,7 +42,7 @@ func newField(t *testing.T, s server) *field {
 // slowest is the longest that creates take if nothing is wrong with them but how
 // many they are: what is less than that is no fault.
 func (f *field) slowest(t *testing.T) (slowest time.Duration) {
-	b := f.open(t, f.proxy.Addr(), blobstore.Options{})
+	b := f.open(t, f.proxy.Addr(), blobcore.Options{})
 	var group errgroup.Group
 	for range schedulesAtOnce {
 		group.Go(func() error {

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -20,7 +20,7 @@ type flusher struct {
 	next    fragment.LSN
 }
 
-func newFlusher(t testing.TB, b *blobstore.Bucket) *flusher {
+func newFlusher(t testing.TB, b *blobcore.Bucket) *flusher {
 	f := &flusher{epoch: 1, next: 1}
 	var err error
 	// The interval keeps it from sending less than a full fragment.
@@ -74,7 +74,7 @@ func (f *flusher) flush(t testing.TB) (bytes int) {
 func TestFlushCopiesNothing(t *testing.T) {
 	forSinks(t, func(t *testing.T, s *sink) {
 		s.forget = true
-		f := newFlusher(t, s.open(t, blobstore.Options{}))
+		f := newFlusher(t, s.open(t, blobcore.Options{}))
 		f.flush(t)
 		s.requests()
 		const fragments = 8
@@ -102,7 +102,7 @@ func BenchmarkFlush(b *testing.B) {
 		b.Run(kind, func(b *testing.B) {
 			s := newSink(b, kind)
 			s.forget = true
-			f := newFlusher(b, s.open(b, blobstore.Options{}))
+			f := newFlusher(b, s.open(b, blobcore.Options{}))
 			b.ReportAllocs()
 			for b.Loop() {
 				b.SetBytes(int64(f.flush(b)))

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // dirOpener opens dir:///path, as a program's own scheme.
@@ -32,20 +33,20 @@ func (dirOpener) OpenBucketURL(_ context.Context, u *url.URL) (*blob.Bucket, err
 func init() { blob.DefaultURLMux().RegisterBucket("dir", dirOpener{}) }
 
 func TestRegisteredScheme(t *testing.T) {
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw {
+	blobtest.Run(t, func(t *testing.T) blobcore.Raw {
 		return blobstore.OpenRawForTest(t, "dir://"+t.TempDir()+"?prefix=p/")
 	})
 
-	_, err := blobstore.Open(t.Context(), "dir://me:SECRET@host/x?key2=SECRET", blobstore.Options{})
+	_, err := blobstore.Open(t.Context(), "dir://me:SECRET@host/x?key2=SECRET", blobcore.Options{})
 	require.ErrorContains(t, err, "unknown parameter")
 	require.NotContains(t, err.Error(), "SECRET")
-	_, err = blobstore.Open(t.Context(), "nonsense://x", blobstore.Options{})
+	_, err = blobstore.Open(t.Context(), "nonsense://x", blobcore.Options{})
 	require.ErrorContains(t, err, "dir, file")
 }
 
 func TestFromGoCloud(t *testing.T) {
 	own := memblob.OpenBucket(nil)
-	b := blobstore.FromGoCloud(own, blobstore.Options{})
+	b := blobcore.FromGoCloud(own, blobcore.Options{})
 	require.NoError(t, b.Probe(t.Context()))
 	require.NoError(t, b.Create(t.Context(), "k", []byte("two "), []byte("parts")))
 	require.NoError(t, b.Close())
@@ -110,7 +111,7 @@ func TestForeignDriverIsNotTrusted(t *testing.T) {
 	f := &flawed{Bucket: files.Driver()}
 	own := blob.NewBucket(f)
 	defer own.Close()
-	b := blobstore.FromGoCloud(own, blobstore.Options{MaxAttempts: 1})
+	b := blobcore.FromGoCloud(own, blobcore.Options{MaxAttempts: 1})
 	require.NoError(t, b.Create(t.Context(), "k", []byte("x")))
 
 	f.writesLost = true

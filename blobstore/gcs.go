@@ -22,7 +22,7 @@ import (
 )
 
 func init() {
-	sdks["gs"] = sdk{open: openGCS}
+	sdks["gs"] = openGCS
 	blobcore.RegisterSDK(gcsAnswer)
 }
 
@@ -43,14 +43,14 @@ func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error
 	defer sending.Wait()
 	at := googleapi.ResolveRelative(s.service.BasePath, "/upload/storage/v1/b/"+url.PathEscape(s.bucket)+"/o")
 	q := url.Values{"uploadType": {"media"}, "ifGenerationMatch": {"0"}, "name": {key}, "fields": {"generation"}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at+"?"+q.Encode(), newPartsReader(parts))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, at+"?"+q.Encode(), blobcore.NewPartsReader(parts))
 	if err != nil {
 		return err
 	}
 	if req.ContentLength = blobcore.Size(parts); req.ContentLength == 0 {
 		req.Body = http.NoBody // any other body of 0 bytes counts as of unknown length
 	}
-	req.Header.Set("Content-Type", contentType)
+	req.Header.Set("Content-Type", blobcore.ContentType)
 	req.Header.Set("User-Agent", agent)
 	res, err := s.http.Do(req)
 	if err != nil {
@@ -64,21 +64,21 @@ func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error
 	if err != nil {
 		return err
 	}
-	return gcsReceipt(body).confirm(ctx, s, key, parts)
+	return gcsReceipt(body).Confirm(ctx, s, key, parts)
 }
 
 // gcsAnswerBytesMax is far more than an object's metadata takes.
 const gcsAnswerBytesMax = 64 << 10
 
-func gcsReceipt(body []byte) receipt {
+func gcsReceipt(body []byte) blobcore.Receipt {
 	if len(body) == 0 {
-		return receiptBare
+		return blobcore.ReceiptBare
 	}
 	var object struct{ Generation json.Number }
 	if err := json.Unmarshal(body, &object); err != nil || object.Generation == "" {
-		return receiptPage
+		return blobcore.ReceiptPage
 	}
-	return receiptProof
+	return blobcore.ReceiptProof
 }
 
 func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
 	"github.com/wpd-io/wpd/internal/security/certs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // gcsParams are the parameters of gocloud's gcsblob, without grpc and zonal, because this driver uses the JSON API.
@@ -24,7 +25,7 @@ import (
 const gcsParams = "anonymous access_id private_key_path universe_domain"
 
 // openGCS takes the parameters and the environment of gocloud's gcsblob.
-func openGCS(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
+func openGCS(ctx context.Context, u *url.URL, log *slog.Logger) (blobcore.Raw, error) {
 	q := u.Query()
 	if err := checkParams(q, gcsParams); err != nil {
 		return nil, err

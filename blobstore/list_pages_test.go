@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
@@ -55,7 +56,7 @@ func TestListingOutlastsEmptyPages(t *testing.T) {
 				return strconv.Itoa(page + 1)
 			})
 			// A busy machine may cost an attempt. Without the progress, all of them fail.
-			b, err := blobstore.Open(t.Context(), s.bucketURL(), blobstore.Options{RequestTimeout: timeout, MaxAttempts: 10})
+			b, err := blobstore.Open(t.Context(), s.bucketURL(), blobcore.Options{RequestTimeout: timeout, MaxAttempts: 10})
 			require.NoError(t, err)
 			defer b.Close()
 			sizes := map[string]int64{}
@@ -81,7 +82,7 @@ func TestListingThatDoesNotAdvanceFails(t *testing.T) {
 				return "same"
 			})
 			var last error
-			for _, last = range s.open(t, blobstore.Options{MaxAttempts: 1}).List(t.Context(), "", "") {
+			for _, last = range s.open(t, blobcore.Options{MaxAttempts: 1}).List(t.Context(), "", "") {
 			}
 			require.ErrorContains(t, last, "page token")
 		})

@@ -10,20 +10,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
 // proxied opens the sink's bucket through a tampering proxy.
-func (s *sink) proxied(t *testing.T) (*blobstore.Bucket, *tamper.Proxy) {
+func (s *sink) proxied(t *testing.T) (*blobcore.Bucket, *tamper.Proxy) {
 	t.Helper()
 	at := server{s.Listener.Addr().String(), s.bucketURL(), func(t testing.TB, addr string) { t.Setenv("STORAGE_EMULATOR_HOST", addr) }}
 	p := at.proxy(t)
-	return at.open(t, p.Addr(), blobstore.Options{MaxAttempts: 1, HedgePercent: -1}), p
+	return at.open(t, p.Addr(), blobcore.Options{MaxAttempts: 1, HedgePercent: -1}), p
 }
 
 // listed collects a listing.
-func listed(t *testing.T, b *blobstore.Bucket, prefix, after string) (keys []string, err error) {
+func listed(t *testing.T, b *blobcore.Bucket, prefix, after string) (keys []string, err error) {
 	for key, err := range b.List(t.Context(), prefix, after) {
 		if err != nil {
 			return keys, err
@@ -35,7 +35,7 @@ func listed(t *testing.T, b *blobstore.Bucket, prefix, after string) (keys []str
 
 // requireNoneMissing requires that every operation on the key "k" fails, and none with
 // fs.ErrNotExist.
-func requireNoneMissing(t *testing.T, b *blobstore.Bucket) {
+func requireNoneMissing(t *testing.T, b *blobcore.Bucket) {
 	t.Helper()
 	_, _, rerr := b.ReadRange(t.Context(), "k", 0, 1)
 	_, lerr := listed(t, b, "", "")
@@ -116,7 +116,7 @@ func TestMissingTokenFileIsNotMissing(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	b := s.open(t, blobstore.Options{MaxAttempts: 1})
+	b := s.open(t, blobcore.Options{MaxAttempts: 1})
 	requireNoneMissing(t, b)
 	_, _, err := b.ReadRange(t.Context(), "k", 0, 1)
 	require.ErrorContains(t, err, "token: no such file")
@@ -169,7 +169,7 @@ func TestOverwriteRefused(t *testing.T) {
 func TestListFolders(t *testing.T) {
 	forSinks(t, func(t *testing.T, s *sink) {
 		s.objects = map[string][]byte{"a/": nil, "a/1": nil, "b/": nil}
-		keys, err := listed(t, s.open(t, blobstore.Options{}), "", "")
+		keys, err := listed(t, s.open(t, blobcore.Options{}), "", "")
 		require.NoError(t, err)
 		require.Equal(t, []string{"a/1"}, keys)
 	})
@@ -182,6 +182,6 @@ func TestListOutOfOrder(t *testing.T) {
 		_, _ = io.WriteString(w, strings.NewReplacer("[", "<Contents><Key>", "]", "</Key></Contents>").Replace("<ListBucketResult>[b][a][c]</ListBucketResult>"))
 		return true
 	}
-	_, err := listed(t, s.open(t, blobstore.Options{}), "", "")
+	_, err := listed(t, s.open(t, blobcore.Options{}), "", "")
 	require.ErrorContains(t, err, "out of order")
 }

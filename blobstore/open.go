@@ -42,7 +42,7 @@ var ErrURL = errors.New("bad bucket URL")
 //
 // The build tags wpd_no_s3, wpd_no_gcs and wpd_no_azure each leave out one cloud's SDK.
 // The error for a URL of that cloud is then an errors.ErrUnsupported too.
-func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
+func Open(ctx context.Context, rawURL string, opts blobcore.Options) (*blobcore.Bucket, error) {
 	u, prefix, shown, err := parseURL(rawURL)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func takePrefix(u *url.URL) (string, error) {
 }
 
 // openRaw opens a URL that checkForm has accepted.
-func openRaw(ctx context.Context, u *url.URL, opts Options) (Raw, error) {
+func openRaw(ctx context.Context, u *url.URL, opts blobcore.Options) (blobcore.Raw, error) {
 	switch u.Scheme {
 	case "file": // without gocloud, which adds a copy of every object and opens every file that it lists
 		if opts.ReadOnly {
@@ -94,35 +94,9 @@ func openRaw(ctx context.Context, u *url.URL, opts Options) (Raw, error) {
 		}
 		return filebucket.Open(filepath.FromSlash(u.Path))
 	case "mem":
-		return &cloud{bucket: memblob.OpenBucket(&memblob.Options{NoMD5: true})}, nil
+		return blobcore.ReliableRaw(memblob.OpenBucket(&memblob.Options{NoMD5: true})), nil
 	case "s3", "gs", "azblob":
-		return sdks[u.Scheme].open(ctx, u, opts.Logger)
+		return sdks[u.Scheme](ctx, u, opts.Logger)
 	}
 	return openRegistered(ctx, u)
-}
-
-// show is a URL without what may be secret: user info, and the values of
-// parameters that are not known to be harmless.
-func show(u *url.URL) string {
-	v := *u
-	v.User, v.Fragment = nil, ""
-	q := v.Query()
-	for name, values := range q {
-		switch name {
-		case "prefix", "region", "endpoint", "use_path_style", "s3ForcePathStyle",
-			"disable_https", "protocol", "domain", "localemu", "cdn", "anonymous",
-			"accelerate", "dualstack", "fips", "profile", "ssetype", "storage_account", "universe_domain",
-			"request_checksum_calculation", "response_checksum_validation", "unsigned_payload":
-			for i, s := range values {
-				if e, err := url.Parse(s); err == nil && e.User != nil {
-					e.User = nil
-					values[i] = e.String()
-				}
-			}
-		default:
-			q[name] = []string{"…"}
-		}
-	}
-	v.RawQuery = strings.ReplaceAll(q.Encode(), "%2F", "/")
-	return v.String()
 }

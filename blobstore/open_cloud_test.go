@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // TestOpenCloudParameters: what gocloud's openers take is taken, and anything
@@ -37,7 +38,7 @@ func TestOpenCloudParameters(t *testing.T) {
 		{"gs://b?zonal=true", "zonal"},
 		{"gs://b?nonsense=1", "nonsense"},
 	} {
-		b, err := blobstore.Open(t.Context(), c.url, blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), c.url, blobcore.Options{})
 		if err == nil {
 			if cerr := b.Close(); cerr != nil {
 				t.Errorf("%s: close: %v", c.url, cerr)
@@ -55,12 +56,12 @@ func TestOpenAzureToken(t *testing.T) {
 	s := newSink(t, "azblob")
 	t.Setenv("AZURE_STORAGE_KEY", "")
 	t.Setenv("AZURE_STORAGE_SAS_TOKEN", "sv=1&sig=SECRET")
-	if _, err := blobstore.Open(t.Context(), s.bucketURL(), blobstore.Options{}); err == nil || !strings.Contains(err.Error(), "SAS_TOKEN") {
+	if _, err := blobstore.Open(t.Context(), s.bucketURL(), blobcore.Options{}); err == nil || !strings.Contains(err.Error(), "SAS_TOKEN") {
 		t.Errorf("Open = %v, want a refusal to send the token elsewhere", err)
 	}
 	t.Setenv("AZURE_STORAGE_DOMAIN", s.Listener.Addr().String())
 	t.Setenv("AZURE_STORAGE_PROTOCOL", "http")
-	b := s.open(t, blobstore.Options{})
+	b := s.open(t, blobcore.Options{})
 	token := ""
 	s.answer = func(_ http.ResponseWriter, r *http.Request) bool { token = r.URL.Query().Get("sig"); return false }
 	if err := b.Create(t.Context(), "k", []byte("x")); err != nil || token != "SECRET" {
@@ -85,7 +86,7 @@ func TestOpenAzureCredentials(t *testing.T) {
 		signed = r.Header.Get("Authorization")
 		return false
 	}
-	b, err := blobstore.Open(t.Context(), "azblob://bucket", blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), "azblob://bucket", blobcore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,9 +94,9 @@ func TestOpenAzureCredentials(t *testing.T) {
 		t.Errorf("Create = %v, signed %q", err, signed)
 	}
 	t.Setenv("AZURE_STORAGE_CONNECTION_STRING", "")
-	s.open(t, blobstore.Options{})
+	s.open(t, blobcore.Options{})
 	t.Setenv("AZURE_STORAGE_ACCOUNT", "")
-	if _, err := blobstore.Open(t.Context(), "azblob://bucket", blobstore.Options{}); err == nil || !strings.Contains(err.Error(), "no account") {
+	if _, err := blobstore.Open(t.Context(), "azblob://bucket", blobcore.Options{}); err == nil || !strings.Contains(err.Error(), "no account") {
 		t.Errorf("Open without an account = %v", err)
 	}
 }
@@ -105,7 +106,7 @@ func TestOpenAzureCredentials(t *testing.T) {
 func TestS3Quiet(t *testing.T) {
 	s := newSink(t, "s3")
 	var log bytes.Buffer
-	b := s.open(t, blobstore.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	b := s.open(t, blobcore.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	s.answer = func(_ http.ResponseWriter, r *http.Request) bool {
 		for name := range r.Header {
 			if strings.HasPrefix(name, "X-Amz-Checksum") || strings.HasPrefix(name, "X-Amz-Sdk-Checksum") || name == "X-Amz-Trailer" {
@@ -141,7 +142,7 @@ func TestS3Signs(t *testing.T) {
 				hash = r.Header.Get("X-Amz-Content-Sha256")
 				return false
 			}
-			b := s.open(t, blobstore.Options{})
+			b := s.open(t, blobcore.Options{})
 			if tls {
 				blobstore.TrustForTest(b, s.Server)
 			}

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // TestOpenGCSCredentials: without credentials it says so at once, unless none are
@@ -31,7 +32,7 @@ func TestOpenGCSCredentials(t *testing.T) {
 	}
 	open := func(url, want string) {
 		t.Helper()
-		b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 		if err == nil {
 			err = b.Close()
 		}
@@ -64,7 +65,7 @@ func TestGCSRedirect(t *testing.T) {
 	}))
 	defer s.Close()
 	serviceAccount(t, "TOKEN")
-	b, err := blobstore.Open(t.Context(), "gs://bucket", blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), "gs://bucket", blobcore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +80,7 @@ func TestGCSRedirect(t *testing.T) {
 	for verb, err := range map[string]error{
 		"create": raw.Create(t.Context(), "k", [][]byte{{1}}), "read": rerr, "list": lerr, "delete": raw.Delete(t.Context(), "k"),
 	} {
-		if status, _, _ := blobstore.Told(err); status != http.StatusTemporaryRedirect {
+		if status, _, _ := blobcore.Told(err); status != http.StatusTemporaryRedirect {
 			t.Errorf("%s = %v, want the redirect as an error", verb, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestOpenErrors(t *testing.T) {
@@ -38,7 +39,7 @@ func TestOpenErrors(t *testing.T) {
 		{"s3://user:secret@%zz", "open bucket"},
 		{"s3://bucket?region=x;y", "open bucket"},
 	} {
-		b, err := blobstore.Open(t.Context(), c.url, blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), c.url, blobcore.Options{})
 		if err == nil {
 			t.Errorf("Open(%q) succeeded: %v", c.url, b.Close())
 			continue
@@ -51,8 +52,8 @@ func TestOpenErrors(t *testing.T) {
 
 func TestOpenPrefix(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "bucket")
-	open := func(query string) *blobstore.Bucket {
-		b, err := blobstore.Open(t.Context(), "file://"+dir+query, blobstore.Options{})
+	open := func(query string) *blobcore.Bucket {
+		b, err := blobstore.Open(t.Context(), "file://"+dir+query, blobcore.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +68,7 @@ func TestOpenPrefix(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		b    *blobstore.Bucket
+		b    *blobcore.Bucket
 		want []string
 	}{{part, []string{"k"}}, {whole, []string{"other", "p/q/k"}}} {
 		var got []string
@@ -89,7 +90,7 @@ func TestOpenPrefix(t *testing.T) {
 // TestFileCopiesNothing: no create of a file passes through gocloud's writers,
 // which hold the object once more.
 func TestFileCopiesNothing(t *testing.T) {
-	b, err := blobstore.Open(t.Context(), "file://"+t.TempDir(), blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), "file://"+t.TempDir(), blobcore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 	head, body := make([]byte, 64), make([]byte, 8<<20)

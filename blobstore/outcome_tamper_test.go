@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // outcome is what became of one create, as its caller was told.
@@ -18,7 +18,7 @@ type outcome struct {
 // holds says what is wrong about what the writer was told.
 func (o outcome) holds(body []byte) error {
 	mine := body != nil && bytes.Equal(body, o.body)
-	exists, other := errors.AsType[*blobstore.ExistsError](o.err)
+	exists, other := errors.AsType[*blobcore.ExistsError](o.err)
 	switch {
 	case o.err == nil && !mine:
 		return fmt.Errorf("told that ours is there; there is %q", body)
@@ -26,7 +26,7 @@ func (o outcome) holds(body []byte) error {
 		return fmt.Errorf("told that another's is there; there is %q", body)
 	case other && (exists.Size != int64(len(body)) || !bytes.Equal(exists.Head, body[:min(64, len(body))])):
 		return fmt.Errorf("told of %d bytes that begin with %q; there is %q", exists.Size, exists.Head, body)
-	case o.err == nil, other, errors.Is(o.err, blobstore.ErrUnknown):
+	case o.err == nil, other, errors.Is(o.err, blobcore.ErrUnknown):
 		return nil
 	case errors.Is(o.err, fs.ErrExist) || mine && !o.twin:
 		return fmt.Errorf("told %w; there is %q", o.err, body)
@@ -59,7 +59,7 @@ func (o outcome) says() string {
 		return "ours"
 	case errors.Is(o.err, fs.ErrExist):
 		return "another's"
-	case errors.Is(o.err, blobstore.ErrUnknown):
+	case errors.Is(o.err, blobcore.ErrUnknown):
 		return "unknown"
 	}
 	return "not sent"

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
@@ -22,21 +23,21 @@ func TestProbeServers(t *testing.T) {
 			u := fakes3.NewUnsafe(flaw)
 			h := httptest.NewServer(u)
 			defer h.Close()
-			b := (server{url: fakes3.URL(h.Listener.Addr().String(), "bucket"), env: fakeServer(t).env}).open(t, "", blobstore.Options{})
+			b := (server{url: fakes3.URL(h.Listener.Addr().String(), "bucket"), env: fakeServer(t).env}).open(t, "", blobcore.Options{})
 			err := b.Probe(t.Context())
-			_, broken := errors.AsType[*blobstore.ProbeError](err)
+			_, broken := errors.AsType[*blobcore.ProbeError](err)
 			require.True(t, broken, "%v", err)
 			require.Positive(t, u.Broken())
 		})
 	}
 	t.Run("file", func(t *testing.T) {
-		b, err := blobstore.Open(t.Context(), "file://"+t.TempDir(), blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), "file://"+t.TempDir(), blobcore.Options{})
 		require.NoError(t, err)
 		defer b.Close()
 		require.NoError(t, b.Probe(t.Context()))
 	})
 	onServers(t, func(t *testing.T, s server) {
-		b := s.open(t, s.addr, blobstore.Options{})
+		b := s.open(t, s.addr, blobcore.Options{})
 		require.NoError(t, b.Probe(t.Context()))
 		for key, err := range b.List(t.Context(), "", "") {
 			t.Errorf("left %s, %v", key, err)
@@ -51,7 +52,7 @@ func TestProbeLine(t *testing.T) {
 	p := s.proxy(t)
 	rule := p.Add(tamper.Fault{Do: tamper.Refuse, Status: 500, Chance: 0.3})
 	p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
-	b := s.open(t, p.Addr(), blobstore.Options{MaxAttempts: 20, BackoffMin: time.Millisecond})
+	b := s.open(t, p.Addr(), blobcore.Options{MaxAttempts: 20, BackoffMin: time.Millisecond})
 	for range 5 {
 		require.NoError(t, b.Probe(t.Context()))
 	}

@@ -9,53 +9,19 @@ import (
 	"net/http"
 
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
-)
-
-// A status of success does not prove a create. S3 sends some errors in the body of a 200, and a proxy
-// can answer anything so. The proof is the version that the store gave the object: an ETag or a generation.
-
-// errNoProof leaves the outcome of a create unknown.
-var errNoProof = errors.New("the response does not prove that the object is stored; check the endpoint and any proxy")
-
-// receipt is what a response with a status of success says about a create.
-type receipt int
-
-const (
-	receiptProof receipt = iota // it names the object's version
-	receiptBare                 // it says nothing more
-	receiptPage                 // it has a body that the store does not send on success
 )
 
 // etagReceipt judges a response of S3 or Azure. Their success has no body, and a proxy's page may have an ETag too.
-func etagReceipt(res *http.Response) receipt {
+func etagReceipt(res *http.Response) blobcore.Receipt {
 	switch {
 	case res.ContentLength > 0:
-		return receiptPage
+		return blobcore.ReceiptPage
 	case res.Header.Get("ETag") == "":
-		return receiptBare
+		return blobcore.ReceiptBare
 	case res.ContentLength < 0 && res.StatusCode != http.StatusCreated: // it may be a page
-		return receiptBare
+		return blobcore.ReceiptBare
 	}
-	return receiptProof
-}
-
-// confirm returns nil only if the object is known to be stored. Without a proof it reads the object back,
-// so a store that never gives one still works.
-func (r receipt) confirm(ctx context.Context, raw Raw, key string, parts [][]byte) error {
-	if r == receiptProof {
-		return nil
-	}
-	state, _, err := blobcore.ReadBack(ctx, raw.ReadRange, key, parts)
-	switch {
-	case err != nil:
-		return fmt.Errorf("%w; reading back: %w", errNoProof, err)
-	case state == blobcore.KeyOwn:
-		return nil
-	case state == blobcore.KeyOther && r == receiptBare:
-		return fmt.Errorf("%w: %w", errNoProof, race.ErrReplaced)
-	}
-	return errNoProof
+	return blobcore.ReceiptProof
 }
 
 // errNotAnObject fails a read, which is then retried. Taking a page for the object would make that look damaged,
@@ -72,7 +38,7 @@ func checkRead(body io.Closer, contentRange, version string) error {
 
 // confirmDelete checks a deletion that S3 or GCS answered with a status of success. Theirs is 204, which cannot
 // carry an error. After any other, the object must be missing: a deletion may be the erasure of a key.
-func confirmDelete(ctx context.Context, raw Raw, key string, status int) error {
+func confirmDelete(ctx context.Context, raw blobcore.Raw, key string, status int) error {
 	if status == http.StatusNoContent {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const errorPage = "<Error><Code>InternalError</Code></Error>"
@@ -42,7 +42,7 @@ func TestCreateWithoutProofIsSentAgain(t *testing.T) {
 					s.pretend(w, r, c.page)
 					return true
 				}
-				b := s.open(t, blobstore.Options{})
+				b := s.open(t, blobcore.Options{})
 				require.NoError(t, b.Create(t.Context(), "k", []byte("ours")))
 				require.EqualValues(t, 2, creates.Load())
 				data, _, err := b.ReadRange(t.Context(), "k", 0, 10)
@@ -63,10 +63,10 @@ func TestStoreThatGivesNoProof(t *testing.T) {
 			s.pretend(w, r, "")
 			return true
 		}
-		b := s.open(t, blobstore.Options{MaxAttempts: 1})
+		b := s.open(t, blobcore.Options{MaxAttempts: 1})
 		require.NoError(t, b.Raw().Create(t.Context(), "k", [][]byte{[]byte("ours")}))
 		require.ErrorIs(t, b.Create(t.Context(), "k", []byte("other")), fs.ErrExist)
-		require.ErrorAs(t, b.Probe(t.Context()), new(*blobstore.ProbeError), "it accepts every create of a race")
+		require.ErrorAs(t, b.Probe(t.Context()), new(*blobcore.ProbeError), "it accepts every create of a race")
 	})
 }
 
@@ -83,8 +83,8 @@ func TestPageSettlesNothing(t *testing.T) {
 			s.pretend(w, r, errorPage)
 			return true
 		}
-		b := s.open(t, blobstore.Options{MaxAttempts: 1})
-		require.ErrorIs(t, b.Create(ctx, "k", []byte("ours")), blobstore.ErrUnknown)
+		b := s.open(t, blobcore.Options{MaxAttempts: 1})
+		require.ErrorIs(t, b.Create(ctx, "k", []byte("ours")), blobcore.ErrUnknown)
 		require.Error(t, b.Delete(t.Context(), "k"))
 	})
 }
@@ -101,7 +101,7 @@ func TestReadWithoutProofIsSentAgain(t *testing.T) {
 					s.pretend(w, r, page)
 					return true
 				}
-				b := s.open(t, blobstore.Options{})
+				b := s.open(t, blobcore.Options{})
 				require.NoError(t, b.Create(t.Context(), "k", []byte("ours")))
 				data, _, err := b.ReadRange(t.Context(), "k", 0, 100)
 				require.NoError(t, err)

@@ -19,7 +19,7 @@ func httpRange(offset, length int64) (string, error) {
 	switch {
 	case offset < 0 || length < 0:
 		return "", fmt.Errorf("negative range: offset %d, length %d", offset, length)
-	case length > ObjectBytesMax:
+	case length > blobcore.ObjectBytesMax:
 		return fmt.Sprintf("bytes=%d-", offset), nil
 	}
 	return fmt.Sprintf("bytes=%d-%d", offset, offset+max(length, 1)-1), nil
@@ -53,7 +53,7 @@ func readBody(ctx context.Context, body io.ReadCloser, contentRange string, cont
 		return data, size, err
 	}
 	if want > contentLength {
-		return nil, 0, fmt.Errorf("%d bytes of %d at %d: %w", contentLength, want, offset, ErrShort)
+		return nil, 0, fmt.Errorf("%d bytes of %d at %d: %w", contentLength, want, offset, blobcore.ErrShort)
 	}
 	data := uncleared.Bytes(int(want))
 	if n, err := storecall.ReadFull(ctx, body, data); err != nil {

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"testing"
+
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestHTTPRange(t *testing.T) {
@@ -14,7 +16,7 @@ func TestHTTPRange(t *testing.T) {
 	}{
 		{0, 0, "bytes=0-0"}, {0, 64, "bytes=0-63"}, {5, 1, "bytes=5-5"}, {5, 0, "bytes=5-5"},
 		{0, math.MaxInt64, "bytes=0-"}, {math.MaxInt64, math.MaxInt64, "bytes=9223372036854775807-"},
-		{0, ObjectBytesMax, "bytes=0-16777214"}, {-1, 1, ""}, {1, -1, ""},
+		{0, blobcore.ObjectBytesMax, "bytes=0-16777214"}, {-1, 1, ""}, {1, -1, ""},
 	} {
 		if got, err := httpRange(c.offset, c.length); got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("httpRange(%d, %d) = %q, %v, want %q", c.offset, c.length, got, err, c.want)

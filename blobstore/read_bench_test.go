@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
@@ -28,7 +29,7 @@ func BenchmarkReadInOrder(b *testing.B) {
 	const objects, size = 64, 8 << 20
 	s := stores.Start(b, stores.S3)
 	s.Setenv(b)
-	bucket, err := blobstore.Open(b.Context(), s.URL(b), blobstore.Options{})
+	bucket, err := blobstore.Open(b.Context(), s.URL(b), blobcore.Options{})
 	require.NoError(b, err)
 	defer bucket.Close()
 	for i := range objects {
@@ -63,7 +64,7 @@ var (
 // before it are done.
 type looker struct{ arriving, inOrder int }
 
-func (l looker) readAll(ctx context.Context, bucket *blobstore.Bucket, objects, atOnce int) error {
+func (l looker) readAll(ctx context.Context, bucket *blobcore.Bucket, objects, atOnce int) error {
 	var g errgroup.Group
 	g.SetLimit(atOnce)
 	last := make(chan struct{})

@@ -20,12 +20,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // identity is a bucket whose real SDK gets its tokens from a mock. The tokens are SECRET-1, SECRET-2 and so on.
 // Package renewal tests the times, on fake time.
 type identity struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	sink     *sink
 	lifetime time.Duration
 
@@ -86,7 +87,7 @@ func withIdentities(t *testing.T, lifetime time.Duration, s3Params string, test 
 			url, trust = strings.Replace(url, "protocol=http", "protocol=https", 1), blobstore.TrustAzureForTest
 		}
 		var err error
-		id.Bucket, err = blobstore.Open(t.Context(), url, blobstore.Options{HedgePercent: -1})
+		id.Bucket, err = blobstore.Open(t.Context(), url, blobcore.Options{HedgePercent: -1})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, id.Close()) })
 		trust(id.Bucket, id.sink.Server)
@@ -217,7 +218,7 @@ func TestAnswerOfTheTokenServiceIsNotTheStores(t *testing.T) {
 		err := id.Raw().Create(t.Context(), "key", [][]byte{[]byte("x")})
 		require.ErrorContains(t, err, "cannot get credentials for")
 		require.NotContains(t, err.Error(), "If-None-Match")
-		_, _, answered := blobstore.Told(err)
+		_, _, answered := blobcore.Told(err)
 		require.False(t, answered)
 	})
 }
@@ -268,7 +269,7 @@ func TestGoogleMachineTokenIsRenewed(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	id.Bucket = id.sink.open(t, blobstore.Options{})
+	id.Bucket = id.sink.open(t, blobcore.Options{})
 	blobstore.GoogleForTest(id.Bucket, store)
 
 	id.create(t, "k")
@@ -282,7 +283,7 @@ func TestAzureTokenNeedsTLS(t *testing.T) {
 	t.Setenv("AZURE_STORAGE_KEY", "")
 	t.Setenv("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential")
 	t.Setenv("AZURE_TENANT_ID", "")
-	err := s.open(t, blobstore.Options{}).Raw().Create(t.Context(), "k", [][]byte{{1}})
+	err := s.open(t, blobcore.Options{}).Raw().Create(t.Context(), "k", [][]byte{{1}})
 	require.ErrorContains(t, err, "only over TLS")
 	require.Empty(t, s.requests())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // TestS3CredentialsFileReplaced: package cloudcreds tests the other cases, on fake time.
@@ -40,7 +41,7 @@ func TestS3CredentialsFileReplaced(t *testing.T) {
 		return true
 	}
 	write("OLD")
-	b := s.open(t, blobstore.Options{})
+	b := s.open(t, blobcore.Options{})
 	create := func() {
 		require.NoError(t, b.Raw().Create(t.Context(), "k", [][]byte{[]byte("two "), []byte("parts")}))
 		data, _, err := b.Raw().ReadRange(t.Context(), "k", 0, 100)
@@ -71,7 +72,7 @@ func TestGCSKeyFileReplaced(t *testing.T) {
 	serviceAccount(t, "OLD")
 	file := os.Getenv("GOOGLE_APPLICATION_CREDENTIALS")
 	var log strings.Builder // written only by the requests of this goroutine
-	b, err := blobstore.Open(t.Context(), "gs://bucket", blobstore.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	b, err := blobstore.Open(t.Context(), "gs://bucket", blobcore.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	require.NoError(t, err)
 	defer b.Close()
 	blobstore.GoogleForTest(b, s)

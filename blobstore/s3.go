@@ -30,7 +30,7 @@ import (
 )
 
 func init() {
-	sdks["s3"] = sdk{open: openS3}
+	sdks["s3"] = openS3
 	blobcore.RegisterSDK(s3Answer)
 }
 
@@ -77,7 +77,7 @@ func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error 
 	if err != nil {
 		return blobcore.ClassifyCreate(ctx, s, key, err)
 	}
-	return got.confirm(ctx, s, key, parts)
+	return got.Confirm(ctx, s, key, parts)
 }
 
 // mayNeedChecksum reports whether a create was refused as S3 and compatible stores
@@ -87,15 +87,15 @@ func mayNeedChecksum(err error) bool {
 	return ok && a.Status == http.StatusBadRequest && (a.Code == "InvalidRequest" || a.Code == "MissingContentMD5")
 }
 
-func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) (receipt, error) {
+func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) (blobcore.Receipt, error) {
 	ctx, sending := withBodies(ctx)
 	defer sending.Wait()
 	in := &s3.PutObjectInput{
 		Bucket:               &s.bucket,
 		Key:                  &key,
-		Body:                 newPartsReader(parts),
+		Body:                 blobcore.NewPartsReader(parts),
 		ContentLength:        aws.Int64(blobcore.Size(parts)),
-		ContentType:          aws.String(contentType),
+		ContentType:          aws.String(blobcore.ContentType),
 		IfNoneMatch:          aws.String("*"),
 		ServerSideEncryption: s.sse,
 		SSEKMSKeyId:          s.kmsKey,
@@ -109,7 +109,7 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 	large := blobcore.Size(parts) >= unsignedBytesMin
 	out, err := s.client.PutObject(ctx, in, func(o *s3.Options) { s.chooseSigning(o, large) })
 	if err != nil {
-		return receiptBare, err
+		return blobcore.ReceiptBare, err
 	}
 	blobcore.ReportVersionID(ctx, out.VersionId)
 	res := s3Response(out.ResultMetadata)

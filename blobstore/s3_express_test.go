@@ -33,8 +33,8 @@ import (
 )
 
 // openExpress opens a bucket until the test ends. Without hedging, each request that the server sees is an attempt.
-func openExpress(t *testing.T, url string, log io.Writer) *blobstore.Bucket {
-	b, err := blobstore.Open(t.Context(), url, blobstore.Options{HedgePercent: -1, Logger: slog.New(slog.NewTextHandler(log, nil))})
+func openExpress(t *testing.T, url string, log io.Writer) *blobcore.Bucket {
+	b, err := blobstore.Open(t.Context(), url, blobcore.Options{HedgePercent: -1, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b
@@ -42,8 +42,8 @@ func openExpress(t *testing.T, url string, log io.Writer) *blobstore.Bucket {
 
 // withoutProgress lists through a bucket, which drops the empty keys that signal progress. The suite expects none.
 type withoutProgress struct {
-	blobstore.Raw
-	bucket *blobstore.Bucket
+	blobcore.Raw
+	bucket *blobcore.Bucket
 }
 
 func (w withoutProgress) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
@@ -52,7 +52,7 @@ func (w withoutProgress) List(ctx context.Context, prefix, after string) iter.Se
 
 func TestExpressSuite(t *testing.T) {
 	fakeexpress.Setenv(t)
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw {
+	blobtest.Run(t, func(t *testing.T) blobcore.Raw {
 		s := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 100})
 		t.Cleanup(func() { require.Empty(t, s.Refusals()) })
 		member := bucketjournal.WithSortedListings(openExpress(t, s.URL(), io.Discard))
@@ -101,7 +101,7 @@ func TestExpressRefusesUnsortedUse(t *testing.T) {
 	fakeexpress.Setenv(t)
 	s := fakeexpress.Start(t, fakeexpress.Options{})
 	b := openExpress(t, s.URL(), io.Discard)
-	for _, view := range []*blobstore.Bucket{b, b.Background(), b.Through(func(raw blobstore.Raw) blobstore.Raw { return raw })} {
+	for _, view := range []*blobcore.Bucket{b, b.Background(), b.Through(func(raw blobcore.Raw) blobcore.Raw { return raw })} {
 		err := storecheck.Run(t.Context(), view)
 		require.ErrorIs(t, err, blobcore.ErrUnsorted)
 		require.ErrorContains(t, err, "journal_buckets")
@@ -123,7 +123,7 @@ const expressPut = 2 * time.Second
 type expressRig struct {
 	*fakeexpress.Server
 	t      *testing.T
-	bucket *blobstore.Bucket
+	bucket *blobcore.Bucket
 	log    strings.Builder
 }
 
@@ -292,7 +292,7 @@ func TestExpressWithoutSession(t *testing.T) {
 func TestExpressInactiveBucket(t *testing.T) {
 	testExpress(t, func(t *testing.T, x *expressRig) {
 		x.SetInactive(true)
-		var throttled *blobstore.ThrottledError
+		var throttled *blobcore.ThrottledError
 		require.ErrorAs(t, x.put(), &throttled)
 		const inactiveFor = 3 * time.Minute
 		time.AfterFunc(inactiveFor, func() { x.SetInactive(false) })
@@ -338,7 +338,7 @@ func TestExpressConditionIsTestedAgain(t *testing.T) {
 			return true
 		})
 		require.NoError(t, createLater("b"))
-		var broken *blobstore.ProbeError
+		var broken *blobcore.ProbeError
 		require.ErrorAs(t, createLater("c"), &broken)
 		require.Empty(t, x.Refusals())
 	})

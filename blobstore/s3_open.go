@@ -20,6 +20,7 @@ import (
 	"github.com/aws/smithy-go/logging"
 
 	"github.com/wpd-io/wpd/internal/base/cloudcreds"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // s3Params are the parameters of gocloud's s3blob, and unsigned_payload.
@@ -29,7 +30,7 @@ const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathS
 
 // openS3 opens a bucket of S3. It uses its own transport, with the certificates that the SDK has loaded from
 // AWS_CA_BUNDLE or the profile's ca_bundle.
-func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
+func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (blobcore.Raw, error) {
 	q := u.Query()
 	s := &s3Store{transport: newTransport(), bucket: u.Host, directory: isDirectoryBucket(u)}
 	options := []func(*s3.Options){func(o *s3.Options) {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
@@ -53,15 +54,15 @@ func TestS3CABundle(t *testing.T) {
 	s.Server = httptest.NewTLSServer(s)
 	t.Cleanup(s.Server.Close)
 	t.Setenv("AWS_CA_BUNDLE", "")
-	require.ErrorContains(t, s.open(t, blobstore.Options{}).Raw().Create(t.Context(), "k", nil), "certificate")
+	require.ErrorContains(t, s.open(t, blobcore.Options{}).Raw().Create(t.Context(), "k", nil), "certificate")
 
 	bundle := filepath.Join(t.TempDir(), "ca.pem")
 	t.Setenv("AWS_CA_BUNDLE", bundle)
-	_, err := blobstore.Open(t.Context(), s.bucketURL(), blobstore.Options{})
+	_, err := blobstore.Open(t.Context(), s.bucketURL(), blobcore.Options{})
 	require.ErrorContains(t, err, bundle)
 
 	require.NoError(t, os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600))
-	require.NoError(t, s.open(t, blobstore.Options{}).Raw().Create(t.Context(), "k", nil))
+	require.NoError(t, s.open(t, blobcore.Options{}).Raw().Create(t.Context(), "k", nil))
 }
 
 // fakeSTS makes a local server the environment's STS, and returns its count of requests.
@@ -110,7 +111,7 @@ func TestS3ChecksumSetting(t *testing.T) {
 			}
 			var sent http.Header
 			s.answer = func(_ http.ResponseWriter, r *http.Request) bool { sent = r.Header; return false }
-			b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+			b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 			require.NoError(t, err)
 			require.NoError(t, b.Raw().Create(t.Context(), "1", [][]byte{{1}}))
 			require.NoError(t, b.Raw().Create(t.Context(), "2", [][]byte{{2}}))
@@ -128,14 +129,14 @@ func TestS3ChecksumSetting(t *testing.T) {
 func TestS3RoleKeepsEndpointSettings(t *testing.T) {
 	s := newSink(t, "s3")
 	fakeSTS(t)
-	b, err := blobstore.Open(t.Context(), s.bucketURL()+"&fips=true&dualstack=true&role="+testRole, blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), s.bucketURL()+"&fips=true&dualstack=true&role="+testRole, blobcore.Options{})
 	require.NoError(t, err)
 	require.NoError(t, b.Close())
 	o := blobstore.S3OptionsForTest(b).EndpointOptions
 	require.Equal(t, aws.FIPSEndpointStateEnabled, o.UseFIPSEndpoint)
 	require.Equal(t, aws.DualStackEndpointStateEnabled, o.UseDualStackEndpoint)
 
-	_, err = blobstore.Open(t.Context(), s.bucketURL()+"&role=wpd", blobstore.Options{})
+	_, err = blobstore.Open(t.Context(), s.bucketURL()+"&role=wpd", blobcore.Options{})
 	require.ErrorContains(t, err, "want an ARN")
 }
 
@@ -147,7 +148,7 @@ func TestS3WrongRegion(t *testing.T) {
 			s.refuse(w, status, code)
 			return true
 		}
-		b := s.open(t, blobstore.Options{MaxAttempts: 1})
+		b := s.open(t, blobcore.Options{MaxAttempts: 1})
 		requireNoneMissing(t, b)
 		require.ErrorContains(t, b.Probe(t.Context()), "region=eu-west-3")
 	}

@@ -6,9 +6,8 @@ import (
 	"log/slog"
 	"net/url"
 
-	"gocloud.dev/blob"
-
 	"github.com/wpd-io/wpd/internal/base/buildtags"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // errNoListing is returned for a 200 whose body is not a listing, for example a proxy's
@@ -18,14 +17,9 @@ var errNoListing = errors.New("the response is not a listing; check the endpoint
 // errSamePage ends a listing that would go on for ever, since each page counts as progress.
 var errSamePage = errors.New("the store answers a listing with the page token that it was sent")
 
-// sdk is all that the rest of the package needs of one cloud's SDK.
-type sdk struct {
-	// open opens a store with wpd's own client. gocloud's openers leave the SDKs' retries on. Those ignore wpd's
-	// deadlines, and a create that they send twice looks like a conflict with another writer.
-	open func(context.Context, *url.URL, *slog.Logger) (Raw, error)
-	// isDirectory reports whether gocloud's driver has listed a directory as an object. It may be nil.
-	isDirectory func(*blob.ListObject) bool
-}
+// sdk opens a store with wpd's own client. gocloud's openers leave the SDKs' retries on. Those ignore wpd's
+// deadlines, and a create that they send twice looks like a conflict with another writer.
+type sdk func(context.Context, *url.URL, *slog.Logger) (blobcore.Raw, error)
 
 // sdks holds the SDKs that the program links, by URL scheme. Only init functions add to it.
 var sdks = make(map[string]sdk)
@@ -39,14 +33,4 @@ func checkLinked(scheme string) error {
 		return sdkTags[scheme].Refuse(scheme + "://")
 	}
 	return nil
-}
-
-// isDirectory asks each SDK whether a listed object is a directory.
-func isDirectory(obj *blob.ListObject) bool {
-	for _, s := range sdks {
-		if s.isDirectory != nil && s.isDirectory(obj) {
-			return true
-		}
-	}
-	return false
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
@@ -49,7 +50,7 @@ func onServers(t *testing.T, test func(t *testing.T, s server)) {
 }
 
 // open opens the bucket, by way of addr. It is closed with the test.
-func (s server) open(t *testing.T, addr string, opts blobstore.Options) *blobstore.Bucket {
+func (s server) open(t *testing.T, addr string, opts blobcore.Options) *blobcore.Bucket {
 	t.Helper()
 	s.env(t, addr)
 	b, err := blobstore.Open(t.Context(), s.urlVia(addr), opts)
@@ -70,10 +71,10 @@ func (s server) proxy(t *testing.T) *tamper.Proxy {
 }
 
 // object reads a whole object.
-func object(ctx context.Context, b *blobstore.Bucket, key string) ([]byte, error) {
+func object(ctx context.Context, b *blobcore.Bucket, key string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	body, _, err := b.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
+	body, _, err := b.ReadRange(ctx, key, 0, blobcore.ObjectBytesMax)
 	return body, err
 }
 
@@ -83,6 +84,6 @@ func TestSuiteTamper(t *testing.T) {
 	s := fakeServer(t)
 	p := s.proxy(t)
 	s.env(t, p.Addr())
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw { return blobstore.OpenRawForTest(t, s.urlVia(p.Addr())) })
+	blobtest.Run(t, func(t *testing.T) blobcore.Raw { return blobstore.OpenRawForTest(t, s.urlVia(p.Addr())) })
 	require.Greater(t, p.Reached(), 100)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -34,12 +35,12 @@ func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	u.Server.ServeHTTP(w, r)
 }
 
-func openUploads(t *testing.T, params string, change func(r *http.Request, nth int)) (*blobstore.Bucket, *uploads) {
+func openUploads(t *testing.T, params string, change func(r *http.Request, nth int)) (*blobcore.Bucket, *uploads) {
 	fakes3.Setenv(t)
 	u := &uploads{Server: fakes3.New(), change: change}
 	server := httptest.NewServer(u)
 	t.Cleanup(server.Close)
-	b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobstore.Options{HedgePercent: -1})
+	b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobcore.Options{HedgePercent: -1})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b, u
@@ -76,7 +77,7 @@ func TestS3UnsignedPayload(t *testing.T) {
 			require.Len(t, u.headers[2].Get("X-Amz-Content-Sha256"), 64, "a small upload is always hashed")
 		}
 	}
-	_, err := blobstore.Open(t.Context(), fakes3.URL("127.0.0.1:1", "b")+"&unsigned_payload=yes", blobstore.Options{})
+	_, err := blobstore.Open(t.Context(), fakes3.URL("127.0.0.1:1", "b")+"&unsigned_payload=yes", blobcore.Options{})
 	require.ErrorContains(t, err, `unsigned_payload="yes": want true or false`)
 }
 

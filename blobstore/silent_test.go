@@ -11,12 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // beforeCreate calls a function before each create.
 type beforeCreate struct {
-	blobstore.Raw
+	blobcore.Raw
 	call func(ctx context.Context)
 }
 
@@ -40,13 +41,13 @@ func TestS3Silent(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var limits []time.Duration
-	b := blobstore.New(beforeCreate{raw, func(ctx context.Context) {
+	b := blobcore.New(beforeCreate{raw, func(ctx context.Context) {
 		deadline, _ := ctx.Deadline()
 		if limits = append(limits, time.Until(deadline)); len(limits) == 4 {
 			cancel()
 		}
-	}}, blobstore.Options{RequestTimeout: timeout, BackoffMin: time.Millisecond})
-	require.ErrorIs(t, b.Create(ctx, "key", []byte("x")), blobstore.ErrUnknown)
+	}}, blobcore.Options{RequestTimeout: timeout, BackoffMin: time.Millisecond})
+	require.ErrorIs(t, b.Create(ctx, "key", []byte("x")), blobcore.ErrUnknown)
 	require.Len(t, limits, 4)
 	for _, limit := range limits {
 		require.LessOrEqual(t, limit, timeout)
@@ -58,9 +59,9 @@ func TestS3HangsUp(t *testing.T) {
 	fakes3.Setenv(t)
 	rude := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer rude.Close()
-	b := blobstore.New(blobstore.OpenRawForTest(t, fakes3.URL(rude.Listener.Addr().String(), "wpd")), blobstore.Options{MaxAttempts: 1})
+	b := blobcore.New(blobstore.OpenRawForTest(t, fakes3.URL(rude.Listener.Addr().String(), "wpd")), blobcore.Options{MaxAttempts: 1})
 	_, _, err := b.ReadRange(t.Context(), "key", 0, 1)
-	require.ErrorIs(t, err, blobstore.ErrUnavailable)
-	_, _, answered := blobstore.Told(err)
+	require.ErrorIs(t, err, blobcore.ErrUnavailable)
+	_, _, answered := blobcore.Told(err)
 	require.False(t, answered)
 }

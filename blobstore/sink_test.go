@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // sink is a server in this process that speaks as much of a store's language as
@@ -62,7 +63,7 @@ func (s *sink) bucketURL() string {
 }
 
 // open turns hedging off. Tests count a sink's requests in real time, and a busy machine would add some.
-func (s *sink) open(t testing.TB, opts blobstore.Options) *blobstore.Bucket {
+func (s *sink) open(t testing.TB, opts blobcore.Options) *blobcore.Bucket {
 	t.Helper()
 	opts.HedgePercent = -1
 	b, err := blobstore.Open(t.Context(), s.bucketURL(), opts)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -22,13 +23,13 @@ func TestSuiteStores(t *testing.T) {
 // the connection in place of an answer. A create says the truth all the same.
 func TestLargeConflict(t *testing.T) {
 	stores.Each(t, func(t *testing.T, s *stores.Server) {
-		b, err := blobstore.Open(t.Context(), s.URL(t), blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), s.URL(t), blobcore.Options{})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, b.Close()) }()
 		ours, theirs := bytes.Repeat([]byte("ours"), 15<<18), bytes.Repeat([]byte("them"), 15<<18)
 		require.NoError(t, b.Create(t.Context(), "k", theirs))
 		for range 5 {
-			exists, ok := errors.AsType[*blobstore.ExistsError](b.Create(t.Context(), "k", ours))
+			exists, ok := errors.AsType[*blobcore.ExistsError](b.Create(t.Context(), "k", ours))
 			require.True(t, ok)
 			require.EqualValues(t, len(theirs), exists.Size)
 			require.NoError(t, b.Create(t.Context(), "k", theirs), "it is known for our own")
@@ -41,7 +42,7 @@ func TestLargeConflict(t *testing.T) {
 func TestListPages(t *testing.T) {
 	s := stores.Start(t, stores.Azure)
 	s.Setenv(t)
-	b, err := blobstore.Open(t.Context(), s.URL(t), blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), s.URL(t), blobcore.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
 	var creates errgroup.Group

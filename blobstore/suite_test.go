@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -26,11 +27,11 @@ func TestSuiteURL(t *testing.T) {
 }
 
 func runSuite(t *testing.T, url string) {
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw { return blobstore.OpenRawForTest(t, url) })
+	blobtest.Run(t, func(t *testing.T) blobcore.Raw { return blobstore.OpenRawForTest(t, url) })
 }
 
 // TestSuiteDriver runs the suite on files by way of gocloud alone, which is how
 // others use our driver. TestSuiteURL has them by the short way.
 func TestSuiteDriver(t *testing.T) {
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw { return blobstore.OpenDriverForTest(t, t.TempDir()) })
+	blobtest.Run(t, func(t *testing.T) blobcore.Raw { return blobstore.OpenDriverForTest(t, t.TempDir()) })
 }

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"path/filepath"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // CheckURL returns the error of [Open] for a URL whose form is wrong. It touches no store and
@@ -33,7 +35,7 @@ func parseURL(rawURL string) (u *url.URL, prefix, shown string, err error) {
 	if u.Scheme == "s3" && strings.Contains(u.Query().Get("region"), "?") { // the SDK would refuse every request
 		return nil, "", "", fmt.Errorf("open bucket: %w: %s", ErrURL, secondQuestionMark("region"))
 	}
-	shown = show(u)
+	shown = blobcore.RedactURL(u)
 	if prefix, err = takePrefix(u); err == nil {
 		err = checkForm(u)
 	}

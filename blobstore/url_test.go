@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestSecondQuestionMark(t *testing.T) {
@@ -24,12 +25,12 @@ func TestSecondQuestionMark(t *testing.T) {
 		require.NotContains(t, err.Error(), "hunter")
 	}
 	const local = "s3://b?endpoint=http://127.0.0.1:1&anonymous=true&region=any"
-	_, err := blobstore.Open(t.Context(), local+"&use_path_style=true?prefix=a/", blobstore.Options{})
+	_, err := blobstore.Open(t.Context(), local+"&use_path_style=true?prefix=a/", blobcore.Options{})
 	require.ErrorContains(t, err, advice)
 
 	for url, warns := range map[string]bool{local + "&prefix=why?/": true, "mem://?prefix=why?/": true, "mem://?prefix=why%3F/": false} {
 		var said strings.Builder
-		b, err := blobstore.Open(t.Context(), url, blobstore.Options{Logger: slog.New(slog.NewTextHandler(&said, nil))})
+		b, err := blobstore.Open(t.Context(), url, blobcore.Options{Logger: slog.New(slog.NewTextHandler(&said, nil))})
 		require.NoError(t, err, url)
 		require.NoError(t, b.Close())
 		require.Equal(t, warns, strings.Contains(said.String(), advice), url)
@@ -48,11 +49,11 @@ func TestURLThatWouldBeCutShort(t *testing.T) {
 		"file://" + dir + "/x?prefix=a/&prefix=b/": "prefix is given 2 times",
 		"mem://?key=hunter#hunter":                 "%23",
 	} {
-		_, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+		_, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 		require.ErrorIs(t, err, blobstore.ErrURL, url)
 		require.ErrorContains(t, err, want, url)
 		require.EqualError(t, blobstore.CheckURL(url), err.Error())
-		require.NotContains(t, err.Error()+blobstore.Redact(url), "hunter")
+		require.NotContains(t, err.Error()+blobcore.Redact(url), "hunter")
 	}
 	made, err := os.ReadDir(dir)
 	require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestKeepsDeleted(t *testing.T) {
@@ -52,7 +53,7 @@ func TestKeepsDeleted(t *testing.T) {
 				"s3":     "&region=test&use_path_style=true&endpoint=" + server.URL,
 				"azblob": "&protocol=http&localemu=true&domain=" + server.Listener.Addr().String(),
 			}
-			b, err := blobstore.Open(t.Context(), c.scheme+"://keys?prefix=a/"+params[c.scheme], blobstore.Options{})
+			b, err := blobstore.Open(t.Context(), c.scheme+"://keys?prefix=a/"+params[c.scheme], blobcore.Options{})
 			require.NoError(t, err)
 			defer b.Close()
 			how, err := b.KeepsDeleted(t.Context())
@@ -60,7 +61,7 @@ func TestKeepsDeleted(t *testing.T) {
 			require.Equal(t, c.want, how)
 		})
 	}
-	b, err := blobstore.Open(t.Context(), "mem://", blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), "mem://", blobcore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 	_, err = b.KeepsDeleted(t.Context())

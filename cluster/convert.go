@@ -206,7 +206,7 @@ func (r *Recovery) outdated() error {
 }
 
 // checkNothingNewer refuses a conversion if the chains show commands that the base lacks.
-func (r *Recovery) checkNothingNewer(f Found) error {
+func (r *Recovery) checkNothingNewer(f adopt.Found) error {
 	if !r.config.Convert {
 		return nil
 	}

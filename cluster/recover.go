@@ -299,15 +299,6 @@ func (r *Recovery) Close() error {
 	return err
 }
 
-// BaseError means that the bucket's newest metadata are of another incarnation than those that a recovery has chosen.
-//
-// Its definition:
-//
-//	type BaseError struct{ Reason string }
-//
-//	func (e *BaseError) Error() string
-type BaseError = base.Error
-
 // SnapshotError means that a metadata snapshot and the bucket belong to different clusters.
 type SnapshotError struct {
 	Cluster   fragment.ClusterID // the snapshot's cluster; zero if it has none

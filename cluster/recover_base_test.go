@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -71,7 +72,7 @@ func TestRecoveryConflictPausesCollection(t *testing.T) {
 	mustPropose(t, m, fsm.NewSetHold(id, "audit", 2))
 	mustPropose(t, m, fsm.NewDetach(id, attachment, 5))
 	require.NoError(t, m.Close())
-	found := Found{
+	found := adopt.Found{
 		Chains: []*offline.FoundChain{{Epoch: epoch, Incarnation: 1, Highest: 1, End: 9, Sealed: true, Stays: []offline.FoundStay{{
 			Log: id, Attachment: attachment, Epoch: epoch, First: 1, End: 8, Attached: &fragment.Attached{Name: "a", Trim: 4},
 		}}}},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
@@ -66,7 +67,7 @@ func (m *Member) checkIncarnation(ctx context.Context) error {
 // Begin then chooses State again. A collector lists the checkpoints and then looks for a later
 // incarnation. So it either stops, or deletes according to a checkpoint that Begin sees.
 // Last, it fences the records of a stateless node.
-func (r *Recovery) Begin(ctx context.Context, f Found) error {
+func (r *Recovery) Begin(ctx context.Context, f adopt.Found) error {
 	if r.config.DryRun {
 		return errors.New("the recovery was opened for a dry run")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -54,19 +55,19 @@ func (f *frail) wrap(s *raftstore.Stores) {
 }
 
 // recoverIn makes the next incarnation of a cluster without chains.
-func recoverIn(t *testing.T, c RecoveryConfig) (*RecoveryReport, error) {
+func recoverIn(t *testing.T, c RecoveryConfig) (*adopt.Report, error) {
 	t.Helper()
 	r, err := OpenRecovery(t.Context(), c)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { require.NoError(t, r.Close()) }()
-	said, err := r.Preview(t.Context(), Found{})
+	said, err := r.Preview(t.Context(), adopt.Found{})
 	require.NoError(t, err)
-	if err := r.Begin(t.Context(), Found{}); err != nil {
+	if err := r.Begin(t.Context(), adopt.Found{}); err != nil {
 		return nil, err
 	}
-	done, err := r.Finish(t.Context(), Found{})
+	done, err := r.Finish(t.Context(), adopt.Found{})
 	if err == nil {
 		require.Equal(t, said, done)
 	}
@@ -178,7 +179,7 @@ func TestRecoveryOfUncommitted(t *testing.T) {
 			Attached: &fragment.Attached{Log: id, Attachment: at, Name: name, First: 1, Trim: 1},
 		}
 	}
-	found := Found{
+	found := adopt.Found{
 		Chains: []*offline.FoundChain{{
 			Epoch: epoch, Opening: &fragment.Opening{Node: identity, Boot: boot, Window: 4}, Incarnation: 1, Highest: 1, End: 9, Sealed: true,
 			Stays: []offline.FoundStay{stay(a, "a", at1, 8), stay(x, "y", at2, 3), stay(9, "z", at3, 2)},

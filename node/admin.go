@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -171,9 +171,9 @@ func (n *Node) ReadObject(ctx context.Context, key string) ([]byte, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("object %q: %w", key, api.ErrNotFound)
-	case errors.Is(err, blobstore.ErrArchived):
+	case errors.Is(err, blobcore.ErrArchived):
 		return nil, fmt.Errorf("%w: %w", api.ErrArchived, err)
-	case errors.Is(err, blobstore.ErrKey):
+	case errors.Is(err, blobcore.ErrKey):
 		return nil, fmt.Errorf("%w: %w", api.ErrInvalid, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)

@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -33,14 +34,14 @@ func TestRecoveryAlive(t *testing.T) {
 			require.Equal(t, "n1:7070", addr)
 			return alive
 		}
-		open := func() (*node.Recovery, error) {
+		open := func() (*recovery.Recovery, error) {
 			return node.OpenRecovery(t.Context(), node.RecoverConfig{
-				Store: blobstore.New(mem, blobstore.Options{}), DataDir: c.Node(0).Dir, Alive: asked,
+				Store: blobcore.New(mem, blobcore.Options{}), DataDir: c.Node(0).Dir, Alive: asked,
 			})
 		}
 		refused := func(err error) {
 			t.Helper()
-			var e *node.AliveError
+			var e *recovery.AliveError
 			require.ErrorAs(t, err, &e)
 			require.Equal(t, []string{"n1 at n1:7070"}, e.Nodes)
 		}

@@ -19,121 +19,13 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// These describe a backup.
-type (
-	// BackupReport describes which range of each log a backup holds, and what the run did.
-	//
-	// Its definition:
-	//
-	//	type BackupReport struct {
-	//		Cluster     string        `json:"cluster"`
-	//		Incarnation uint64        `json:"incarnation"`
-	//		RaftIndex   uint64        `json:"raft_index"` // of the metadata in the backup
-	//		Began       time.Time     `json:"began"`      // the backup holds everything acknowledged before this time
-	//		Logs        []BackupRange `json:"logs"`       // every log, by name
-	//		// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
-	//		Incomplete []string `json:"incomplete"`
-	//		// OneMoment says that the backup is point-in-time consistent: for each write in it, it also holds every
-	//		// write that was acknowledged before that write began.
-	//		OneMoment bool `json:"one_moment"`
-	//		// OneMomentFailure says why the backup may not be point-in-time consistent.
-	//		OneMomentFailure string `json:"one_moment_failure,omitempty"`
-	//		// Keys has the ids of the keys that the backup needs and does not hold, each with its logs.
-	//		Keys map[string][]string `json:"keys,omitempty"`
-	//
-	//		CopiedObjects  uint64 `json:"copied_objects"`
-	//		CopiedBytes    uint64 `json:"copied_bytes"`
-	//		DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
-	//		DeletedBytes   uint64 `json:"deleted_bytes"`
-	//		Snapshots      uint64 `json:"snapshots"` // more than 1 if garbage collection overtook the backup
-	//		// Rechecked says that the run checked the whole copy, and not only what changed since the previous run.
-	//		Rechecked bool `json:"rechecked"`
-	//
-	//		// Time selects this run of the copy. It is Began in whole milliseconds, or later if the run took another snapshot.
-	//		Time        time.Time `json:"time"`
-	//		KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
-	//		Runs        uint64    `json:"runs"`         // how many runs the copy holds, including this one
-	//		ExpiredRuns uint64    `json:"expired_runs"` // how many runs this one removed from the history
-	//		// KeepIsDefault says that nobody has chosen the period, so the oldest runs go if the target is full.
-	//		KeepIsDefault bool `json:"keep_is_default,omitempty"`
-	//		// HeldRuns are older than the period. They are kept as long as runs find damage, and until
-	//		// HeldUntil after the backups have paused or the clock has jumped.
-	//		HeldRuns  uint64    `json:"held_runs"`
-	//		HeldUntil time.Time `json:"held_until,omitzero"`
-	//		// LostRuns is how many earlier runs this one found lost. A record that is damaged or missing counts as one.
-	//		LostRuns uint64 `json:"lost_runs"`
-	//
-	//		Damaged      []BackupDamage `json:"damaged"` // at most 1,000
-	//		DamagedTotal uint64         `json:"damaged_total"`
-	//	}
-	BackupReport = backup.Report
-	// BackupRange is the entries of a log from LSN First up to, but not including, End.
-	//
-	// Its definition:
-	//
-	//	type BackupRange struct {
-	//		Log   string  `json:"log"`
-	//		First wpd.LSN `json:"first"`
-	//		End   wpd.LSN `json:"end"`
-	//		// Cleaned says that the range is the log's whole cleaned part, of which some entries may be intact.
-	//		Cleaned bool `json:"cleaned,omitempty"`
-	//	}
-	BackupRange = backup.Range
-	// BackupDamage is an object that is damaged or missing in the cluster's bucket.
-	//
-	// Its definition:
-	//
-	//	type BackupDamage struct {
-	//		Object string        `json:"object"`
-	//		Reason string        `json:"reason"`
-	//		Ranges []BackupRange `json:"ranges"` // the untrimmed entries that are known to be affected
-	//	}
-	//
-	//	func (d BackupDamage) String() string
-	BackupDamage = backup.Damage
-	// BackupProgress reports the progress of a backup.
-	//
-	// Its definition:
-	//
-	//	type BackupProgress struct {
-	//		Objects, Bytes uint64 // stored by this run
-	//		Cuts, Of       uint64 // Cuts of a total of Of have been examined; both restart with a newer snapshot
-	//	}
-	BackupProgress = backup.Progress
-	// BackupDamageError means that a backup was committed without some objects, because they are
-	// damaged.
-	//
-	// Its definition:
-	//
-	//	type BackupDamageError struct {
-	//		Total uint64 // how many objects are damaged
-	//		First BackupDamage
-	//	}
-	//
-	//	func (e *BackupDamageError) Error() string
-	BackupDamageError = backup.DamageError
-	// BackupIncompleteError means that a backup was committed, but may lack acknowledged entries
-	// that are only in journals.
-	//
-	// Its definition:
-	//
-	//	type BackupIncompleteError struct {
-	//		Logs []string // the names of the logs that may lack entries
-	//	}
-	//
-	//	func (e *BackupIncompleteError) Error() string
-	BackupIncompleteError = backup.IncompleteError
-)
-
-// ErrBackupCopy means that a node was started on a bucket that holds a backup.
-var ErrBackupCopy = openerr.ErrBackupCopy
-
 // ErrBackupNotOneMoment means that a backup was committed with every acknowledged entry, but may not be point-in-time
-// consistent. See BackupReport.OneMoment.
+// consistent. See backup.Report.OneMoment.
 var ErrBackupNotOneMoment = errors.New("the backup is committed, but is not of one moment, so it may hold a consumer's commit without the results before it")
 
 // BackupSource is a node of the cluster to back up: a *Node, or an *Admin of package
@@ -160,7 +52,7 @@ type BackupConfig struct {
 	// bucket URL.
 	From string
 	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
-	ToStore *blobstore.Bucket
+	ToStore *blobcore.Bucket
 	// Recheck makes the run read all that the copy's runs need, and copy again what is damaged or missing. One run a
 	// week looks for missing objects anyway; other runs check only what has changed.
 	Recheck bool
@@ -172,9 +64,9 @@ type BackupConfig struct {
 	Keep time.Duration
 	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. If
 	// it returns an error, the run stops. It may be nil.
-	Approve func(BackupPlan) error
+	Approve func(backup.Plan) error
 	// Progress is called after every object, never concurrently. It may be nil.
-	Progress func(BackupProgress)
+	Progress func(backup.Progress)
 	Logger   *slog.Logger // nil: silent
 }
 
@@ -184,12 +76,12 @@ type BackupConfig struct {
 // copying, with its own credentials. The node supplies only the metadata.
 //
 // The report is not nil if the backup was committed, which is possible even if an error is returned. Errors:
-// *BackupDamageError; *BackupIncompleteError; [ErrBackupNotOneMoment];
-// offline.ErrBackupDamaged if the copy has lost earlier runs;
+// *backup.DamageError; *api.IncompleteError; [ErrBackupNotOneMoment];
+// backup.ErrDamaged if the copy has lost earlier runs;
 // syscall.ENOSPC or syscall.EDQUOT if the target stays full after the run has deleted what may go;
 // api.ErrInvalid for a bucket that is refused, such as a target whose volume is not mounted;
 // *api.LevelError if a node of an earlier release is at feature level 1; *BucketError; those of the node.
-func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
+func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *backup.Report, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("back up: %w", err)
@@ -215,7 +107,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		return nil, err
 	}
 	if source.Store == nil { // it is only read, and may be write-protected
-		if source.Store, err = blobstore.Open(ctx, source.Bucket, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+		if source.Store, err = blobstore.Open(ctx, source.Bucket, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, source.Store.Close()) }()
@@ -280,7 +172,7 @@ func (c BackupConfig) checkURLs(source Config) error {
 	from, to := bucketurl.Parse(source.Bucket), bucketurl.Parse(c.To)
 	if u, err := url.Parse(source.Bucket); err == nil && u.Scheme == "file" && source.Store == nil {
 		if _, err := os.Stat(filepath.FromSlash(u.Path)); err != nil {
-			return &BucketError{URL: blobstore.Redact(source.Bucket), Err: err}
+			return &openerr.BucketError{URL: blobcore.Redact(source.Bucket), Err: err}
 		}
 	}
 	switch {
@@ -297,13 +189,13 @@ func (c BackupConfig) checkURLs(source Config) error {
 
 // refuseCopy keeps a node off a backup. A data directory knows of later entries than a copy
 // holds, and the node would give their LSNs out again.
-func refuseCopy(ctx context.Context, b *blobstore.Bucket) error {
+func refuseCopy(ctx context.Context, b *blobcore.Bucket) error {
 	isCopy, err := backup.NeedsRecovery(ctx, b)
 	if isCopy {
-		err = ErrBackupCopy
+		err = openerr.ErrBackupCopy
 	}
 	if err != nil {
-		return &BucketError{URL: b.URL(), Err: err}
+		return &openerr.BucketError{URL: b.URL(), Err: err}
 	}
 	return nil
 }

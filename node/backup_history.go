@@ -11,41 +11,25 @@ import (
 	"path/filepath"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // BackupKeepNone is the BackupConfig.Keep value that turns off the history of a copy, and deletes
 // its old runs.
 const BackupKeepNone = backup.KeepNone
 
-// BackupPlan says what a run does to the history of its copy.
-//
-// Its definition:
-//
-//	type BackupPlan struct {
-//		KeptBefore time.Duration // the copy's retention period before the run; 0: it keeps only the newest run
-//		Keep       time.Duration // the retention period after the run
-//		Runs       uint64        // how many runs the copy holds before this one
-//		Expired    uint64        // how many of those this run deletes
-//		// Held is how many other runs are older than Keep. They stay until HeldUntil, because the backups have
-//		// paused or the clock has jumped.
-//		Held      uint64
-//		HeldUntil time.Time
-//		// KeepIsDefault says that nobody has chosen the period, so the run deletes more if that makes room in a full target.
-//		KeepIsDefault bool
-//	}
-type BackupPlan = backup.Plan
-
 // PreviewBackup returns what [Backup] would do now to the history of the copy. It reads only the copy, and changes nothing.
 // Errors: api.ErrInvalid for a target or a period that is refused; *BucketError.
-func PreviewBackup(ctx context.Context, c BackupConfig) (_ BackupPlan, err error) {
+func PreviewBackup(ctx context.Context, c BackupConfig) (_ backup.Plan, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("preview the backup: %w", err)
 		}
 	}()
 	if err := c.checkURLs(Config{}); err != nil {
-		return BackupPlan{}, err
+		return backup.Plan{}, err
 	}
 	target := c.ToStore
 	if target == nil {
@@ -56,8 +40,8 @@ func PreviewBackup(ctx context.Context, c BackupConfig) (_ BackupPlan, err error
 		if c.Logger == nil {
 			c.Logger = slog.New(slog.DiscardHandler)
 		}
-		if target, err = blobstore.Open(ctx, to, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
-			return BackupPlan{}, &BucketError{URL: blobstore.Redact(to), Err: err}
+		if target, err = blobstore.Open(ctx, to, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+			return backup.Plan{}, &openerr.BucketError{URL: blobcore.Redact(to), Err: err}
 		}
 		defer func() { err = errors.Join(err, target.Close()) }()
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/service/router/logcall"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -83,7 +83,7 @@ func (c *cleaning) restart() {
 }
 
 // recoverFrom replaces the node by one that has only a bucket.
-func (c *cleaning) recoverFrom(mem *blobtest.Mem) []cluster.LostRange {
+func (c *cleaning) recoverFrom(mem *blobtest.Mem) []adopt.LostRange {
 	c.p.Crash()
 	c.mem, c.w = mem, quietWorld(c.T, mem)
 	report := recovered(c.T, c.w, nil)
@@ -222,7 +222,7 @@ func (l *keyedLog) read(r api.ReadRequest) []update {
 
 func (l *keyedLog) readOffline(o offline.ReadOptions) (all []update, lost []second.Range) {
 	all = []update{}
-	b, err := offline.Open(l.Context(), blobstore.New(l.mem, blobstore.Options{}), offline.Options{})
+	b, err := offline.Open(l.Context(), blobcore.New(l.mem, blobcore.Options{}), offline.Options{})
 	require.NoError(l, err)
 	log, err := b.Find(l.name)
 	require.NoError(l, err)

@@ -15,12 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/dev/idletest"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -344,7 +344,7 @@ func TestChangesDuringCleaning(t *testing.T) {
 		backup := blobtest.NewMem()
 		c.during(func() {
 			fork = l.fork("fork")
-			_, err := node.Backup(ctx, c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
+			_, err := node.Backup(ctx, c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
 			require.ErrorIs(c, err, node.ErrBackupNotOneMoment, "it is committed, although the node's upload hangs")
 		})
 		l.stores(survivors(l.all))
@@ -380,7 +380,7 @@ func TestRecoveryAfterCleaning(t *testing.T) {
 			fork.stores(survivors(fork.all))
 			c.gc()
 			backup := blobtest.NewMem()
-			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
+			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
 			require.NoError(c, err)
 			require.Empty(c, c.recoverFrom(backup))
 			l.stores(survivors(l.all))
@@ -419,7 +419,7 @@ func TestLossIsNeverCleaning(t *testing.T) {
 				lost := second.Range{From: uint64(2*first + 1), To: uint64(2*first + 9)}
 				l.stores(slices.Delete(survivors(l.all), first, first+4), lost)
 				require.Equal(c, l.all[5:6], l.read(api.ReadRequest{From: api.FromTime, Time: l.all[5].Time, Limit: 1}))
-				r, err := offline.Verify(c.Context(), blobstore.New(c.mem, blobstore.Options{}), offline.VerifyOptions{})
+				r, err := offline.Verify(c.Context(), blobcore.New(c.mem, blobcore.Options{}), offline.VerifyOptions{})
 				require.NoError(c, err)
 				require.True(c, slices.ContainsFunc(r.Problems, func(p offline.Problem) bool {
 					return p.Name == "l" && lost == second.Range{From: uint64(p.From), To: uint64(p.To)}
@@ -436,7 +436,7 @@ func TestLostBaseInReportsAndBackups(t *testing.T) {
 	inCleaning(t, -1, func(c *cleaning) {
 		l, backup := c.create("l", api.LogConfig{Compaction: alwaysDue}), blobtest.NewMem()
 		backUp := func() error {
-			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{}), Keep: node.BackupKeepNone})
+			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{}), Keep: node.BackupKeepNone})
 			return err
 		}
 		for range 2 {
@@ -450,11 +450,11 @@ func TestLostBaseInReportsAndBackups(t *testing.T) {
 		for range 2 {
 			require.ErrorContains(c, backUp(), "log l, LSN 1 to 14")
 		}
-		r, err := offline.Verify(c.Context(), blobstore.New(c.mem, blobstore.Options{}), offline.VerifyOptions{})
+		r, err := offline.Verify(c.Context(), blobcore.New(c.mem, blobcore.Options{}), offline.VerifyOptions{})
 		require.NoError(c, err)
 		require.Equal(c, []uint64{1, 3}, []uint64{r.Logs, r.Lost})
 		require.NotContains(c, fmt.Sprint(r.Problems), "$base")
-		require.Equal(c, []cluster.LostRange{{Name: "l", ID: 1, From: 1, To: 15, Cleaned: true}}, c.recoverFrom(c.mem))
+		require.Equal(c, []adopt.LostRange{{Name: "l", ID: 1, From: 1, To: 15, Cleaned: true}}, c.recoverFrom(c.mem))
 
 		for _, key := range backup.Keys("backup/records/")[3:] {
 			backup.Lose(key)

@@ -34,7 +34,7 @@ type Config struct {
 	// GoCloudBucket is the program's own *blob.Bucket, in place of Bucket. It
 	// is probed like any other; [blobstore.FromGoCloud] says what its driver
 	// must do. The caller closes it, after the node.
-	GoCloudBucket *blobstore.GoCloudBucket
+	GoCloudBucket *blobcore.GoCloudBucket
 	// RequireExisting makes Open return ErrNoDeployment for a bucket that holds none, so that a
 	// mistyped URL does not create an empty deployment. Set it for every start but the first.
 	RequireExisting bool
@@ -62,7 +62,7 @@ type Config struct {
 
 	// Store is used in place of Bucket, for tests; the caller closes it. It is
 	// not probed.
-	Store *blobstore.Bucket
+	Store *blobcore.Bucket
 
 	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, ReadOnly, Admit, Budget,
 	// DiskCache, Keys, EncryptByDefault, SpareBytes, Jobs, Logger and Registerer are filled in by Open.
@@ -92,7 +92,7 @@ type Config struct {
 	JournalBuckets []string
 	// JournalStores are used in place of JournalBuckets, for tests; the caller closes them. They are
 	// not probed.
-	JournalStores []*blobstore.Bucket
+	JournalStores []*blobcore.Bucket
 
 	// MemoryLimit is how many bytes the node may use in total. The node lowers its caches and the
 	// budgets of its listeners to fit. Above 1 GiB it raises the window, the buffer and the prefetch,
@@ -278,11 +278,11 @@ func (c *Config) validate() error {
 	return c.validateCluster()
 }
 
-func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore func() error, err error) {
+func (c *Config) openStore(ctx context.Context) (b *blobcore.Bucket, closeStore func() error, err error) {
 	b, closeStore = c.Store, func() error { return nil }
-	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger(), Registerer: c.Registerer}
+	opts := blobcore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger(), Registerer: c.Registerer}
 	if c.GoCloudBucket != nil {
-		b = blobstore.FromGoCloud(c.GoCloudBucket, opts)
+		b = blobcore.FromGoCloud(c.GoCloudBucket, opts)
 	} else if b == nil {
 		err = reserve.MakeRoom(c.Bucket, func() (err error) {
 			b, err = blobstore.Open(ctx, c.Bucket, opts)
@@ -299,7 +299,7 @@ func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore
 	// Fail now if the bucket is missing or may not be read. Creates are retried until they succeed,
 	// so later it would only look slow.
 	if err := readable(ctx, b); err != nil {
-		return nil, nil, errors.Join(&BucketError{URL: b.URL(), Err: err}, closeStore())
+		return nil, nil, errors.Join(&openerr.BucketError{URL: b.URL(), Err: err}, closeStore())
 	}
 	return b, closeStore, nil
 }
@@ -312,26 +312,12 @@ func (c *Config) storeLogger() *slog.Logger {
 	return c.Logger
 }
 
-// BucketError reports that the bucket does not respond, or refuses requests. Nothing was done.
-//
-// Its definition:
-//
-//	type BucketError struct {
-//		URL string // without secrets
-//		Err error
-//	}
-//
-//	func (e *BucketError) Error() string
-//
-//	func (e *BucketError) Unwrap() error
-type BucketError = openerr.BucketError
-
 // clusterKey is an object that every bucket in use has.
 const clusterKey = "cluster.json"
 
 // readable finds out whether the bucket answers. Of a new one, that it has
 // nothing is an answer.
-func readable(ctx context.Context, b *blobstore.Bucket) error {
+func readable(ctx context.Context, b *blobcore.Bucket) error {
 	_, _, err := b.ReadRange(ctx, clusterKey, 0, 1)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

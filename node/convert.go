@@ -6,21 +6,18 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
-
-// ErrAlreadyConverted means that the metadata are already where [Convert] would put them.
-var ErrAlreadyConverted = cluster.ErrAlreadyConverted
 
 // ConvertConfig says which deployment [Convert] converts, and to what.
 type ConvertConfig struct {
 	// Bucket is the deployment's URL. Required.
 	Bucket string
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud]; the caller closes it.
-	Store *blobstore.Bucket
+	Store *blobcore.Bucket
 	// DataDir is the data directory that the metadata come from, or go to. Required.
 	DataDir string
 	// Stateless moves the metadata from DataDir into the bucket. Otherwise they move from the
@@ -29,7 +26,7 @@ type ConvertConfig struct {
 	// JournalBuckets and JournalStores are as in [RecoverConfig]. They are needed after a crash, and let a
 	// node that had its journals on disks become stateless with durability journal.
 	JournalBuckets []string
-	JournalStores  []*blobstore.Bucket
+	JournalStores  []*blobcore.Bucket
 	// Name is the node's name. The default is its previous name.
 	Name string
 	// Alive reports whether a node of the cluster responds at a gRPC address. It may be called for
@@ -52,7 +49,7 @@ type ConvertConfig struct {
 //
 // Errors: ErrAlreadyConverted; *AliveError; *cluster.ConversionError; *JournalLossError;
 // ErrBackupCopy; those of [OpenRecovery].
-func Convert(ctx context.Context, c ConvertConfig) (_ *cluster.RecoveryReport, err error) {
+func Convert(ctx context.Context, c ConvertConfig) (_ *adopt.Report, err error) {
 	if c.DataDir == "" {
 		return nil, fmt.Errorf("%w: a conversion needs a data directory", api.ErrInvalid)
 	}

@@ -16,20 +16,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func (b *statelessBucket) direct() *blobstore.Bucket {
-	return blobstore.New(b.mem, blobstore.Options{})
+func (b *statelessBucket) direct() *blobcore.Bucket {
+	return blobcore.New(b.mem, blobcore.Options{})
 }
 
 // useDir makes later starts use a data directory, or none.
@@ -151,7 +152,7 @@ func TestConvertBothWays(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		b.config.Name = "db"
-		b.config.Encryption = node.EncryptionConfig{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
+		b.config.Encryption = node.EncryptionConfig{Store: blobcore.New(blobtest.NewMem(), blobcore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
 		dir := filepath.Join(t.TempDir(), "node")
 		in := b.start()
 		b.config.Name = ""
@@ -167,12 +168,12 @@ func TestConvertBothWays(t *testing.T) {
 		for _, stateless := range []bool{false, true, false} {
 			old := *b
 			b.convert(dir, stateless)
-			require.ErrorIs(t, b.refusesToConvert(dir, stateless), node.ErrAlreadyConverted)
+			require.ErrorIs(t, b.refusesToConvert(dir, stateless), cluster.ErrAlreadyConverted)
 			err := old.open(old.connect())
 			require.True(t, errs.Has[*cluster.ModeError](err), "the old node does not start: %v", err)
 
 			in = b.start()
-			require.ErrorIs(t, b.tryConvert(dir, stateless), node.ErrAlreadyConverted)
+			require.ErrorIs(t, b.tryConvert(dir, stateless), cluster.ErrAlreadyConverted)
 			require.Equal(t, want, in.logRecords(t)[:len(want)])
 			in.requireFilled(t, wpd.TokenActive)
 			status, err := in.Status(t.Context())
@@ -199,8 +200,8 @@ func TestConvertAgainWithOtherArguments(t *testing.T) {
 		}
 		requireOnlyIn := func(dir, name, other string) {
 			t.Helper()
-			require.ErrorIs(t, b.refusesToConvert(dir, false), node.ErrAlreadyConverted)
-			require.ErrorIs(t, convertAs(name, dir, false), node.ErrAlreadyConverted)
+			require.ErrorIs(t, b.refusesToConvert(dir, false), cluster.ErrAlreadyConverted)
+			require.ErrorIs(t, convertAs(name, dir, false), cluster.ErrAlreadyConverted)
 			require.ErrorAs(t, convertAs("another", dir, false), new(*cluster.NameError))
 			var refusal *cluster.ConversionError
 			require.ErrorAs(t, b.refusesToConvert(other, false), &refusal)
@@ -217,14 +218,14 @@ func TestConvertAgainWithOtherArguments(t *testing.T) {
 		// The way out that the refusal names.
 		b.convert(first, true)
 		require.ErrorAs(t, convertAs("another", first, true), new(*cluster.NameError))
-		require.ErrorIs(t, b.refusesToConvert(filepath.Join(first, "deleted"), true), node.ErrAlreadyConverted)
+		require.ErrorIs(t, b.refusesToConvert(filepath.Join(first, "deleted"), true), cluster.ErrAlreadyConverted)
 		require.NoError(t, convertAs("right", second, false))
 		requireOnlyIn(second, "right", first)
 
 		b.useDir(second)
 		in = b.start()
 		require.Equal(t, []string{"1"}, in.get(t, "a"))
-		require.ErrorIs(t, convertAs("right", second, false), node.ErrAlreadyConverted)
+		require.ErrorIs(t, convertAs("right", second, false), cluster.ErrAlreadyConverted)
 		require.ErrorAs(t, convertAs("another", second, false), new(*cluster.LockedError))
 		require.NoError(t, in.Close())
 		requireOnlyIn(second, "right", first)
@@ -267,10 +268,10 @@ func TestConvertCutOff(t *testing.T) {
 					}
 					return nil
 				})
-				_, err := node.Convert(ctx, node.ConvertConfig{Store: blobstore.New(faults, blobstore.Options{}), DataDir: dir, Stateless: stateless})
+				_, err := node.Convert(ctx, node.ConvertConfig{Store: blobcore.New(faults, blobcore.Options{}), DataDir: dir, Stateless: stateless})
 				cancel()
 				if creates.Load() < allowed {
-					require.True(t, err == nil || stateless && errors.Is(err, node.ErrAlreadyConverted), "%v", err)
+					require.True(t, err == nil || stateless && errors.Is(err, cluster.ErrAlreadyConverted), "%v", err)
 					break
 				}
 				require.Error(t, err)
@@ -301,7 +302,7 @@ func TestConvertRefuses(t *testing.T) {
 			wait := in.keepBusy(t)
 			time.Sleep(time.Second)
 			err := b.tryConvert(dir, false)
-			require.True(t, errs.Has[*node.AliveError](err), "%v", err)
+			require.True(t, errs.Has[*recovery.AliveError](err), "%v", err)
 			require.NoError(t, in.Err())
 			in.kill()
 			wait()

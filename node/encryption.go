@@ -33,7 +33,7 @@ type EncryptionConfig struct {
 	// encrypted logs.
 	KeyStore string
 	// Store is used in place of KeyStore, for tests; the caller closes it.
-	Store *blobstore.Bucket
+	Store *blobcore.Bucket
 
 	// MasterKeyFile holds 32 bytes in base64.
 	MasterKeyFile string
@@ -53,19 +53,6 @@ type EncryptionConfig struct {
 }
 
 func (e *EncryptionConfig) on() bool { return e.KeyStore != "" || e.Store != nil }
-
-// KeyError means that the key store or the master key cannot be used. No log was opened. It is not
-// returned if the store or key service merely does not respond: the node then serves unencrypted
-// logs, and retries.
-//
-// Its definition:
-//
-//	type KeyError struct{ Err error }
-//
-//	func (e *KeyError) Error() string
-//
-//	func (e *KeyError) Unwrap() error
-type KeyError = openerr.KeyError
 
 func (c *Config) validateEncryption() error {
 	e := &c.Encryption
@@ -90,10 +77,10 @@ func (c *Config) validateEncryption() error {
 	if err := blobstore.CheckURL(e.KeyStore); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
-	shown, dir := blobstore.Redact(e.KeyStore), bucketurl.Dir(e.KeyStore)
+	shown, dir := blobcore.Redact(e.KeyStore), bucketurl.Dir(e.KeyStore)
 	switch {
 	case bucketurl.Parse(e.KeyStore).MayOverlap(bucketurl.Parse(c.Bucket)):
-		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobstore.Redact(c.Bucket))
+		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobcore.Redact(c.Bucket))
 	case strings.HasPrefix(e.KeyStore, "mem:") && !strings.HasPrefix(c.Bucket, "mem:"):
 		return errors.New("the key store mem:// would lose all keys at exit: it needs the bucket mem://")
 	case localdisk.Inside(dir, c.DataDir), localdisk.Inside(dir, c.CacheDir), localdisk.Inside(dir, c.JournalDir):
@@ -135,29 +122,29 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		master, err = keystore.OpenMaster(ctx, e.MasterKeyFile, e.MasterKeyURL)
 	}
 	if err != nil {
-		return nil, &KeyError{Err: err}
+		return nil, &openerr.KeyError{Err: err}
 	}
 	n.closers = append(n.closers, func(context.Context) error { return master.Close() })
 	place := e.Store
 	if place == nil {
-		if place, err = blobstore.Open(ctx, e.KeyStore, blobstore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
-			return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
+		if place, err = blobstore.Open(ctx, e.KeyStore, blobcore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
+			return nil, &openerr.KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		n.closers = append(n.closers, func(context.Context) error { return place.Close() })
 	}
 	if err := blobcore.RequireSorted(place); err != nil {
-		return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
+		return nil, &openerr.KeyError{Err: fmt.Errorf("key store: %w", err)}
 	}
 	place = n.cfg.guardStore(place)
 	origin, err := backup.Origin(ctx, n.store)
 	if err != nil {
-		return nil, &BucketError{URL: n.store.URL(), Err: err}
+		return nil, &openerr.BucketError{URL: n.store.URL(), Err: err}
 	}
 	// A node that starts locked serves its plain logs, which is better than waiting for the key store.
 	starting := keystore.Impatient(ctx)
 	start, locked := keystore.Prepare(starting, n.store, place, master)
 	if locked != nil && (!errors.Is(locked, keys.ErrUnreachable) || ctx.Err() != nil) {
-		return nil, &KeyError{Err: locked}
+		return nil, &openerr.KeyError{Err: locked}
 	}
 	k.cache = keystore.NewLocked(fmt.Errorf("%w: the node is starting", keys.ErrUnreachable), n.cfg.Logger)
 	checked := false // once is enough, because later keys come from an instance that has the same key store
@@ -213,7 +200,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 			outdated := errs.Has[*keystore.OutdatedError](locked)
 			unreachable := errors.Is(locked, keys.ErrUnreachable) && ctx.Err() == nil
 			if !outdated && !unreachable {
-				return nil, &KeyError{Err: locked}
+				return nil, &openerr.KeyError{Err: locked}
 			}
 			k.cache.StillLocked(locked)
 			n.cfg.Logger.Error("encrypted logs are locked at this node until it can open the key store; it serves all other logs", "err", locked)
@@ -234,7 +221,7 @@ func refuseEncryptedLogs(_ context.Context, s *fsm.State) error {
 // checkKeyStore returns a *KeyError unless the key store can serve the logs that need the used keys.
 func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.Start, used map[keys.ID]bool) error {
 	if err := start.Open(ctx, used); err != nil {
-		return &KeyError{Err: err}
+		return &openerr.KeyError{Err: err}
 	}
 	if e.AllowMissingKeys {
 		return nil
@@ -243,13 +230,13 @@ func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.St
 	case errors.Is(err, keys.ErrMissing):
 		return missingKeys(err)
 	case err != nil:
-		return &KeyError{Err: err}
+		return &openerr.KeyError{Err: err}
 	}
 	return nil
 }
 
 func missingKeys(cause error) error {
-	return &KeyError{Err: fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
+	return &openerr.KeyError{Err: fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
 		"If the keys are lost for good, --allow-missing-keys serves the other logs", cause)}
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/second"
 	"github.com/wpd-io/wpd/wal/api"
@@ -231,7 +231,7 @@ func TestImportIsResumedFromABackupAndTheTrash(t *testing.T) {
 		t := c.T
 		s, spec, backup := mixedSource(20), importSpec("log", 20), blobtest.NewMem()
 		c.imported(spec, s)
-		_, err := node.Backup(t.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
+		_, err := node.Backup(t.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
 		require.NoError(t, err)
 		require.Empty(t, c.recoverFrom(backup))
 		c.imported(spec, s.sparse(2)).has(s.all)

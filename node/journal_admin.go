@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
@@ -52,7 +52,7 @@ func (j *localJournals) status(logs *wal.Service, requests *requestHistory) *adm
 func meterPlace(start context.Context, p *bucketjournal.Place) *bucketmeter.Meter {
 	meter := &bucketmeter.Meter{URL: p.URL}
 	open := p.Open
-	p.Open = func(attempt context.Context) (*blobstore.Bucket, func() error, error) {
+	p.Open = func(attempt context.Context) (*blobcore.Bucket, func() error, error) {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(start))
 		defer cancel()
 		defer context.AfterFunc(attempt, cancel)()

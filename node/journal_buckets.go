@@ -19,9 +19,11 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
@@ -52,7 +54,7 @@ func (c *Config) validateJournalBuckets() error {
 	}
 	for i, url := range c.JournalBuckets {
 		if err := c.validateJournalBucket(url, c.JournalBuckets[:i]); err != nil {
-			return &bucketjournal.RefusedError{URL: blobstore.Redact(url), Err: err}
+			return &bucketjournal.RefusedError{URL: blobcore.Redact(url), Err: err}
 		}
 	}
 	return nil
@@ -69,7 +71,7 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, ",") {
 		return errors.New("it has a comma: give each bucket as an item of its own, and write a comma in a URL as %2C")
 	}
-	if length := len(blobstore.Redact(url)); length > fragment.JournalBucketURLMax {
+	if length := len(blobcore.Redact(url)); length > fragment.JournalBucketURLMax {
 		return fmt.Errorf("its URL has %d bytes, and the limit is %d", length, fragment.JournalBucketURLMax)
 	}
 	if strings.HasPrefix(url, "mem:") {
@@ -91,7 +93,7 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	}
 	for _, other := range earlier {
 		if place.MayOverlap(bucketurl.Parse(other)) {
-			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobstore.Redact(other))
+			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobcore.Redact(other))
 		}
 	}
 	return nil
@@ -113,9 +115,9 @@ func createsNameWithSeparator(dir string) bool {
 
 // journalPlaces returns the journal buckets of the settings.
 func (c *Config) journalPlaces() (places []bucketjournal.Place) {
-	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
+	opts := blobcore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
 	for _, url := range c.JournalBuckets {
-		open := func(ctx context.Context) (*blobstore.Bucket, func() error, error) {
+		open := func(ctx context.Context) (*blobcore.Bucket, func() error, error) {
 			if err := c.checkMounted(url, bucketjournal.IdentityKey); err != nil {
 				return nil, nil, err
 			}
@@ -128,10 +130,10 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 			}
 			return c.guardStore(b), b.Close, nil
 		}
-		places = append(places, journalPlace(blobstore.Redact(url), open))
+		places = append(places, journalPlace(blobcore.Redact(url), open))
 	}
 	for i, b := range c.JournalStores {
-		open := func(context.Context) (*blobstore.Bucket, func() error, error) {
+		open := func(context.Context) (*blobcore.Bucket, func() error, error) {
 			return c.guardStore(b), func() error { return nil }, nil
 		}
 		places = append(places, journalPlace(cmp.Or(b.URL(), fmt.Sprintf("store-%d", i+1)), open))
@@ -139,13 +141,13 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 	return places
 }
 
-func journalPlace(url string, open func(context.Context) (*blobstore.Bucket, func() error, error)) bucketjournal.Place {
+func journalPlace(url string, open func(context.Context) (*blobcore.Bucket, func() error, error)) bucketjournal.Place {
 	prices, _ := price.OrExpress(url)
 	return bucketjournal.Place{URL: url, Open: open, CreatePrice: prices.Requests(1, 0, 0, 0)}
 }
 
 // probeJournalBucket is bucketjournal.Config.Probe.
-func probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
+func probeJournalBucket(ctx context.Context, b *blobcore.Bucket) error {
 	if strings.HasPrefix(b.URL(), "mem:") {
 		return nil
 	}
@@ -157,7 +159,7 @@ type journalBuckets struct {
 	set    *bucketjournal.Set // it has no places unless the settings name some
 	used   bool               // the settings name some
 	url    string             // of the main bucket
-	main   *blobstore.Bucket
+	main   *blobcore.Bucket
 	origin func() (string, error)
 	meters []*bucketmeter.Meter // in the order of the settings
 	// required has the result of Set.Require for each chain that the start has looked at.
@@ -165,7 +167,7 @@ type journalBuckets struct {
 }
 
 // openJournalBuckets begins to check the buckets, while the metadata are read.
-func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
+func (c *Config) openJournalBuckets(ctx context.Context, main *blobcore.Bucket, budget *requestbudget.Budget) *journalBuckets {
 	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL(), main: main, required: make(map[fragment.Epoch]error)}
 	places := c.journalPlaces()
 	for i := range places {
@@ -184,7 +186,7 @@ func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket,
 
 // readOrigin begins backup.Origin, and returns a function that waits for the result. It waits on a
 // channel, because fake time stands still while a goroutine waits for a mutex.
-func readOrigin(ctx context.Context, main *blobstore.Bucket) func() (string, error) {
+func readOrigin(ctx context.Context, main *blobcore.Bucket) func() (string, error) {
 	var origin string
 	var err error
 	done := make(chan struct{})
@@ -205,7 +207,7 @@ func (j *journalBuckets) check(ctx context.Context, cluster fragment.ClusterID) 
 	}
 	origin, err := j.origin()
 	if err != nil {
-		return &BucketError{URL: j.url, Err: err}
+		return &openerr.BucketError{URL: j.url, Err: err}
 	}
 	return j.set.Check(ctx, bucketjournal.Owner{Cluster: cluster.String(), Bucket: j.url, Origin: origin})
 }
@@ -245,7 +247,7 @@ func (j *journalBuckets) beforeFounding(ctx context.Context) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return refusal
 	case err != nil:
-		return &BucketError{URL: j.url, Err: err}
+		return &openerr.BucketError{URL: j.url, Err: err}
 	}
 	return nil // another instance may have been faster, and serve checks whose they are
 }

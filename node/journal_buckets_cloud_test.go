@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -53,7 +52,7 @@ func (c *zonalCloud) start() *instance {
 			}
 			return ctx.Err()
 		})
-		c.config.JournalStores = append(c.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
+		c.config.JournalStores = append(c.config.JournalStores, blobcore.New(faults, blobcore.Options{}))
 	}
 	require.NoError(c.t, c.open(in))
 	return in
@@ -76,7 +75,7 @@ func (c *zonalCloud) writer(in *instance) *wpd.Writer {
 
 // dollars returns what the requests of an instance have cost so far.
 func (c *zonalCloud) dollars(in *instance) float64 {
-	cost := func(p *price.List, b *blobstore.Bucket) float64 {
+	cost := func(p *price.List, b *blobcore.Bucket) float64 {
 		r := b.Requests()
 		return p.Requests(float64(r.Create), float64(r.Read), float64(r.List), float64(r.Delete))
 	}
@@ -246,13 +245,13 @@ func TestBulkOnSlowLinkKeepsJournalBuckets(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			shape := cloudmodel.LinkShape{Up: rate, Queue: 50 * time.Millisecond}
 			link := cloudmodel.NewLink(cloudmodel.New(blobtest.NewMem(), cloudmodel.Zonal(false), 1), shape, 1)
-			behindLink := func(prefix string) *blobstore.Bucket {
-				return blobcore.NewAt(link, blobcore.Place{Prefix: prefix}, blobstore.Options{})
+			behindLink := func(prefix string) *blobcore.Bucket {
+				return blobcore.NewAt(link, blobcore.Place{Prefix: prefix}, blobcore.Options{})
 			}
 			var logged lockedBuffer
 			n, err := node.Open(t.Context(), node.Config{
 				Logger:    slog.New(slog.NewTextHandler(&logged, nil)),
-				Stateless: true, Store: behindLink("main/"), JournalStores: []*blobstore.Bucket{behindLink("a/"), behindLink("b/"), behindLink("c/")},
+				Stateless: true, Store: behindLink("main/"), JournalStores: []*blobcore.Bucket{behindLink("a/"), behindLink("b/"), behindLink("c/")},
 			})
 			require.NoError(t, err)
 			defer func() { require.NoError(t, n.Close()) }()

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -62,7 +63,7 @@ func (b *statelessBucket) connectZones(zones []*zonalBucket) *instance {
 			}
 			return ctx.Err()
 		})
-		b.config.JournalStores = append(b.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
+		b.config.JournalStores = append(b.config.JournalStores, blobcore.New(faults, blobcore.Options{}))
 	}
 	return in
 }

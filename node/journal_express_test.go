@@ -107,7 +107,7 @@ func TestDirectoryBucketIsOnlyForJournals(t *testing.T) {
 func BenchmarkAppendOnDirectoryBuckets(b *testing.B) {
 	ctx := b.Context()
 	_, urls := startDirectoryBuckets(b, 6500*time.Microsecond, 8*time.Millisecond, 8*time.Millisecond)
-	main := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{})
+	main := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{})
 	n, err := node.Open(ctx, node.Config{Store: main, Stateless: true, JournalBuckets: urls})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, n.Close()) }()
@@ -115,7 +115,7 @@ func BenchmarkAppendOnDirectoryBuckets(b *testing.B) {
 	require.NoError(b, err)
 	w, err := log.Writer(ctx)
 	require.NoError(b, err)
-	member, err := blobstore.Open(ctx, urls[1], blobstore.Options{})
+	member, err := blobstore.Open(ctx, urls[1], blobcore.Options{})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, member.Close()) }()
 

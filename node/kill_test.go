@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -191,7 +192,7 @@ func checkAfterKills(t *testing.T, dir string, l *testcluster.Ledger, expect tes
 	r := testcluster.Check(l, all, expect)
 	require.NoError(t, r.Err())
 
-	b, err := blobstore.Open(t.Context(), killConfig(dir).Bucket, blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), killConfig(dir).Bucket, blobcore.Options{})
 	require.NoError(t, err)
 	all, err = testcluster.ReadBucket(t.Context(), b, names, l)
 	require.NoError(t, err)

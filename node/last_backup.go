@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -17,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -25,7 +25,7 @@ import (
 const recordBackupWait = 10 * time.Second
 
 // recordGoodBackup tells the cluster of a run that was committed whole. r may be nil.
-func recordGoodBackup(ctx context.Context, from BackupSource, r *BackupReport, target string, logger *slog.Logger) {
+func recordGoodBackup(ctx context.Context, from BackupSource, r *backup.Report, target string, logger *slog.Logger) {
 	good := r != nil && r.DamagedTotal == 0 && len(r.Incomplete) == 0
 	if !good {
 		return
@@ -48,7 +48,7 @@ func recordGoodBackup(ctx context.Context, from BackupSource, r *BackupReport, t
 
 // shownTarget returns a URL without its secrets, cut to the length that the metadata take.
 func shownTarget(url string) string {
-	url = blobstore.Redact(url)
+	url = blobcore.Redact(url)
 	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
 }
 

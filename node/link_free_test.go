@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
@@ -45,7 +44,7 @@ const speedChangeEvery = 4 * time.Second
 // freeStore has no bottleneck. Its latencies have the spread of the model of S3. They depend on the seed and on a
 // request's number, so that two nodes meet the same tail.
 type freeStore struct {
-	blobstore.Raw
+	blobcore.Raw
 	seed     uint64
 	speeds   []storeSpeed
 	began    time.Time

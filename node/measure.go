@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -36,7 +36,7 @@ type measurements struct {
 	job                         *exclusiveJob
 	stopping, draining, closing context.Context // as in Node
 
-	store *blobstore.Bucket
+	store *blobcore.Bucket
 	// scratch starts the keys of what this node makes: others of its cluster may
 	// measure, too. It is no directory: on a file system, an empty one would stay.
 	scratch string
@@ -107,7 +107,7 @@ func (all *measurements) sweep(ctx context.Context) {
 }
 
 // open removes what the node's earlier lives have left. Measurements can begin after that.
-func (all *measurements) open(store *blobstore.Bucket, identity string) {
+func (all *measurements) open(store *blobcore.Bucket, identity string) {
 	defer close(all.swept)
 	all.store = store
 	all.scratch = rawlimit.ScratchPrefix + identity + "-"

@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
@@ -33,8 +33,10 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // Node is a running node. It is safe for concurrent use.
@@ -54,7 +56,7 @@ type Node struct {
 
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
-	store      *blobstore.Bucket
+	store      *blobcore.Bucket
 	budget     *requestbudget.Budget // nil: none
 	keys       keys.Store
 	keyStore   keyAdmin
@@ -156,10 +158,10 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}()
 	n.credentials.cfg = &n.cfg
 	if err := n.credentials.load(); err != nil {
-		return nil, &CredentialsError{Err: err}
+		return nil, &openerr.CredentialsError{Err: err}
 	}
 	if err := n.openAuth(); err != nil {
-		return nil, &CredentialsError{Err: err}
+		return nil, &openerr.CredentialsError{Err: err}
 	}
 	if err := n.takeAddresses(); err != nil {
 		return nil, err
@@ -232,7 +234,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	logs.Jobs = c.Jobs
 	logs.Logger = c.Logger
 	logs.Registerer = c.Registerer
-	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
+	logs.Identity = metadata.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
 	if err := n.kind.prepareLogs(ctx, &logs); err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
-	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // peers asks other nodes: for package cluster, which knows their addresses, and for
@@ -24,7 +24,7 @@ type peers struct {
 
 var (
 	_ cluster.Peers = (*peers)(nil)
-	_ wal.Peers     = (*peers)(nil)
+	_ reading.Peers = (*peers)(nil)
 )
 
 // Introduce implements cluster.Peers.
@@ -101,8 +101,8 @@ func toCluster(err error) error {
 	return &cluster.UncertainError{Err: err}
 }
 
-// Follow implements wal.Peers.
-func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (wal.FeedStream, error) {
+// Follow implements reading.Peers.
+func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (reading.FeedStream, error) {
 	to, err := p.find(node)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (
 	return f, nil
 }
 
-// Subscribe implements wal.Peers.
+// Subscribe implements reading.Peers.
 func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch, logs []uint64) error {
 	to, err := p.find(node)
 	if err != nil {
@@ -123,7 +123,7 @@ func (p *peers) Subscribe(ctx context.Context, node string, epoch fragment.Epoch
 	return p.client.Subscribe(ctx, to, &peerv1.SubscribeRequest{ChainEpoch: uint64(epoch), LogIds: logs})
 }
 
-// UploadChain implements wal.Peers.
+// UploadChain implements reading.Peers.
 func (p *peers) UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error {
 	to, err := p.find(node)
 	if err != nil {
@@ -132,7 +132,7 @@ func (p *peers) UploadChain(ctx context.Context, node string, epoch fragment.Epo
 	return p.client.UploadChain(ctx, to, &peerv1.UploadChainRequest{Epoch: uint64(epoch)})
 }
 
-// Tail implements wal.Peers.
+// Tail implements reading.Peers.
 func (p *peers) Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error) {
 	to, err := p.find(node)
 	if err != nil {

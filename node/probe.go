@@ -4,29 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 )
 
-// UnsafeBucketError reports that the bucket violates a guarantee that wpd depends on, or did so at
-// an earlier start. The node leaves nothing in the bucket except that result, in the object
-// probe/unsafe. No node starts on the bucket until that object is deleted.
-//
-// Its definition:
-//
-//	type UnsafeBucketError struct {
-//		URL string // without secrets
-//		Err *blobstore.ProbeError
-//	}
-//
-//	func (e *UnsafeBucketError) Error() string
-//
-//	func (e *UnsafeBucketError) Unwrap() error
-type UnsafeBucketError = openerr.UnsafeBucketError
-
 // checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
-type checkedBucket struct{ *blobstore.Bucket }
+type checkedBucket struct{ *blobcore.Bucket }
 
 func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(ctx, b.Bucket) }
 
@@ -34,7 +18,7 @@ func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(
 var needsProbe = func(c *Config) bool { return c.Store == nil }
 
 // startStoreCheck begins to find out whether a node may use a bucket. The function that it returns waits for the result.
-func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func() error {
+func (c *Config) startStoreCheck(ctx context.Context, b *blobcore.Bucket) func() error {
 	var err error
 	ended := make(chan struct{})
 	go func() {
@@ -52,7 +36,7 @@ func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func(
 
 // afterCheck is a bucket that is written only once it has passed a check.
 type afterCheck struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	checked func() error
 }
 
@@ -64,18 +48,18 @@ func (b afterCheck) Create(ctx context.Context, key string, parts ...[]byte) err
 }
 
 // probe checks a bucket before anything rests on it.
-func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
+func (c *Config) probe(ctx context.Context, b *blobcore.Bucket) error {
 	err := storecheck.Run(ctx, b)
-	broken, ok := errors.AsType[*blobstore.ProbeError](err)
+	broken, ok := errors.AsType[*blobcore.ProbeError](err)
 	switch {
 	case ok && !c.UnsafeBucket:
-		return &UnsafeBucketError{URL: b.URL(), Err: broken}
+		return &openerr.UnsafeBucketError{URL: b.URL(), Err: broken}
 	case ok:
 		c.Logger.Warn("UNSAFE BUCKET: acknowledged entries will be lost on it, and no node can be kept from writing; it is used because UnsafeBucket is set",
 			"bucket", b.URL(), "promise", broken.Promise, "saw", broken.Saw)
 		return nil
 	case err != nil:
-		return &BucketError{URL: b.URL(), Err: err}
+		return &openerr.BucketError{URL: b.URL(), Err: err}
 	case c.UnsafeBucket:
 		c.Logger.Warn("an unsafe bucket would be accepted: this one has shown no flaw, take that setting back", "bucket", b.URL())
 	}

@@ -13,17 +13,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // storesOf returns connections to journal buckets that no kill cuts off.
-func storesOf(zones ...*zonalBucket) (stores []*blobstore.Bucket) {
+func storesOf(zones ...*zonalBucket) (stores []*blobcore.Bucket) {
 	for _, z := range zones {
 		faults := blobtest.NewFaults(z.mem)
 		faults.Hook(func(ctx context.Context, _ blobtest.Op) error {
@@ -32,7 +33,7 @@ func storesOf(zones ...*zonalBucket) (stores []*blobstore.Bucket) {
 			}
 			return ctx.Err()
 		})
-		stores = append(stores, blobstore.New(faults, blobstore.Options{}))
+		stores = append(stores, blobcore.New(faults, blobcore.Options{}))
 	}
 	return stores
 }
@@ -82,7 +83,7 @@ func (d *lateUploads) requireGoesOn(t *testing.T) {
 	d.requireWhole()
 }
 
-func dryRun(t *testing.T, c node.RecoverConfig) *cluster.RecoveryReport {
+func dryRun(t *testing.T, c node.RecoverConfig) *adopt.Report {
 	t.Helper()
 	c.DryRun = true
 	r, err := node.OpenRecovery(t.Context(), c)
@@ -156,7 +157,7 @@ func TestRecoveryWithTooFewJournalBuckets(t *testing.T) {
 		require.True(t, dryRun(t, c).JournalBucketsMissing)
 		before := d.mem.Keys("")
 		_, err := d.tryRecover(t.Context(), c)
-		var short *node.JournalLossError
+		var short *recovery.JournalLossError
 		require.ErrorAs(t, err, &short)
 		require.True(t, short.InBuckets)
 		require.Regexp(t, "store-1.*store-2", err.Error())
@@ -188,7 +189,7 @@ func TestRecoveryDoesNotGiveUpJournalBucketsThatFailMeanwhile(t *testing.T) {
 			}
 			return nil
 		})
-		c := node.RecoverConfig{Store: blobstore.New(main, blobstore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...)}
+		c := node.RecoverConfig{Store: blobcore.New(main, blobcore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...)}
 		_, err := d.tryRecover(t.Context(), c)
 		require.ErrorContains(t, err, "read the journal buckets")
 		for _, z := range d.zones {
@@ -227,7 +228,7 @@ func TestRecoveryFencesRunningWriterInJournalBuckets(t *testing.T) {
 					acknowledged <- n
 				}()
 				r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
-					Store: blobstore.New(blobtest.LikeS3(b.mem, 99), blobstore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...),
+					Store: blobcore.New(blobtest.LikeS3(b.mem, 99), blobcore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...),
 				})
 				require.NoError(t, err)
 				preview, err := r.Look(t.Context())
@@ -350,7 +351,7 @@ func TestConversionWithJournalBuckets(t *testing.T) {
 		d := startLateUploads(t, newStatelessBucket(t))
 		d.first.kill()
 		dir := t.TempDir()
-		var short *node.JournalLossError
+		var short *recovery.JournalLossError
 		require.ErrorAs(t, d.refusesToConvert(dir, false), &short)
 		_, err := node.Convert(t.Context(), node.ConvertConfig{Store: d.direct(), DataDir: dir, JournalStores: storesOf(d.zones...)})
 		require.NoError(t, err)

@@ -10,17 +10,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func bucketOf(mem *blobtest.Mem) *blobstore.Bucket { return blobstore.New(mem, blobstore.Options{}) }
+func bucketOf(mem *blobtest.Mem) *blobcore.Bucket { return blobcore.New(mem, blobcore.Options{}) }
 
 // uncutWorld is a quietWorld whose node cuts its chain only when it is asked to.
 func uncutWorld(t *testing.T, mem *blobtest.Mem) *testcluster.World {
@@ -173,12 +173,12 @@ func TestRestoreNamesMissingRanges(t *testing.T) {
 
 		require.True(t, mem.Lose(fragments[len(fragments)-1]))
 		require.True(t, mem.Lose(mem.Keys(fragment.PacksPrefix())[0]))
-		require.Equal(t, []cluster.LostRange{{Name: "loose", ID: 2, From: 5, To: 6}, {Name: "packed", ID: 1, From: 4, To: 11}},
+		require.Equal(t, []adopt.LostRange{{Name: "loose", ID: 2, From: 5, To: 6}, {Name: "packed", ID: 1, From: 4, To: 11}},
 			recovered(t, quietWorld(t, mem), snapshot).Lost)
 
 		// A copy from before the compaction has the packed entries in its fragments.
 		w = quietWorld(t, beforeCompaction)
-		require.Equal(t, []cluster.LostRange{{Name: "loose", ID: 2, From: 1}, {Name: "packed", ID: 1, From: 11}}, recovered(t, w, snapshot).Lost)
+		require.Equal(t, []adopt.LostRange{{Name: "loose", ID: 2, From: 1}, {Name: "packed", ID: 1, From: 11}}, recovered(t, w, snapshot).Lost)
 		var packed []string
 		for e, err := range create(t, startUntilEnd(t, w), "packed").Read(t.Context(), wpd.Earliest) {
 			if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {

@@ -15,6 +15,8 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
@@ -22,7 +24,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func (b *statelessBucket) tryRecover(ctx context.Context, c node.RecoverConfig) (*cluster.RecoveryReport, error) {
+func (b *statelessBucket) tryRecover(ctx context.Context, c node.RecoverConfig) (*adopt.Report, error) {
 	b.t.Helper()
 	r, err := node.OpenRecovery(ctx, c)
 	require.NoError(b.t, err)
@@ -33,7 +35,7 @@ func (b *statelessBucket) tryRecover(ctx context.Context, c node.RecoverConfig) 
 }
 
 // recover runs a recovery, and makes later starts continue from it.
-func (b *statelessBucket) recover(c node.RecoverConfig) *cluster.RecoveryReport {
+func (b *statelessBucket) recover(c node.RecoverConfig) *adopt.Report {
 	b.t.Helper()
 	c.Store = b.direct()
 	report, err := b.tryRecover(b.t.Context(), c)
@@ -222,8 +224,8 @@ func TestStatelessBackup(t *testing.T) {
 		}
 		copied.requireWhole()
 		before := copied.mem.Keys("")
-		require.ErrorIs(t, copied.open(copied.connect()), node.ErrBackupCopy)
-		require.ErrorIs(t, copied.tryConvert(t.TempDir(), false), node.ErrBackupCopy)
+		require.ErrorIs(t, copied.open(copied.connect()), openerr.ErrBackupCopy)
+		require.ErrorIs(t, copied.tryConvert(t.TempDir(), false), openerr.ErrBackupCopy)
 		require.Equal(t, before, copied.mem.Keys(""))
 
 		for _, dir := range []string{"", t.TempDir()} {
@@ -239,7 +241,7 @@ func TestStatelessBackup(t *testing.T) {
 			cancel()
 			require.Error(t, err)
 			require.NotZero(t, claim.Hits())
-			require.ErrorIs(t, restored.open(restored.connect()), node.ErrBackupCopy, "the recovery was cut off before its claim")
+			require.ErrorIs(t, restored.open(restored.connect()), openerr.ErrBackupCopy, "the recovery was cut off before its claim")
 			require.True(t, errs.Has[*cluster.ConversionError](restored.tryConvert(t.TempDir(), false)))
 
 			restored.recover(c)

@@ -14,13 +14,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -65,8 +67,8 @@ func content(t *testing.T, p *testcluster.Proc, name string) map[wpd.LSN]string 
 }
 
 // openRecovery opens one in a world whose node does not run.
-func openRecovery(t *testing.T, w *testcluster.World, snapshot []byte) (*node.Recovery, error) {
-	c := node.RecoverConfig{Store: blobstore.New(w.Raw, blobstore.Options{}), DataDir: w.Dir}
+func openRecovery(t *testing.T, w *testcluster.World, snapshot []byte) (*recovery.Recovery, error) {
+	c := node.RecoverConfig{Store: blobcore.New(w.Raw, blobcore.Options{}), DataDir: w.Dir}
 	if snapshot != nil {
 		c.Snapshot = bytes.NewReader(snapshot)
 	}
@@ -77,7 +79,7 @@ func openRecovery(t *testing.T, w *testcluster.World, snapshot []byte) (*node.Re
 	return r, err
 }
 
-func recovered(t *testing.T, w *testcluster.World, snapshot []byte) *cluster.RecoveryReport {
+func recovered(t *testing.T, w *testcluster.World, snapshot []byte) *adopt.Report {
 	t.Helper()
 	r, err := openRecovery(t, w, snapshot)
 	require.NoError(t, err)
@@ -98,13 +100,13 @@ func saved(t *testing.T, p *testcluster.Proc) []byte {
 
 func whole(t *testing.T, w *testcluster.World) {
 	t.Helper()
-	r, err := offline.Verify(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), offline.VerifyOptions{})
+	r, err := offline.Verify(t.Context(), blobcore.New(w.Raw, blobcore.Options{}), offline.VerifyOptions{})
 	require.NoError(t, err)
 	require.True(t, r.OK(), "%v", r.Problems)
 }
 
 // found is a log in a report; nil if it is not there.
-func found(r *cluster.RecoveryReport, name string) *cluster.RecoveredLog {
+func found(r *adopt.Report, name string) *adopt.RecoveredLog {
 	for i, l := range r.Logs {
 		if l.Name == name {
 			return &r.Logs[i]
@@ -218,7 +220,7 @@ func metadataOf(t *testing.T, b []byte) *fsm.State {
 // dieAt is a store whose user dies at its n-th create: right before it, or right
 // after, without hearing of it. Nothing gets through to it afterwards.
 type dieAt struct {
-	blobstore.Raw
+	blobcore.Raw
 	left  atomic.Int64 // a recovery seals several chains at once
 	after bool
 	die   context.CancelFunc
@@ -291,7 +293,7 @@ func TestRecoveryCutOff(t *testing.T) {
 				ctx, die := context.WithCancel(t.Context())
 				store := &dieAt{Raw: mem, after: after, die: die}
 				store.left.Store(int64(n))
-				c := node.RecoverConfig{Store: blobstore.New(store, blobstore.Options{}), DataDir: x.Dir}
+				c := node.RecoverConfig{Store: blobcore.New(store, blobcore.Options{}), DataDir: x.Dir}
 				if from.metadata != nil {
 					c.Snapshot = bytes.NewReader(from.metadata)
 				}
@@ -343,7 +345,7 @@ func TestRecoveryRefuses(t *testing.T) {
 		_, err := openRecovery(t, x, snapshot)
 		require.ErrorAs(t, err, target)
 	}
-	elsewhere := func(raw blobstore.Raw) *testcluster.World {
+	elsewhere := func(raw blobcore.Raw) *testcluster.World {
 		return &testcluster.World{Raw: raw, Dir: filepath.Join(t.TempDir(), "node")}
 	}
 
@@ -367,12 +369,12 @@ func TestRecoveryRefuses(t *testing.T) {
 
 	asked := []string{}
 	_, err = node.OpenRecovery(t.Context(), node.RecoverConfig{
-		Store: blobstore.New(mem, blobstore.Options{}), DataDir: w.Dir, Name: "another",
+		Store: blobcore.New(mem, blobcore.Options{}), DataDir: w.Dir, Name: "another",
 	})
 	var name *cluster.NameError
 	require.ErrorAs(t, err, &name)
 	r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
-		Store: blobstore.New(mem, blobstore.Options{}), DataDir: w.Dir,
+		Store: blobcore.New(mem, blobcore.Options{}), DataDir: w.Dir,
 		Alive: func(_ context.Context, cluster, addr string) bool { asked = append(asked, addr); return true },
 	})
 	require.NoError(t, err, "it had no address")

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
@@ -38,7 +38,7 @@ type requestHistory struct {
 
 type requestSample struct {
 	at time.Time
-	blobstore.Requests
+	blobcore.Requests
 	journals []bucketmeter.Counts
 }
 
@@ -72,7 +72,7 @@ func (n *Node) requestBudget() *requestbudget.Budget {
 }
 
 // warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
-func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket, url string, c *Config) {
+func (h *requestHistory) warnOfCost(ctx context.Context, store *blobcore.Bucket, url string, c *Config) {
 	prices, assumed := price.OrS3(url)
 	if assumed {
 		prices = &price.List{}
@@ -97,7 +97,7 @@ func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket
 	}
 }
 
-func (h *requestHistory) add(r blobstore.Requests) {
+func (h *requestHistory) add(r blobcore.Requests) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	sample := requestSample{at: time.Now(), Requests: r}
@@ -111,7 +111,7 @@ func (h *requestHistory) add(r blobstore.Requests) {
 }
 
 // rates returns the requests per hour since the oldest sample.
-func (h *requestHistory) rates(store *blobstore.Bucket) api.RequestRates {
+func (h *requestHistory) rates(store *blobcore.Bucket) api.RequestRates {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	then := h.samples[0]
@@ -135,7 +135,7 @@ func (h *requestHistory) earlier() *adminv1.Stats {
 	return s
 }
 
-func requestCountsOf(r blobstore.Requests) *adminv1.RequestCounts {
+func requestCountsOf(r blobcore.Requests) *adminv1.RequestCounts {
 	return &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete}
 }
 
@@ -167,7 +167,7 @@ func (h *requestHistory) journalRates() (all []journalRate) {
 
 func (s requestSample) hoursSince() float64 { return max(time.Since(s.at), rateWindowMin).Hours() }
 
-func perHour(then, now blobstore.Requests, hours float64) api.RequestRates {
+func perHour(then, now blobcore.Requests, hours float64) api.RequestRates {
 	return api.RequestRates{
 		Create: float64(now.Create-then.Create) / hours, Read: float64(now.Read-then.Read) / hours,
 		List: float64(now.List-then.List) / hours, Delete: float64(now.Delete-then.Delete) / hours,

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -154,7 +155,7 @@ func runOn(t *testing.T, url, name string) []byte {
 
 // used says whether a node has written to a bucket.
 func used(t *testing.T, url string) bool {
-	b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 	require.NoError(t, err)
 	defer b.Close() //nolint:errcheck // it was only read
 	for key, err := range b.List(t.Context(), "", "") {

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc"
 )
@@ -52,18 +51,6 @@ func (t *TLSConfig) on() bool {
 func (t *TLSConfig) required() bool { return t.on() && !t.transitional() }
 
 func (t *TLSConfig) transitional() bool { return t.Mode == TLSAccept || t.Mode == TLSPrefer }
-
-// CredentialsError means that the TLS settings, the files that they name or the
-// gossip keys cannot be used. Nothing was opened.
-//
-// Its definition:
-//
-//	type CredentialsError struct{ Err error }
-//
-//	func (e *CredentialsError) Error() string
-//
-//	func (e *CredentialsError) Unwrap() error
-type CredentialsError = openerr.CredentialsError
 
 // credentials are a node's certificates and gossip keys. They secure its listeners and its
 // connections to other nodes.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -61,11 +62,11 @@ type cacheKey struct {
 	job    fragment.Job // of a pack; packs and fragments are numbered alike
 	offset uint32       // of the slice in the pack, where a log may have several
 	index  string
-	part   indexstore.Digest // with epoch and offset, of a block
-	stored bool              // the block's bytes, and not the decoded block
+	part   checked.Digest // with epoch and offset, of a block
+	stored bool           // the block's bytes, and not the decoded block
 }
 
-func blockKey(e fragment.Epoch, id indexstore.PartID, b indexstore.Block) cacheKey {
+func blockKey(e fragment.Epoch, id checked.PartID, b indexstore.Block) cacheKey {
 	return cacheKey{epoch: e, part: id.Digest, offset: b.Offset}
 }
 

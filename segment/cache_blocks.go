@@ -2,6 +2,7 @@ package segment
 
 import (
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -13,7 +14,7 @@ type storedBlock struct {
 	key   cacheKey
 }
 
-func (c *Cache) storedBlock(e fragment.Epoch, id indexstore.PartID, b indexstore.Block) storedBlock {
+func (c *Cache) storedBlock(e fragment.Epoch, id checked.PartID, b indexstore.Block) storedBlock {
 	key := blockKey(e, id, b)
 	key.stored = true
 	return storedBlock{c, key}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -34,7 +35,7 @@ type loadedIndex struct {
 }
 
 // indexReader reads all of an index, or only its rows.
-type indexReader func(indexstore.Index, context.Context, indexstore.Store) (*fragment.Index, error)
+type indexReader func(indexstore.Index, context.Context, checked.Store) (*fragment.Index, error)
 
 // loadComplete is loadIndex, but fails if the index had to be rebuilt and objects are lost.
 func loadComplete(ctx context.Context, store Store, c Chain, cuts []Cut, read indexReader) (loadedIndex, error) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -49,7 +50,7 @@ func (r *Reader) LoadIndexes(ctx context.Context, v View, k Stay, from fragment.
 // runFrom returns the blocks to read when b is needed: as many from b on as the cache has directly
 // before b, and at least b. So the requests double in size while logs are looked up in the order of
 // their ids, as a topic's partitions are. A look-up of one small log reads no block in vain.
-func (r *Reader) runFrom(e fragment.Epoch, parts []indexstore.Part, id indexstore.PartID, b indexstore.Block) []indexstore.Block {
+func (r *Reader) runFrom(e fragment.Epoch, parts []indexstore.Part, id checked.PartID, b indexstore.Block) []indexstore.Block {
 	blocks := parts[slices.IndexFunc(parts, func(p indexstore.Part) bool { return p.ID == id && slices.Contains(p.Blocks, b) })].Blocks
 	cached := func(i int) bool { return r.cache.storedBlock(e, id, blocks[i]).Has("") }
 	from := slices.Index(blocks, b)
@@ -66,7 +67,7 @@ func (r *Reader) runFrom(e fragment.Epoch, parts []indexstore.Part, id indexstor
 
 // readBlocks returns the first of some adjacent blocks. If that takes a request, the same request
 // fetches the others, which go into the cache.
-func (r *Reader) readBlocks(ctx context.Context, e fragment.Epoch, id indexstore.PartID, run []indexstore.Block) (*fragment.Index, error) {
+func (r *Reader) readBlocks(ctx context.Context, e fragment.Epoch, id checked.PartID, run []indexstore.Block) (*fragment.Index, error) {
 	last := run[len(run)-1]
 	span := &spanStore{Store: r.store, key: id.Keys(e)[0], from: int64(run[0].Offset), to: int64(last.Offset) + int64(last.Length)}
 	read := func(b indexstore.Block) (*fragment.Index, error) {

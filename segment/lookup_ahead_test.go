@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -25,7 +26,7 @@ type blockWorld struct {
 }
 
 func newBlockWorld(t *testing.T, logs fragment.LogID) *blockWorld {
-	w := &blockWorld{T: t, mem: blobtest.NewMem(), part: indexstore.Part{ID: indexstore.PartID{To: 2}}}
+	w := &blockWorld{T: t, mem: blobtest.NewMem(), part: indexstore.Part{ID: checked.PartID{To: 2}}}
 	for log := fragment.LogID(1); log <= logs; log++ {
 		b := slices.Concat(encodeIndex(testChain, &fragment.Index{From: 1, To: 2, States: []fragment.LogState{{Log: log, Attachment: 1, End: 2}}}).Parts...)
 		w.part.Blocks = append(w.part.Blocks, indexstore.Block{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -106,7 +107,7 @@ func (r *Reader) block(ctx context.Context, e fragment.Epoch, parts []indexstore
 }
 
 // firstBlock returns b. If the cache lacks it, one request fetches the blocks that run returns, which begin with b.
-func (r *Reader) firstBlock(ctx context.Context, e fragment.Epoch, id indexstore.PartID, b indexstore.Block, run func() []indexstore.Block) (*fragment.Index, error) {
+func (r *Reader) firstBlock(ctx context.Context, e fragment.Epoch, id checked.PartID, b indexstore.Block, run func() []indexstore.Block) (*fragment.Index, error) {
 	name := func() string { return fmt.Sprintf("%s@%d", id.Keys(e)[0], b.Offset) }
 	x, err := r.cachedIndex(ctx, blockKey(e, id, b), name, func(ctx context.Context) (indexstore.Index, int, error) {
 		x, err := r.readBlocks(ctx, e, id, run())

@@ -39,10 +39,6 @@ type Content struct {
 	Err     error // nil if the slice is whole
 }
 
-// MisplacedError: a valid wpd object is stored under the wrong key. It matches fragment.ErrCorrupt.
-// Object is the key. Kind, Epoch, N and Cluster are from the head of the object that was found there.
-type MisplacedError = checked.MisplacedError
-
 // ScanOptions says what a scan reads of each object.
 type ScanOptions struct {
 	// Whole reads whole objects and checks every byte of them.

@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Run is the numbers [From, To).
@@ -133,7 +134,7 @@ func (s *scan) take(x *Scanned) bool {
 	if !s.ended {
 		s.next = x.N + 1
 		if x.Kind == fragment.KindSeal && x.N < s.opts.Seal {
-			x.Damage = &MisplacedError{Object: x.Key, Kind: x.Kind, Epoch: s.chain.Epoch, N: x.N, Cluster: x.Head.Cluster}
+			x.Damage = &checked.MisplacedError{Object: x.Key, Kind: x.Kind, Epoch: s.chain.Epoch, N: x.N, Cluster: x.Head.Cluster}
 			x.Kind, x.Head, x.Directory = 0, fragment.Head{}, nil
 		}
 		s.ended = x.Kind == fragment.KindSeal || x.N > 0 && x.N == s.opts.Seal

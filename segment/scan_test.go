@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -67,7 +68,7 @@ func (w *scanWorld) scan(o segment.ScanOptions) string {
 	for x, err := range segment.ScanChain(w.t.Context(), w.store, w.chain, l, o) {
 		require.NoError(w.t, err)
 		letter := map[fragment.Kind]string{fragment.KindOpening: "o", fragment.KindFragment: "f", fragment.KindGap: "g", fragment.KindSeal: "s"}[x.Kind]
-		_, misplaced := errors.AsType[*segment.MisplacedError](x.Damage)
+		_, misplaced := errors.AsType[*checked.MisplacedError](x.Damage)
 		switch {
 		case errors.Is(x.Damage, fs.ErrNotExist):
 			letter = "-"

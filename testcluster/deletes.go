@@ -3,15 +3,15 @@ package testcluster
 import (
 	"sync/atomic"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
 )
 
 // checkDeletes returns the store as the nodes use it: the test fails if one of them deletes an
 // object that is still needed.
-func (c *Cluster) checkDeletes() blobstore.Raw {
+func (c *Cluster) checkDeletes() blobcore.Raw {
 	var needed atomic.Int64
 	return deletecheck.New(keepOpen{c.Store}, deletecheck.Config{
 		States: c.states,

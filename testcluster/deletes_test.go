@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
@@ -109,7 +109,7 @@ func TestSecondReadsCollected(t *testing.T) {
 		read := func(damage func(*blobtest.Mem)) error {
 			bucket := mem.Clone()
 			damage(bucket)
-			all, err := ReadSecond(context.Background(), blobstore.New(bucket, blobstore.Options{}), []string{"a", "b", "c"}, l)
+			all, err := ReadSecond(context.Background(), blobcore.New(bucket, blobcore.Options{}), []string{"a", "b", "c"}, l)
 			if err != nil {
 				return err
 			}

@@ -12,16 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-func (x *journaled) backUp(at int) (*node.BackupReport, error) {
-	return node.Backup(x.Context(), x.Node(at).Node(), node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})})
+func (x *journaled) backUp(at int) (*backup.Report, error) {
+	return node.Backup(x.Context(), x.Node(at).Node(), node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})})
 }
 
 func TestBackupWaitsForTheTakeover(t *testing.T) {
@@ -31,7 +33,7 @@ func TestBackupWaitsForTheTakeover(t *testing.T) {
 		require.Zero(x, x.inBucket())
 		r, err := x.backUp(1)
 		require.NoError(x, err)
-		require.Equal(x, []node.BackupRange{{Log: "a", First: 1, End: 6}}, r.Logs)
+		require.Equal(x, []backup.Range{{Log: "a", First: 1, End: 6}}, r.Logs)
 		require.Empty(x, r.Incomplete)
 	})
 }
@@ -44,9 +46,9 @@ func TestBackupNamesLogsThatAreOnlyInJournals(t *testing.T) {
 		require.NoError(x, os.RemoveAll(filepath.Join(x.Node(0).Dir, "journal")))
 		x.Start(0)
 		r, err := x.backUp(0)
-		require.ErrorAs(x, err, new(*node.BackupIncompleteError))
+		require.ErrorAs(x, err, new(*api.IncompleteError))
 		require.Equal(x, []string{"a"}, r.Incomplete)
-		require.Equal(x, []node.BackupRange{{Log: "a", First: 1, End: 1}}, r.Logs)
+		require.Equal(x, []backup.Range{{Log: "a", First: 1, End: 1}}, r.Logs)
 
 		admin, err := client.DialAdmin(x.Context(), client.Config{Addrs: []string{x.Node(0).Addr()}, Dialer: x.Net.Host(ClientHost).Dial})
 		require.NoError(x, err)
@@ -89,7 +91,7 @@ func TestJournalsInUseDoNotCount(t *testing.T) {
 				}
 				run := func(accept bool) (lost int, err error) {
 					r, err := node.OpenRecovery(x.Context(), node.RecoverConfig{
-						Store: blobstore.New(keepOpen{store}, blobstore.Options{}), DataDir: x.TempDir(), JournalDirs: dirs,
+						Store: blobcore.New(keepOpen{store}, blobcore.Options{}), DataDir: x.TempDir(), JournalDirs: dirs,
 						Force: true, AcceptJournalLoss: accept, Alive: func(context.Context, string, string) bool { return false },
 					})
 					require.NoError(x, err)
@@ -103,7 +105,7 @@ func TestJournalsInUseDoNotCount(t *testing.T) {
 					return lost, errors.Join(err, r.Close())
 				}
 				_, err := run(false)
-				require.ErrorAs(x, err, new(*node.JournalLossError))
+				require.ErrorAs(x, err, new(*recovery.JournalLossError))
 				require.ErrorContains(x, err, "is in use by")
 				require.Empty(x, store.Keys("incarnations/"))
 				lost, err := run(true)

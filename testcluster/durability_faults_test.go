@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -305,12 +306,12 @@ func TestJournalMembersChange(t *testing.T) {
 	})
 }
 
-func (x *journaled) recover(c node.RecoverConfig) (preview, done *cluster.RecoveryReport, err error) {
+func (x *journaled) recover(c node.RecoverConfig) (preview, done *adopt.Report, err error) {
 	x.Helper()
 	for _, i := range x.All() {
 		require.NoError(x, x.Node(i).rest())
 	}
-	c.Store, c.DataDir, c.Name = blobstore.New(keepOpen{x.Store}, blobstore.Options{}), x.Node(0).Dir, "n1"
+	c.Store, c.DataDir, c.Name = blobcore.New(keepOpen{x.Store}, blobcore.Options{}), x.Node(0).Dir, "n1"
 	r, err := node.OpenRecovery(x.Context(), c)
 	require.NoError(x, err)
 	defer func() { require.NoError(x, r.Close()) }()
@@ -330,10 +331,10 @@ func TestJournalRecoveryFromTheBucketAlone(t *testing.T) {
 		x.Kill(0, 1, 2)
 		x.Wipe(0)
 		_, _, err := x.recover(node.RecoverConfig{})
-		require.ErrorAs(x, err, new(*node.JournalLossError))
+		require.ErrorAs(x, err, new(*recovery.JournalLossError))
 		preview, done, err := x.recover(node.RecoverConfig{AcceptJournalLoss: true})
 		require.NoError(x, err)
-		require.Equal(x, []cluster.LostRange{{Name: "a", ID: x.log.ID(), From: 3}}, done.Lost)
+		require.Equal(x, []adopt.LostRange{{Name: "a", ID: x.log.ID(), From: 3}}, done.Lost)
 		require.Equal(x, done.Lost, preview.Lost)
 		x.Start(0)
 		w, err := x.at(0).Writer(x.soon())
@@ -348,7 +349,7 @@ func TestJournalRecoveryWithTwoJournals(t *testing.T) {
 		x.put(3, wpd.DurabilityJournal)
 		x.Kill(0, 1, 2)
 		_, _, err := x.recover(node.RecoverConfig{JournalDirs: []string{filepath.Join(x.Node(0).Dir, "journal")}})
-		require.ErrorAs(x, err, new(*node.JournalLossError), "one journal, given twice")
+		require.ErrorAs(x, err, new(*recovery.JournalLossError), "one journal, given twice")
 		_, done, err := x.recover(node.RecoverConfig{JournalDirs: []string{filepath.Join(x.Node(2).Dir, "journal")}})
 		require.NoError(x, err)
 		require.Empty(x, done.Lost)

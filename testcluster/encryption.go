@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
@@ -26,7 +26,7 @@ func (c *Cluster) CopyKeys() node.EncryptionConfig {
 	if c.opts.keyStore == nil {
 		return node.EncryptionConfig{}
 	}
-	return node.EncryptionConfig{Store: blobstore.New(c.opts.keyStore.Clone(), blobstore.Options{}), MasterKey: masterKey}
+	return node.EncryptionConfig{Store: blobcore.New(c.opts.keyStore.Clone(), blobcore.Options{}), MasterKey: masterKey}
 }
 
 // keys opens the key store for a reader of the bucket; nil without WithEncryption.
@@ -38,7 +38,7 @@ func (c *Cluster) keys(ctx context.Context) (keys.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := keystore.Open(ctx, blobstore.New(c.opts.keyStore, blobstore.Options{}), master)
+	store, err := keystore.Open(ctx, blobcore.New(c.opts.keyStore, blobcore.Options{}), master)
 	if err != nil {
 		return nil, err
 	}

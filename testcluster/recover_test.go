@@ -13,10 +13,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -97,19 +99,19 @@ func (w *wreck) lose(nodes ...int) {
 // to find everything in the chains. Nothing was collected yet.
 func (w *wreck) loseCheckpoint() {
 	w.Helper()
-	all, err := checkpoint.List(w.Context(), blobstore.New(keepOpen{w.Store}, blobstore.Options{}))
+	all, err := checkpoint.List(w.Context(), blobcore.New(keepOpen{w.Store}, blobcore.Options{}))
 	require.NoError(w, err)
 	require.Len(w, all, 1)
 	require.NoError(w, w.Store.Delete(w.Context(), all[0].Key()))
 }
 
 // open opens a recovery on the data directory of a node that does not run.
-func (w *wreck) open(i int, snapshot []byte) *node.Recovery {
+func (w *wreck) open(i int, snapshot []byte) *recovery.Recovery {
 	w.Helper()
 	n := w.Node(i)
 	require.NoError(w, n.rest())
 	c := node.RecoverConfig{
-		Store: blobstore.New(keepOpen{w.Store}, blobstore.Options{}), DataDir: n.Dir, Name: n.Name,
+		Store: blobcore.New(keepOpen{w.Store}, blobcore.Options{}), DataDir: n.Dir, Name: n.Name,
 		Logger: w.journal.logger("recovery", 0, nil),
 	}
 	if snapshot != nil {
@@ -122,7 +124,7 @@ func (w *wreck) open(i int, snapshot []byte) *node.Recovery {
 
 // recover makes the next incarnation, and tells what came of it: as it was
 // announced.
-func (w *wreck) recover(i int, snapshot []byte) *cluster.RecoveryReport {
+func (w *wreck) recover(i int, snapshot []byte) *adopt.Report {
 	w.Helper()
 	r := w.open(i, snapshot)
 	before := len(w.keys())
@@ -149,7 +151,7 @@ func (w *wreck) keys() (keys []string) {
 // verified holds all that the bucket says against itself.
 func (w *wreck) verified() {
 	w.Helper()
-	r, err := offline.Verify(w.Context(), blobstore.New(keepOpen{w.Store}, blobstore.Options{}), offline.VerifyOptions{})
+	r, err := offline.Verify(w.Context(), blobcore.New(keepOpen{w.Store}, blobcore.Options{}), offline.VerifyOptions{})
 	require.NoError(w, err)
 	require.True(w, r.OK(), "%v", r.Problems)
 	for _, n := range r.Notes {
@@ -158,7 +160,7 @@ func (w *wreck) verified() {
 }
 
 // states are the logs of a report by what became of them.
-func states(r *cluster.RecoveryReport) map[string][]string {
+func states(r *adopt.Report) map[string][]string {
 	all := make(map[string][]string)
 	for _, l := range r.Logs {
 		all[l.State] = append(all[l.State], l.Name)

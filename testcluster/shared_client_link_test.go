@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -50,8 +50,8 @@ func quietBesideBulk(t *testing.T, path clientPath, load bulkLoad) {
 			m.config(i, conf)
 			conf.Cluster.Zone = fmt.Sprint("zone-", i)
 		}
-		c := New(t, path.nodes, WithConfig(config), WithNodeStore(func(_ int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw {
-			*o = blobstore.Options{}
+		c := New(t, path.nodes, WithConfig(config), WithNodeStore(func(_ int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw {
+			*o = blobcore.Options{}
 			store := cloudmodel.New(raw, cloudmodel.S3(), 1)
 			return cloudmodel.NewLink(store, cloudmodel.LinkShape{Up: rate, Queue: 200 * time.Millisecond}, 1)
 		}))

@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -248,7 +248,7 @@ func (x *steady) requireNothingMoves(ends ...func()) {
 
 func TestNothingMovesIfStoreFailsForAll(t *testing.T) {
 	t.Parallel()
-	throttled := &blobstore.ThrottledError{Err: blobtest.ErrFault}
+	throttled := &blobcore.ThrottledError{Err: blobtest.ErrFault}
 	for name, fault := range map[string]nodeFault{
 		"slow":      slowBucket,
 		"down":      bucketCut(Stalled),

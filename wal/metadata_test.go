@@ -17,16 +17,16 @@ import (
 	"github.com/wpd-io/wpd/internal/admission/logbudget"
 )
 
-// metadata is a group's raft log: commands in one order. Each node applies it
+// fakeMeta is a group's raft log: commands in one order. Each node applies it
 // to a state of its own.
-type metadata struct {
+type fakeMeta struct {
 	mu    sync.Mutex
 	log   []*fsmpb.Command
 	views map[*view]struct{}
 }
 
 // commit puts a command into the log, and returns its index.
-func (m *metadata) commit(c *fsmpb.Command) uint64 {
+func (m *fakeMeta) commit(c *fsmpb.Command) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.log = append(m.log, c)
@@ -37,7 +37,7 @@ func (m *metadata) commit(c *fsmpb.Command) uint64 {
 }
 
 // must commits a command that is not refused.
-func (m *metadata) must(t testing.TB, c *fsmpb.Command) fsm.Result {
+func (m *fakeMeta) must(t testing.TB, c *fsmpb.Command) fsm.Result {
 	t.Helper()
 	index := m.commit(c)
 	r := m.now().results[index]
@@ -46,7 +46,7 @@ func (m *metadata) must(t testing.TB, c *fsmpb.Command) fsm.Result {
 }
 
 // now is the state as it is, for one goroutine to look at.
-func (m *metadata) now() *view {
+func (m *fakeMeta) now() *view {
 	v := newView(m, "", 0)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,7 +55,7 @@ func (m *metadata) now() *view {
 }
 
 // view makes the state of another node, caught up.
-func (m *metadata) view(identity string, boot uint64) *view {
+func (m *fakeMeta) view(identity string, boot uint64) *view {
 	v := newView(m, identity, boot)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -64,14 +64,14 @@ func (m *metadata) view(identity string, boot uint64) *view {
 	return v
 }
 
-func newView(m *metadata, identity string, boot uint64) *view {
+func newView(m *fakeMeta, identity string, boot uint64) *view {
 	return &view{
 		all: m, identity: identity, boot: boot, state: fsm.New(), results: make(map[uint64]fsm.Result),
 		changed: make(chan struct{}), held: true, lease: make(chan struct{}),
 	}
 }
 
-func (m *metadata) close(v *view) {
+func (m *fakeMeta) close(v *view) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.views, v)
@@ -98,9 +98,9 @@ const (
 	toldLate           // done, and the answer takes a second
 )
 
-// view is the metadata as one node knows them; it implements wal.Meta.
+// view is the metadata as one node knows them; it implements metadata.Source.
 type view struct {
-	all      *metadata
+	all      *fakeMeta
 	identity string
 	boot     uint64
 

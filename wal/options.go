@@ -15,14 +15,16 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // Config configures a Service. Zero fields mean their defaults.
 type Config struct {
 	Store    segment.Store
-	Meta     Meta
-	Identity Identity
-	Peers    Peers // nil: this node is alone
+	Meta     metadata.Source
+	Identity metadata.Identity
+	Peers    reading.Peers // nil: this node is alone
 	// Journals gives access to the journals of this node and its peers. If it is nil, every log is acknowledged from the
 	// bucket. With ReadOnly, only its Newest is used.
 	Journals *journal.Cluster

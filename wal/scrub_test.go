@@ -13,11 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -28,8 +28,8 @@ func scrubbing(c *wal.Config) {
 	c.ScrubInterval, c.ScrubBytesPerSec, c.CutAge = time.Minute, 1<<40, 24*time.Hour
 }
 
-// reading is one read of the store.
-type reading struct {
+// storeRead is one read of the store.
+type storeRead struct {
 	key   string
 	at    time.Time
 	bytes int
@@ -37,9 +37,9 @@ type reading struct {
 
 // readings is a store that notes what is read of it.
 type readings struct {
-	blobstore.Raw
+	blobcore.Raw
 	mu  sync.Mutex
-	all []reading
+	all []storeRead
 }
 
 func (r *readings) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -47,17 +47,17 @@ func (r *readings) ReadRange(ctx context.Context, key string, offset, length int
 	b, size, err := r.Raw.ReadRange(ctx, key, offset, length)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.all = append(r.all, reading{key, at, len(b)})
+	r.all = append(r.all, storeRead{key, at, len(b)})
 	return b, size, err
 }
 
 // take returns what was read since it was taken last, of chains and indexes.
-func (r *readings) take() []reading {
+func (r *readings) take() []storeRead {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := r.all
 	r.all = nil
-	return slices.DeleteFunc(all, func(x reading) bool {
+	return slices.DeleteFunc(all, func(x storeRead) bool {
 		return !strings.HasPrefix(x.key, "chains/") && !strings.HasPrefix(x.key, "index/")
 	})
 }

@@ -22,18 +22,6 @@ import (
 	"github.com/wpd-io/wpd/wal/reading"
 )
 
-// Meta is the replicated metadata as this package needs it. cluster.Member implements it.
-type Meta = metadata.Source
-
-// Identity says who this node is.
-type Identity = metadata.Identity
-
-// Peers is how this package asks other nodes for what they write.
-type Peers = reading.Peers
-
-// FeedStream gives the messages of a feed.
-type FeedStream = reading.FeedStream
-
 // Service is this node's logs. The router makes a logservice.Logs of it.
 type Service struct {
 	cfg      Config

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // wires connect the nodes of a group with each other.
@@ -100,7 +100,7 @@ func (e *end) peer(identified string) (*member, error) {
 	return nil, fmt.Errorf("node %s is dead", identified)
 }
 
-// Tail implements wal.Peers.
+// Tail implements reading.Peers.
 func (e *end) Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error) {
 	e.w.mu.Lock()
 	e.w.asked++
@@ -118,10 +118,10 @@ func (e *end) Tail(ctx context.Context, node string, log fragment.LogID, known f
 	return tail, err
 }
 
-// Subscribe implements wal.Peers. These feeds carry no slices.
+// Subscribe implements reading.Peers. These feeds carry no slices.
 func (e *end) Subscribe(context.Context, string, fragment.Epoch, []uint64) error { return nil }
 
-// UploadChain implements wal.Peers.
+// UploadChain implements reading.Peers.
 func (e *end) UploadChain(context.Context, string, fragment.Epoch) error {
 	return errors.ErrUnsupported
 }
@@ -141,8 +141,8 @@ type message struct {
 	at    time.Time // when it arrives
 }
 
-// Follow implements wal.Peers.
-func (e *end) Follow(ctx context.Context, node string, epoch fragment.Epoch) (wal.FeedStream, error) {
+// Follow implements reading.Peers.
+func (e *end) Follow(ctx context.Context, node string, epoch fragment.Epoch) (reading.FeedStream, error) {
 	m, err := e.peer(node)
 	if err != nil {
 		return nil, err

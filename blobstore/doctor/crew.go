@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
@@ -26,12 +26,12 @@ type round struct {
 }
 
 // run takes part in the races.
-func (h round) run(ctx context.Context, raw blobstore.Raw) [][]race.Claim {
+func (h round) run(ctx context.Context, raw blobcore.Raw) [][]race.Claim {
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	create := func(ctx context.Context, key string, parts [][]byte) error {
 		err := raw.Create(ctx, key, parts)
-		if status, _, _ := blobstore.Told(err); status == http.StatusTooManyRequests {
+		if status, _, _ := blobcore.Told(err); status == http.StatusTooManyRequests {
 			return race.ErrTooFrequent
 		}
 		return err
@@ -77,7 +77,7 @@ func (c *Crew) race(h round) ([][]race.Claim, error) {
 // Serve runs in a Crew's process. It takes part in the races that are requested on in, and answers on out, until in
 // ends. Neither that nor the end of ctx is an error. The end of ctx stops a race, and Serve then returns at the next
 // line or the end of in.
-func Serve(ctx context.Context, bucket *blobstore.Bucket, in io.Reader, out io.Writer) error {
+func Serve(ctx context.Context, bucket *blobcore.Bucket, in io.Reader, out io.Writer) error {
 	lines := json.NewDecoder(in)
 	answers := json.NewEncoder(out)
 	for {

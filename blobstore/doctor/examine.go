@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -82,8 +81,8 @@ func (o Options) withDefaults() Options {
 // exam is one examination.
 type exam struct {
 	opts   Options
-	bucket *blobstore.Bucket
-	raw    blobstore.Raw
+	bucket *blobcore.Bucket
+	raw    blobcore.Raw
 	prefix string // of all keys
 	report *Report
 
@@ -102,7 +101,7 @@ type exam struct {
 //
 // If ctx has a deadline, each check gets only a part of the time, and is unclear if
 // that runs out.
-func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
+func Examine(ctx context.Context, bucket *blobcore.Bucket, opts Options) (*Report, error) {
 	if err := blobcore.RequireSorted(bucket); err != nil {
 		return nil, err
 	}

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // ExamineJournal is Examine for a journal bucket, which need not sort its listings: the caller passes the view that
 // a node uses. It also races listings against creates and deletes, and measures only small creates, one at a time.
-func ExamineJournal(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
+func ExamineJournal(ctx context.Context, bucket *blobcore.Bucket, opts Options) (*Report, error) {
 	opts.journal = true
 	return Examine(ctx, bucket, opts)
 }

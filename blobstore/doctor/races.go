@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
 )
 
@@ -188,7 +188,7 @@ func hungUp(err error) bool {
 
 // conflictText is what a store says of a create of a key that it refuses.
 func conflictText(err error, key string) string {
-	status, code, ok := blobstore.Told(err)
+	status, code, ok := blobcore.Told(err)
 	switch {
 	case ok && code != "":
 		return fmt.Sprintf("%d %s", status, code)

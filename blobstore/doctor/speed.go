@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // parallel is the concurrency of the parallel measurements: a node's default window.
@@ -142,7 +142,7 @@ func histogram(times []time.Duration) []Bucket {
 }
 
 // clockOf asks the bucket; nil: it can't tell.
-func clockOf(b *blobstore.Bucket) *Clock {
+func clockOf(b *blobcore.Bucket) *Clock {
 	least, most, ok := b.ClockOffset()
 	if !ok {
 		return nil

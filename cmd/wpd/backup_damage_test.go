@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/node"
 )
 
 // The last run loses its checkpoint, and then its record.
@@ -23,7 +22,7 @@ func TestDamagedBackupRunIsDataLoss(t *testing.T) {
 		inCopy := w.At("--bucket", connect.FileURL(dir))
 		elsewhere := w.At("--bucket", t.TempDir(), "--data-dir", filepath.Join(t.TempDir(), "node"))
 		w.AppendNumbers("orders", 1, 5)
-		at := clitest.ObjectOf[node.BackupReport](w.World, "backup", "--to", dir, "--keep", "30d").Time.Format(backup.TimeLayout)
+		at := clitest.ObjectOf[backup.Report](w.World, "backup", "--to", dir, "--keep", "30d").Time.Format(backup.TimeLayout)
 		w.AppendNumbers("later", 1, 5)
 		w.OK("backup", "--to", dir)
 		last := func(below string) string {
@@ -126,7 +125,7 @@ func TestErrorsNameTheLastIntactRun(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "copy")
 		w.OK("log", "create", "orders")
 		w.OK("append", "orders", clitest.InputFile(t, "first\n"))
-		at := clitest.ObjectOf[node.BackupReport](w, "backup", "--to", dir).Time.Format(backup.TimeLayout)
+		at := clitest.ObjectOf[backup.Report](w, "backup", "--to", dir).Time.Format(backup.TimeLayout)
 		w.OK("append", "orders", clitest.InputFile(t, "second\n"))
 		loseObjectsWith(t, w.Bucket, "second")
 		for range 3 {

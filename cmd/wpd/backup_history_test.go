@@ -13,8 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // A log and a topic are deleted between two runs. Every command that reads a copy finds them in the first.
@@ -34,7 +32,7 @@ func TestBackupHistory(t *testing.T) {
 
 		require.Contains(t, w.OK("backup", "--to", dir, "--keep", "30d", "--dry-run"), "will keep each run for 30 days")
 		require.NoDirExists(t, dir)
-		first := clitest.ObjectOf[node.BackupReport](w.World, "backup", "--to", dir, "--keep", "30d")
+		first := clitest.ObjectOf[backup.Report](w.World, "backup", "--to", dir, "--keep", "30d")
 		w.OK("log", "delete", "orders", "--yes")
 		w.OK("topic", "delete", "t", "--yes")
 		require.Contains(t, w.OK("backup", "--to", dir), "keeps each run for 30 days; has 2 runs")
@@ -43,7 +41,7 @@ func TestBackupHistory(t *testing.T) {
 		require.Regexp(t, `\n`+at+` +4 +\S+ KiB +\S+ KiB +one moment\n`, inCopy.OK("backup", "list"))
 		listed := clitest.ObjectOf[struct {
 			KeepSeconds float64 `json:"keep_seconds"`
-			Runs        []offline.BackupRun
+			Runs        []backup.RunInfo
 		}](inCopy, "backup", "list")
 		require.EqualValues(t, 30*24*60*60, listed.KeepSeconds)
 		require.Len(t, listed.Runs, 2)

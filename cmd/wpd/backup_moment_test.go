@@ -14,16 +14,17 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
 func TestBackupIsOfOneMomentOrFails(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		url := connect.FileURL(t.TempDir())
-		files, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+		files, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 		require.NoError(t, err)
 		faults := blobtest.NewFaults(files.Raw())
-		store := blobstore.New(faults, blobstore.Options{})
+		store := blobcore.New(faults, blobcore.Options{})
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		w := base.Serve(node.Config{Store: store})
 		w.AppendNumbers("orders", 1, 5)

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -25,9 +26,9 @@ func TestBackup(t *testing.T) {
 		w.AppendNumbers("orders", 1, 5)
 		require.Regexp(t, `orders +1 +5\n`, w.OK("backup", "--to", after.Bucket, "--keep", "off"))
 		w.AppendNumbers("orders", 6, 10)
-		var r node.BackupReport
+		var r backup.Report
 		require.NoError(t, json.Unmarshal([]byte(w.OK("backup", "--to", after.Bucket, "-o", "json")), &r))
-		require.Equal(t, []node.BackupRange{{Log: "orders", First: 1, End: 16}}, r.Logs)
+		require.Equal(t, []backup.Range{{Log: "orders", First: 1, End: 16}}, r.Logs)
 		w.AppendNumbers("orders", 16, 1)
 
 		link := filepath.Join(t.TempDir(), "link")

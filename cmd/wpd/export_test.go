@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
@@ -215,7 +216,7 @@ func TestExportKilledOnS3(t *testing.T) {
 
 	w.AppendNumbers("orders", 6, 2)
 	require.EqualValues(t, 8, exportReport(w, "orders", "--to", to).Tail)
-	store, err := blobstore.Open(t.Context(), to, blobstore.Options{})
+	store, err := blobstore.Open(t.Context(), to, blobcore.Options{})
 	require.NoError(t, err)
 	defer store.Close()
 	var names []string

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/gccmd"
 	"github.com/wpd-io/wpd/internal/dev/compat"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -132,7 +133,7 @@ func TestGCRefusesAClusterMember(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobstore.Options{})
+		store, err := blobstore.Open(t.Context(), connect.FileURL(dir), blobcore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		c := testcluster.New(t, 3, testcluster.WithStore(store.Raw()))

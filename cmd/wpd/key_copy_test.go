@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -97,13 +98,13 @@ func TestVerifyNeedsEveryKey(t *testing.T) {
 		w.server.AppendNumbers("later", 1, 3)
 		needs := "needs key " + w.keyOf("later") + ", for log later"
 		require.Contains(t, w.server.OK("backup", "--to", w.path("backup")), needs)
-		backup := w.At("--bucket", connect.FileURL(w.path("backup")))
-		require.Contains(t, backup.OK("cluster", "recover", "--data-dir", w.path("dry"), "--dry-run"), needs)
-		var report node.BackupReport
+		target := w.At("--bucket", connect.FileURL(w.path("backup")))
+		require.Contains(t, target.OK("cluster", "recover", "--data-dir", w.path("dry"), "--dry-run"), needs)
+		var report backup.Report
 		require.NoError(t, json.Unmarshal([]byte(w.server.OK("backup", "--to", w.path("backup"), "-o", "json")), &report))
 		require.Equal(t, []string{"empty"}, report.Keys[w.keyOf("empty")])
 
-		copied := w.with(backup, "copy", "old.key")
+		copied := w.with(target, "copy", "old.key")
 		code, stdout, _ := copied.Run("verify")
 		require.Equal(t, exit.NotFound, code)
 		require.NotContains(t, stdout, "whole")
@@ -112,7 +113,7 @@ func TestVerifyNeedsEveryKey(t *testing.T) {
 		require.Contains(t, copied.OK("verify"), "whole")
 
 		w.server.OK("log", "delete", "later", "--erase", "--yes")
-		require.Contains(t, w.with(backup, "keys", "old.key").OK("verify"), "note: erased")
+		require.Contains(t, w.with(target, "keys", "old.key").OK("verify"), "note: erased")
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -28,16 +29,16 @@ func TestDrillIntoAnotherBucket(t *testing.T) {
 		drill := &keyWorld{World: w.World, dir: w.dir, config: w.config}
 		drill.config.Bucket = connect.FileURL(w.path("drill"))
 		drill.config.DataDir = w.path("drill-node")
-		recovery := w.At("--data-dir", drill.config.DataDir, "--yes")
-		require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--bucket", connect.FileURL(w.path("backup"))), "--from COPY")
-		recovery.Flags = append(recovery.Flags, "--bucket", drill.config.Bucket)
-		require.Contains(t, recovery.Fails(exit.Usage, "cluster", "recover", "--from", ""), "--from is empty")
-		recovery.Flags = append(recovery.Flags, "--from", w.path("backup"))
-		require.Contains(t, recovery.Fails(exit.NotFound, "cluster", "recover", "--at", "-1h"), "wpd backup list")
-		recovery.OK("cluster", "recover", "--dry-run")
+		recovering := w.At("--data-dir", drill.config.DataDir, "--yes")
+		require.Contains(t, recovering.Fails(exit.Usage, "cluster", "recover", "--bucket", connect.FileURL(w.path("backup"))), "--from COPY")
+		recovering.Flags = append(recovering.Flags, "--bucket", drill.config.Bucket)
+		require.Contains(t, recovering.Fails(exit.Usage, "cluster", "recover", "--from", ""), "--from is empty")
+		recovering.Flags = append(recovering.Flags, "--from", w.path("backup"))
+		require.Contains(t, recovering.Fails(exit.NotFound, "cluster", "recover", "--at", "-1h"), "wpd backup list")
+		recovering.OK("cluster", "recover", "--dry-run")
 		require.NoDirExists(t, w.path("drill/backup"))
-		var report struct{ Backup node.RecoveredBackup }
-		require.NoError(t, json.Unmarshal([]byte(recovery.OK("cluster", "recover", "--at", between, "-o", "json")), &report))
+		var report struct{ Backup recovery.RecoveredBackup }
+		require.NoError(t, json.Unmarshal([]byte(recovering.OK("cluster", "recover", "--at", between, "-o", "json")), &report))
 		require.NotZero(t, report.Backup.CopiedObjects)
 
 		require.NoError(t, drill.start())

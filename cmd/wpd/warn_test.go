@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/warn"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -115,7 +116,7 @@ func TestWarnsOfItemsThatMakeRoom(t *testing.T) {
 
 // fillableStore refuses creates as a full disk does.
 type fillableStore struct {
-	blobstore.Raw
+	blobcore.Raw
 	full atomic.Bool
 }
 
@@ -128,10 +129,10 @@ func (s *fillableStore) Create(ctx context.Context, key string, parts [][]byte) 
 
 func TestWarnsOfNoUndoOnAFullDisk(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
-		memory, err := blobstore.Open(t.Context(), "mem://", blobstore.Options{})
+		memory, err := blobstore.Open(t.Context(), "mem://", blobcore.Options{})
 		require.NoError(t, err)
 		disk := &fillableStore{Raw: memory.Raw()}
-		store := blobstore.New(disk, blobstore.Options{})
+		store := blobcore.New(disk, blobcore.Options{})
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		w := base.Serve(node.Config{Store: store})
 		w.OK("log", "create", "a")

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // engine is the logs and the metadata of a single node, in memory. These tests do not use package node,
@@ -41,7 +42,7 @@ func newEngine(t testing.TB, c wal.Config) (*engine, *blobtest.Mem) {
 	c.Store = store
 	c.Meta = member
 	c.Jobs = jobs.Held() // tests count requests to the store
-	c.Identity = wal.Identity{Cluster: member.ClusterID(), Incarnation: member.Incarnation(), Node: member.Identity(), Boot: member.Boot(), Nonce: member.Nonce()}
+	c.Identity = metadata.Identity{Cluster: member.ClusterID(), Incarnation: member.Incarnation(), Node: member.Identity(), Boot: member.Boot(), Nonce: member.Nonce()}
 	logs, err := wal.Open(t.Context(), c)
 	require.NoError(t, err)
 	t.Cleanup(func() {

@@ -13,14 +13,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The keys of Result.Space for recoveries.
@@ -134,7 +136,7 @@ func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.Check) {
 	}
 	if c.w.zones != nil {
 		for _, z := range c.w.zones.all() {
-			whole.JournalStores = append(whole.JournalStores, blobstore.New(scatter(z.Clone()), blobstore.Options{}))
+			whole.JournalStores = append(whole.JournalStores, blobcore.New(scatter(z.Clone()), blobcore.Options{}))
 		}
 	}
 	for log, chain := range c.w.seals.Exposed() {
@@ -174,10 +176,10 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 	defer stop()
 	taken := c.begin(fromBackup)
 	report, err := node.Backup(ctx, n, node.BackupConfig{
-		ToStore: blobstore.New(c.target, blobstore.Options{}), Progress: func(node.BackupProgress) { stop() },
+		ToStore: blobcore.New(c.target, blobcore.Options{}), Progress: func(backup.Progress) { stop() },
 		Keep: node.BackupKeepNone, // the copy is recovered in place
 	})
-	if errs.Has[*node.BackupDamageError](err) {
+	if errs.Has[*backup.DamageError](err) {
 		c.w.Errorf("a backup reports damage, and there is none: %v", err)
 	}
 	if report != nil {
@@ -187,7 +189,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 		taken.Backup = report
 		c.keep(taken, c.target)
 	}
-	if report != nil && (errs.Has[*node.BackupIncompleteError](err) || !report.OneMoment) {
+	if report != nil && (errs.Has[*api.IncompleteError](err) || !report.OneMoment) {
 		c.w.logf("the backup is incomplete: %v", err)
 		return nil
 	}

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
@@ -157,8 +157,8 @@ func (r *relay) checkCauses(recovered *recoveries.Recovered, at wpd.LSN) error {
 
 // checkCauses lets a commit outlive its result only if the recovery has said so.
 func (c commit) checkCauses(recovered *recoveries.Recovered) error {
-	lost := slices.ContainsFunc(recovered.Report.Lost, func(l cluster.LostRange) bool { return l.Name == results && l.From <= c.result })
-	named := slices.ContainsFunc(recovered.Report.MayBeAhead, func(p cluster.AheadPosition) bool { return p.Name == relayCursor })
+	lost := slices.ContainsFunc(recovered.Report.Lost, func(l adopt.LostRange) bool { return l.Name == results && l.From <= c.result })
+	named := slices.ContainsFunc(recovered.Report.MayBeAhead, func(p adopt.AheadPosition) bool { return p.Name == relayCursor })
 	if lost && !named {
 		return fmt.Errorf("result %d is lost, and the recovery names only %+v", c.result, recovered.Report.MayBeAhead)
 	}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -84,7 +84,7 @@ func (w *world) deploy(live func(*deployment)) {
 }
 
 func (d *deployment) makeHosts() {
-	cloud := func(raw blobstore.Raw) blobstore.Raw {
+	cloud := func(raw blobcore.Raw) blobcore.Raw {
 		d.cloud = cloudmodel.New(raw, cloudProfile(), d.seed)
 		return d.cloud
 	}
@@ -315,5 +315,5 @@ func (d *deployment) auditBucket(ctx context.Context, expect testcluster.Expect)
 		return err
 	}
 	d.ledger.Keys = keystore.NewCache(store, slog.New(slog.DiscardHandler))
-	return testcluster.CheckBucket(ctx, blobstore.New(d.bucket, blobstore.Options{}), d.ledger.Logs(), d.ledger, expect)
+	return testcluster.CheckBucket(ctx, blobcore.New(d.bucket, blobcore.Options{}), d.ledger.Logs(), d.ledger, expect)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Outside lets tests in bubbles of testing/synctest use buckets of the real
@@ -76,7 +77,7 @@ func (o *Outside) Open(url string) (*Bucket, error) {
 	b := &Bucket{outside: o}
 	var err error
 	o.do(func(ctx context.Context) {
-		b.bucket, err = blobstore.Open(ctx, url+sep+"prefix=test-"+rand.Text()+"/", blobstore.Options{})
+		b.bucket, err = blobstore.Open(ctx, url+sep+"prefix=test-"+rand.Text()+"/", blobcore.Options{})
 	})
 	if err != nil {
 		return nil, err

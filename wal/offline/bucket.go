@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checked"
@@ -30,7 +31,7 @@ type Bucket struct {
 	forReading bool // it is Open's, so surveys need the transactions
 	skims      bool // surveys use summaries in place of directories; see skim.go
 	checkpoint Checkpoint
-	run        *BackupRun // nil: the bucket is no backup copy
+	run        *backup.RunInfo // nil: the bucket is no backup copy
 	meta       metadata
 	chains     []*chain    // by epoch
 	surveys    []*surveyor // of the chains, the newest first
@@ -83,7 +84,7 @@ const progressEvery = 64
 // Open finds the chains and logs in a bucket. It starts from the newest readable checkpoint, if there is one. It reads
 // the indexes, and the directories of the fragments that none covers, but no entries. Damage is not an error here: it is reported by Read and
 // Verify. A chain that has lost its last indexes is rebuilt in memory. For a backup copy it shows the run that Options.At chooses.
-// Errors: ErrNoCheckpoint; with Options.At also ErrNotBackup, ErrNoRun and ErrRunGone; the store's.
+// Errors: ErrNoCheckpoint; with Options.At also backup.ErrNotCopy, ErrNoRun and ErrRunGone; the store's.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
 	return openBucket(ctx, store, o, true)
 }

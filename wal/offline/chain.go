@@ -161,7 +161,7 @@ func enter(ctx context.Context, store segment.Store, g *ledger, x *segment.Scann
 		g.damage(x, x.Damage, true) // an opening holds nothing of a log
 	case x.Damage != nil:
 		l := g.damage(x, x.Damage, false)
-		if errs.Has[*segment.MisplacedError](x.Damage) || x.Kind == fragment.KindGap || !errors.Is(x.Damage, fragment.ErrCorrupt) {
+		if errs.Has[*checked.MisplacedError](x.Damage) || x.Kind == fragment.KindGap || !errors.Is(x.Damage, fragment.ErrCorrupt) {
 			return nil
 		}
 		saved, err := segment.Salvage(ctx, store, e, x.N, g.logOf)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -13,14 +14,14 @@ type partChecks struct {
 	store segment.Store
 	sure  func(ctx context.Context) (bool, error) // as Part.Sure; nil: all must be there
 	count func(size int64)                        // gets each object that is there; may be nil
-	done  map[indexstore.PartID]bool
+	done  map[checked.PartID]bool
 }
 
 // check returns a problem for each copy that is damaged or missing. root may be nil.
 // Errors: those of sure; the store's.
 func (k *partChecks) check(ctx context.Context, root *indexstore.Root) (found []Problem, err error) {
 	if k.done == nil {
-		k.done = make(map[indexstore.PartID]bool)
+		k.done = make(map[checked.PartID]bool)
 	}
 	for _, part := range root.Parts() {
 		if k.done[part.ID] {
@@ -44,7 +45,7 @@ func (k *partChecks) check(ctx context.Context, root *indexstore.Root) (found []
 	return found, nil
 }
 
-func (k *partChecks) checkCopies(ctx context.Context, e fragment.Epoch, id indexstore.PartID) (found []Problem, err error) {
+func (k *partChecks) checkCopies(ctx context.Context, e fragment.Epoch, id checked.PartID) (found []Problem, err error) {
 	for _, key := range id.Keys(e) {
 		var data []byte
 		problems, err := confirmed(ctx, k.sure, func() (_ []Problem, err error) {

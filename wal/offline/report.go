@@ -237,7 +237,7 @@ func reason(err error) string {
 	if e, ok := errors.AsType[*fragment.CorruptError](err); ok {
 		return fmt.Sprintf("at byte %d: %s", e.Offset, e.Reason)
 	}
-	if e, ok := errors.AsType[*segment.MisplacedError](err); ok {
+	if e, ok := errors.AsType[*checked.MisplacedError](err); ok {
 		return fmt.Sprintf("the object at this key belongs elsewhere: %s %d of chain %d, cluster %s", e.Kind, e.N, uint64(e.Epoch), e.Cluster)
 	}
 	if e, ok := errors.AsType[*checked.RecordError](err); ok {

@@ -9,27 +9,8 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-type (
-	// BackupRun describes one run of a backup. Its Time is the Options.At that selects it.
-	BackupRun = backup.RunInfo
-	// BackupHistory has the Runs of a backup copy, oldest first, and in Keep for how long the copy keeps each.
-	BackupHistory = backup.History
-)
-
-var (
-	// ErrNotBackup means that a run was asked of a bucket that is no backup copy. It matches api.ErrInvalid.
-	ErrNotBackup = backup.ErrNotCopy
-	// ErrNoRun means that a backup has no run at or before Options.At. The error names the runs that it has.
-	ErrNoRun = backup.ErrNoRun
-	// ErrRunGone means that the run which Options.At chose has expired while it was read.
-	ErrRunGone = backup.ErrRunGone
-	// ErrBackupDamaged means that a backup has lost what describes a run, and that this may be the run which was asked
-	// for. Options.At with the exact time of another run still chooses that one.
-	ErrBackupDamaged = backup.ErrDamaged
-)
-
-// ReadBackupHistory lists the runs of a backup copy. It reads one small object for each. Errors: ErrNotBackup; the store's.
-func ReadBackupHistory(ctx context.Context, store segment.Store) (*BackupHistory, error) {
+// ReadBackupHistory lists the runs of a backup copy. It reads one small object for each. Errors: backup.ErrNotCopy; the store's.
+func ReadBackupHistory(ctx context.Context, store segment.Store) (*backup.History, error) {
 	h, err := backup.ReadHistory(ctx, store)
 	if err != nil {
 		return nil, fmt.Errorf("list the runs of the backup: %w", err)
@@ -38,9 +19,9 @@ func ReadBackupHistory(ctx context.Context, store segment.Store) (*BackupHistory
 }
 
 // BackupRun returns the run that b shows; false if the bucket is no backup copy.
-func (b *Bucket) BackupRun() (BackupRun, bool) {
+func (b *Bucket) BackupRun() (backup.RunInfo, bool) {
 	if b.run == nil {
-		return BackupRun{}, false
+		return backup.RunInfo{}, false
 	}
 	return *b.run, true
 }

@@ -80,9 +80,9 @@ func (cc *chainCheck) fragmentsOf(l *loss) (all []indexedObject) {
 }
 
 // runThatNeeds returns a kept run that needs one of some objects, if the bucket is a backup copy.
-func (cc *chainCheck) runThatNeeds(ctx context.Context, objects []indexedObject) (_ BackupRun, found bool, _ error) {
+func (cc *chainCheck) runThatNeeds(ctx context.Context, objects []indexedObject) (_ backup.RunInfo, found bool, _ error) {
 	if cc.copyView == nil {
-		return BackupRun{}, false, nil
+		return backup.RunInfo{}, false, nil
 	}
 	for _, o := range objects {
 		var entries []backup.LostEntries
@@ -93,7 +93,7 @@ func (cc *chainCheck) runThatNeeds(ctx context.Context, objects []indexedObject)
 			return run, found, err
 		}
 	}
-	return BackupRun{}, false, nil
+	return backup.RunInfo{}, false, nil
 }
 
 // objectLoss reports a loss to which no lost range was attributed. objects are nil if their contents are unknown.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
@@ -64,14 +65,14 @@ var errLargeIndexes = errors.New("its indexes are large for the number of logs t
 
 // summarizer makes the summary of one chain. It reads several indexes at a time, and decodes one block at a time.
 type summarizer struct {
-	store      indexstore.Store
+	store      checked.Store
 	parts      *semaphore.Weighted // of partBytesMax
 	blocksLeft int                 // that it may still read
 	sums       map[fragment.Attachment]extentSum
 }
 
 // summarize reads the indexes of a chain. It returns errLargeIndexes if they have more than blocksMax blocks of rows.
-func summarize(ctx context.Context, store indexstore.Store, parts *semaphore.Weighted, c *fsm.Chain, blocksMax int) (summary, error) {
+func summarize(ctx context.Context, store checked.Store, parts *semaphore.Weighted, c *fsm.Chain, blocksMax int) (summary, error) {
 	z := &summarizer{store: store, parts: parts, blocksLeft: blocksMax, sums: make(map[fragment.Attachment]extentSum)}
 	refs := indexesOf(c)
 	for len(refs) > 0 {

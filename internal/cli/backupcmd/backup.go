@@ -9,15 +9,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // NewCommand returns wpd backup.
@@ -89,7 +91,7 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if dry, _ := cmd.Flags().GetBool("dry-run"); dry {
 		return runDry(cmd, c)
 	}
-	c.Approve = func(p node.BackupPlan) error { return approve(cmd, p) }
+	c.Approve = func(p backup.Plan) error { return approve(cmd, p) }
 	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return err
@@ -101,7 +103,7 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	}
 	say := output.NewProgress(cmd)
 	var said time.Time
-	c.Progress = func(p node.BackupProgress) {
+	c.Progress = func(p backup.Progress) {
 		if time.Since(said) >= output.ProgressEvery {
 			said = time.Now()
 			say.Say("backing up: %s of %s cuts; copied %s objects, %s", output.Count(p.Cuts), output.Count(p.Of), output.Count(p.Objects), output.Size(int64(p.Bytes)))
@@ -109,19 +111,19 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	}
 	r, err := node.Backup(ctx, a, c)
 	say.Clear()
-	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
+	if e, ok := errors.AsType[*openerr.BucketError](err); ok && e.URL != blobcore.Redact(c.To) {
 		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
 	}
 	if errors.Is(err, node.ErrBackupNotOneMoment) {
 		err = exit.Advise(exit.WithCode(exit.Unknown, err), "run it again once wpd status shows that all nodes answer and upload")
 	}
-	if errs.Has[*node.BackupIncompleteError](err) {
+	if errs.Has[*api.IncompleteError](err) {
 		err = exit.AdviseIncomplete(cmd, err)
 	}
 	if errors.Is(err, backup.ErrDamaged) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "find out what has changed the copy; wpd backup --recheck checks and mends the rest of it, and the next backup goes on as usual")
 	}
-	if errs.Has[*node.BackupDamageError](err) {
+	if errs.Has[*backup.DamageError](err) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "keep this copy; wpd verify looks for intact copies of what is lost, and names the next command")
 	}
 	if full, ok := errors.AsType[*backup.FullError](err); ok && r == nil {
@@ -146,7 +148,7 @@ func fullAdvice(full *backup.FullError) string {
 // logsShown bounds the table of a run, which often goes into the log of a scheduled job.
 const logsShown = 1000
 
-func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) error {
+func printBackup(w io.Writer, ink output.Ink, r *backup.Report, to string) error {
 	var rows [][]string
 	for _, l := range r.Logs[:min(len(r.Logs), logsShown)] {
 		first, last := "-", "-"
@@ -177,7 +179,7 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) e
 	notice.NeededKeys(w, r.Keys)
 	return output.Fields(w, ink, [][2]string{
 		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Time.Format(backup.TimeLayout), r.RaftIndex)},
-		{"bucket", blobstore.Redact(to)},
+		{"bucket", blobcore.Redact(to)},
 		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
 		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
 		{"history", historyText(r)},

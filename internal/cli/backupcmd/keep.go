@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -20,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -73,7 +73,7 @@ func ruleText(keep time.Duration) string {
 }
 
 // planText says what a run does to the history.
-func planText(p node.BackupPlan) string {
+func planText(p backup.Plan) string {
 	text := "the copy keeps " + ruleText(p.Keep)
 	if p.Keep != p.KeptBefore {
 		text = "the copy keeps " + ruleText(p.KeptBefore) + ", and will keep " + ruleText(p.Keep)
@@ -89,7 +89,7 @@ func planText(p node.BackupPlan) string {
 }
 
 // approve is BackupConfig.Approve. A terminal asks before runs are deleted, and a script is warned.
-func approve(cmd *cobra.Command, p node.BackupPlan) error {
+func approve(cmd *cobra.Command, p backup.Plan) error {
 	if p.Expired+p.Held == 0 {
 		return nil
 	}
@@ -168,11 +168,11 @@ func admitEmpty(ctx context.Context, server connect.Target, c node.BackupConfig)
 	if err != nil {
 		return 0, err
 	}
-	return emptytarget.Run{URL: blobstore.Redact(c.To), Keep: c.Keep, Logger: c.Logger}.WithStatus(status).Admit(ctx)
+	return emptytarget.Run{URL: blobcore.Redact(c.To), Keep: c.Keep, Logger: c.Logger}.WithStatus(status).Admit(ctx)
 }
 
 // historyText says what the copy holds after a run.
-func historyText(r *node.BackupReport) string {
+func historyText(r *backup.Report) string {
 	text := "keeps " + ruleText(output.Seconds(r.KeepSeconds).Round(time.Millisecond))
 	if r.KeepSeconds > 0 {
 		text += "; has " + output.Plural(int(r.Runs), "run")

@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -44,11 +44,11 @@ of all runs. The exit code is 7 if the record of a run is damaged or missing.`,
 
 // historyJSON is what the command prints with -o json.
 type historyJSON struct {
-	KeepSeconds float64             `json:"keep_seconds"`
-	HeldUntil   time.Time           `json:"held_until,omitzero"`
-	Runs        []offline.BackupRun `json:"runs"`
-	MissingRuns uint64              `json:"missing_runs"`
-	Damage      string              `json:"damage,omitempty"`
+	KeepSeconds float64          `json:"keep_seconds"`
+	HeldUntil   time.Time        `json:"held_until,omitzero"`
+	Runs        []backup.RunInfo `json:"runs"`
+	MissingRuns uint64           `json:"missing_runs"`
+	Damage      string           `json:"damage,omitempty"`
 }
 
 func runList(cmd *cobra.Command, bucket string) (err error) {
@@ -91,7 +91,7 @@ func runList(cmd *cobra.Command, bucket string) (err error) {
 	return nil
 }
 
-func printHistory(w io.Writer, ink output.Ink, h *offline.BackupHistory, bucket string) error {
+func printHistory(w io.Writer, ink output.Ink, h *backup.History, bucket string) error {
 	var rows [][]string
 	for _, run := range h.Runs {
 		row := []string{"-", "-", "-", "-", stateText(run)}
@@ -117,11 +117,11 @@ func printHistory(w io.Writer, ink output.Ink, h *offline.BackupHistory, bucket 
 	if h.Missing > 0 {
 		fields = append(fields, [2]string{"missing", ink.Red(output.Plural(int(h.Missing), "more run"))})
 	}
-	fields = append(fields, [2]string{"logs", output.ShellWords("wpd", "log", "list", "--bucket", blobstore.Redact(bucket), "--at", "TIME")})
+	fields = append(fields, [2]string{"logs", output.ShellWords("wpd", "log", "list", "--bucket", blobcore.Redact(bucket), "--at", "TIME")})
 	return output.Fields(w, ink, fields)
 }
 
-func stateText(run offline.BackupRun) string {
+func stateText(run backup.RunInfo) string {
 	switch {
 	case run.Unreadable != "":
 		return "unreadable: " + run.Unreadable

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // casePlace makes a place for a case to run at, and returns the flags that name
@@ -40,7 +41,7 @@ const sweepMost = 2 * time.Minute
 func onBucket(bucket, dir string) casePlace {
 	return func(ctx context.Context, c benchCase) (_ []string, _ func() error, err error) {
 		place := bucketurl.Below(bucket, rawlimit.ScratchPrefix+"bench-"+newRunID()+"/")
-		objects, err := blobstore.Open(ctx, place, blobstore.Options{})
+		objects, err := blobstore.Open(ctx, place, blobcore.Options{})
 		if err != nil {
 			return nil, nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -26,7 +27,7 @@ func TestLateProxy(t *testing.T) {
 	defer func() { require.NoError(t, stop()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	b, err := blobstore.Open(ctx, s.URLVia(t, addr), blobstore.Options{})
+	b, err := blobstore.Open(ctx, s.URLVia(t, addr), blobcore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 

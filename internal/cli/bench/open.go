@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -151,11 +152,11 @@ func (b *openBenchmark) crash(ctx context.Context) (*filled, error) {
 
 // open opens a node and closes it again. seed is that of the store profile.
 func (b *openBenchmark) open(ctx context.Context, f *filled, seed uint64) (_ time.Duration, err error) {
-	bucket, err := blobstore.Open(ctx, b.bucket, blobstore.Options{})
+	bucket, err := blobstore.Open(ctx, b.bucket, blobcore.Options{})
 	if err != nil {
 		return 0, err
 	}
-	bucket = b.store.apply(bucket, seed, blobstore.Options{})
+	bucket = b.store.apply(bucket, seed, blobcore.Options{})
 	if b.delay > 0 {
 		bucket = newSlowStore(bucket, lateness{creates: b.delay, others: b.delay})
 	}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node/process"
 )
 
@@ -23,7 +23,7 @@ type rawLimit struct {
 
 	prefix string // of all its objects
 
-	bucket      *blobstore.Bucket
+	bucket      *blobcore.Bucket
 	stock       *rawlimit.Limit // large objects, to be read
 	stockPrefix string
 	stocked     bool
@@ -58,7 +58,7 @@ type rawPart struct {
 	removed int64  // bytes of earlier rounds that a server removed before
 }
 
-func newRawLimit(bucket *blobstore.Bucket, prefix string, small int, seed uint64) *rawLimit {
+func newRawLimit(bucket *blobcore.Bucket, prefix string, small int, seed uint64) *rawLimit {
 	stock := prefix + "read-"
 	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small, prefix: prefix, bucket: bucket, stock: rawlimit.New(bucket, stock, seed), stockPrefix: stock}
 }
@@ -149,7 +149,7 @@ func (r *rawLimit) remove(ctx context.Context) error {
 
 // slowStore is a store that answers late.
 type slowStore struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	late lateness
 }
 
@@ -163,8 +163,8 @@ func (l lateness) create() time.Duration {
 }
 
 // newSlowStore makes a bucket out of another that answers later; it owns it.
-func newSlowStore(b *blobstore.Bucket, late lateness) *blobstore.Bucket {
-	return blobstore.New(slowStore{b, late}, blobstore.Options{})
+func newSlowStore(b *blobcore.Bucket, late lateness) *blobcore.Bucket {
+	return blobcore.New(slowStore{b, late}, blobcore.Options{})
 }
 
 // Create implements blobstore.Raw.

@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -330,11 +331,11 @@ func newBenchNodeCommand() *cobra.Command {
 			s.NoteFlags(cmd)
 			ctx, cancel := child.UntilClosed(cmd.Context(), cmd.InOrStdin())
 			defer cancel()
-			bucket, err := blobstore.Open(ctx, s.Node.Bucket, blobstore.Options{})
+			bucket, err := blobstore.Open(ctx, s.Node.Bucket, blobcore.Options{})
 			if err != nil {
 				return err
 			}
-			s.Node.Store = store.apply(bucket, seed, blobstore.Options{})
+			s.Node.Store = store.apply(bucket, seed, blobcore.Options{})
 			if !store.given() {
 				s.Node.Store = newSlowStore(bucket, lateness{creates: delay, others: delay})
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/node/process"
 )
@@ -19,8 +20,8 @@ import (
 // embedded is a node in this process, as a benchPlace.
 type embedded struct {
 	cfg    *benchConfig
-	bucket *blobstore.Bucket
-	direct *blobstore.Bucket    // bucket without its delay or profile
+	bucket *blobcore.Bucket
+	direct *blobcore.Bucket     // bucket without its delay or profile
 	asked  *prometheus.Registry // of the bucket alone
 	raw    *rawLimit
 	node   *node.Node // nil while none is open
@@ -28,7 +29,7 @@ type embedded struct {
 
 func openEmbedded(ctx context.Context, c *benchConfig, id string) (*embedded, error) {
 	asked := prometheus.NewRegistry()
-	opts := blobstore.Options{Registerer: asked}
+	opts := blobcore.Options{Registerer: asked}
 	bucket, err := blobstore.Open(ctx, c.bucket, opts)
 	if err != nil {
 		return nil, err
@@ -37,7 +38,7 @@ func openEmbedded(ctx context.Context, c *benchConfig, id string) (*embedded, er
 	if c.delay+c.jitter > 0 {
 		e.bucket = newSlowStore(bucket, lateness{creates: c.delay, jitter: c.jitter})
 	}
-	unhedged := blobstore.New(e.bucket.Raw(), blobstore.Options{HedgePercent: -1}) // closed with e.bucket
+	unhedged := blobcore.New(e.bucket.Raw(), blobcore.Options{HedgePercent: -1}) // closed with e.bucket
 	e.raw = newRawLimit(unhedged, "bench/"+id+"/", c.smallBytes(), c.seed)
 	if err := e.openNode(ctx); err != nil {
 		return nil, errors.Join(err, e.close(ctx))

@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/verifycmd"
 	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -69,11 +69,11 @@ The command asks for confirmation. Without a terminal it requires --yes.`,
 
 // acceptedLoss is the result of wpd cluster accept-loss. The lists of a loss in the bucket may be shorter than their totals.
 type acceptedLoss struct {
-	Chain        uint64              `json:"chain_epoch"`
-	Lost         []cluster.LostRange `json:"lost"`
-	LostTotal    uint64              `json:"lost_total"`
-	Objects      []string            `json:"objects,omitempty"` // each is the first of a run
-	ObjectsTotal uint64              `json:"objects_total"`
+	Chain        uint64            `json:"chain_epoch"`
+	Lost         []adopt.LostRange `json:"lost"`
+	LostTotal    uint64            `json:"lost_total"`
+	Objects      []string          `json:"objects,omitempty"` // each is the first of a run
+	ObjectsTotal uint64            `json:"objects_total"`
 }
 
 func acceptLoss(ctx context.Context, cmd *cobra.Command, a *client.Admin, chain uint64) error {
@@ -157,10 +157,10 @@ func rangeText(l *adminv1.LostRange) string {
 	return fmt.Sprintf("LSNs [%d, %d)", from, to)
 }
 
-func lostRanges(ranges []*adminv1.LostRange) []cluster.LostRange {
-	all := []cluster.LostRange{}
+func lostRanges(ranges []*adminv1.LostRange) []adopt.LostRange {
+	all := []adopt.LostRange{}
 	for _, r := range ranges {
-		all = append(all, cluster.LostRange{
+		all = append(all, adopt.LostRange{
 			Name: r.GetLogName(), ID: wpd.LogID(r.GetLogId()),
 			From: wpd.LSN(r.GetFromLsn()), To: wpd.LSN(r.GetToLsn()), Cleaned: r.GetFromLsn() == 0,
 		})

@@ -15,6 +15,9 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -31,7 +34,7 @@ type conversionJSON struct {
 	To      string `json:"to"`
 	Changed bool   `json:"changed"` // false: it was already converted, and the report is absent
 	DataDir string `json:"data_dir"`
-	*cluster.RecoveryReport
+	*adopt.Report
 }
 
 func newClusterConvertCommand() *cobra.Command {
@@ -91,15 +94,15 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 	c.Progress = func(p offline.Progress) {
 		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}
-	report, err := withJournalBuckets(cmd, c.Bucket, &c.JournalBuckets, func() (*cluster.RecoveryReport, error) {
+	report, err := withJournalBuckets(cmd, c.Bucket, &c.JournalBuckets, func() (*adopt.Report, error) {
 		return node.Convert(cmd.Context(), c)
 	})
 	say.Clear()
-	result := conversionJSON{To: to, Changed: err == nil, DataDir: c.DataDir, RecoveryReport: report}
+	result := conversionJSON{To: to, Changed: err == nil, DataDir: c.DataDir, Report: report}
 	switch {
-	case errors.Is(err, node.ErrAlreadyConverted) && c.Stateless:
+	case errors.Is(err, cluster.ErrAlreadyConverted) && c.Stateless:
 		return tellResult(cmd, result, "nothing to do: %s already belongs to a stateless node", url)
-	case errors.Is(err, node.ErrAlreadyConverted):
+	case errors.Is(err, cluster.ErrAlreadyConverted):
 		return tellResult(cmd, result, "nothing to do: %s already belongs to a node with the data directory %s", url, c.DataDir)
 	case err != nil:
 		return convertAdvice(err)
@@ -108,7 +111,7 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 	return cmp.Or(err, lossError(report, "the conversion is complete, and did not cause that; wpd verify names the missing objects"))
 }
 
-func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfig, url string) error {
+func printConversion(w io.Writer, r *adopt.Report, c node.ConvertConfig, url string) error {
 	fmt.Fprintf(w, "converted: node %s with %s goes on as incarnation %d\n", r.Node, output.Plural(r.LogsTotal, "log"), r.Incarnation)
 	printJournalDefault(w, r)
 	if c.Stateless {
@@ -128,7 +131,7 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 	return err
 }
 
-func printJournalDefault(w io.Writer, r *cluster.RecoveryReport) {
+func printJournalDefault(w io.Writer, r *adopt.Report) {
 	if r.JournalDefaultDropped {
 		fmt.Fprintln(w, "defaults for new topics: wpd.durability=journal is removed, because a stateless node has no journals without --journal-buckets")
 	}
@@ -138,11 +141,11 @@ func convertAdvice(err error) error {
 	if refusal, ok := errors.AsType[*cluster.ConversionError](err); ok {
 		return exit.Advise(exit.WithCode(exit.Conflict, errors.New(refusal.Reason)), refusal.Remedy)
 	}
-	short, _ := errors.AsType[*node.JournalLossError](err)
+	short, _ := errors.AsType[*recovery.JournalLossError](err)
 	switch {
 	case errs.Has[*bucketjournal.RefusedError](err):
 		return recoverAdvice(err)
-	case errs.Has[*node.AliveError](err):
+	case errs.Has[*recovery.AliveError](err):
 		return exit.WithCode(exit.Conflict, err)
 	case short != nil && short.InBuckets:
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "name the missing buckets in --journal-buckets, and make them reachable and writable; if they are lost, use wpd cluster recover")
@@ -150,7 +153,7 @@ func convertAdvice(err error) error {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "start the node, so that it uploads its journals, and stop it cleanly")
 	case errs.Has[*cluster.NameError](err):
 		return exit.Advise(err, "to rename the node, convert it with --to stateless, and then into an empty directory with the new --node-id")
-	case errs.Has[*cluster.BaseError](err):
+	case errs.Has[*base.Error](err):
 		return exit.WithCode(exit.DataLoss, err)
 	}
 	return daemon.OpenAdvice(err)

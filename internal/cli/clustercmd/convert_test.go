@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -17,8 +17,8 @@ func TestNextCommandsAreQuoted(t *testing.T) {
 		var recovered, converted strings.Builder
 		cmd := &cobra.Command{}
 		cmd.SetErr(&recovered)
-		require.NoError(t, sayGoOn(cmd, &cluster.RecoveryReport{}, node.RecoverConfig{Bucket: url, Stateless: stateless}))
-		require.NoError(t, printConversion(&converted, &cluster.RecoveryReport{}, node.ConvertConfig{DataDir: dir, Stateless: stateless}, url))
+		require.NoError(t, sayGoOn(cmd, &adopt.Report{}, node.RecoverConfig{Bucket: url, Stateless: stateless}))
+		require.NoError(t, printConversion(&converted, &adopt.Report{}, node.ConvertConfig{DataDir: dir, Stateless: stateless}, url))
 		for _, said := range []string{recovered.String(), converted.String()} {
 			require.Contains(t, said, "--bucket '"+url+"'")
 			require.NotContains(t, said, "--bucket s3")

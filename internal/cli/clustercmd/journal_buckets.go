@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 )
@@ -48,9 +49,9 @@ func withJournalBuckets[T any](cmd *cobra.Command, bucket string, urls *[]string
 }
 
 // openRecovery opens a recovery, and leaves the journal buckets that it uses in c.
-func openRecovery(cmd *cobra.Command, c *node.RecoverConfig) (*node.Recovery, error) {
+func openRecovery(cmd *cobra.Command, c *node.RecoverConfig) (*recovery.Recovery, error) {
 	var read bytes.Buffer // a second attempt needs the snapshot again, which may come from a pipe
-	return withJournalBuckets(cmd, c.Bucket, &c.JournalBuckets, func() (*node.Recovery, error) {
+	return withJournalBuckets(cmd, c.Bucket, &c.JournalBuckets, func() (*recovery.Recovery, error) {
 		attempt := *c
 		if c.Snapshot != nil && inheritsJournalBuckets(cmd) {
 			attempt.Snapshot = io.MultiReader(bytes.NewReader(read.Bytes()), io.TeeReader(c.Snapshot, &read))

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
@@ -23,6 +24,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
@@ -198,7 +201,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 	if err != nil {
 		return connect.RunError(err)
 	}
-	var running []node.RunningNode
+	var running []recovery.RunningNode
 	if c.Force { // otherwise they make the recovery refuse
 		if running, err = r.Running(ctx); err != nil {
 			return err
@@ -247,7 +250,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string) (er
 }
 
 // doubtError is the error for the commits that a recovery may undo; nil if there are none.
-func doubtError(r *cluster.RecoveryReport) error {
+func doubtError(r *adopt.Report) error {
 	if len(r.CommitsInDoubt) == 0 {
 		return nil
 	}
@@ -256,7 +259,7 @@ func doubtError(r *cluster.RecoveryReport) error {
 }
 
 // unlikeError is the error for the logs that a recovery does not bring back as they were; nil if there are none.
-func unlikeError(r *cluster.RecoveryReport) error {
+func unlikeError(r *adopt.Report) error {
 	var first string
 	switch {
 	case len(r.Conflicts) > 0:
@@ -271,7 +274,7 @@ func unlikeError(r *cluster.RecoveryReport) error {
 }
 
 // lossError is the error for what a report lists as lost; nil if there is nothing.
-func lossError(r *cluster.RecoveryReport, advice string) error {
+func lossError(r *adopt.Report, advice string) error {
 	if len(r.Lost) == 0 {
 		return cmp.Or(doubtError(r), unlikeError(r))
 	}
@@ -297,7 +300,7 @@ func answers(ctx context.Context, clusterID, addr string) bool {
 
 // runAndStopNodes runs a recovery, and then waits up to supersededWait for the running nodes to
 // stop. It checks their health from the start, because a seal cannot overtake a busy writer.
-func runAndStopNodes(ctx context.Context, r *node.Recovery, running []node.RunningNode) (*cluster.RecoveryReport, error) {
+func runAndStopNodes(ctx context.Context, r *recovery.Recovery, running []recovery.RunningNode) (*adopt.Report, error) {
 	checking, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	go func() {
@@ -318,7 +321,7 @@ func runAndStopNodes(ctx context.Context, r *node.Recovery, running []node.Runni
 
 // stopSuperseded asks nodes for their health until they have stopped or ctx ends. A health check
 // makes a node look for a later incarnation, sooner than it would by itself.
-func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
+func stopSuperseded(ctx context.Context, nodes []recovery.RunningNode) {
 	var asking sync.WaitGroup
 	for _, n := range nodes {
 		if n.Addr == "" {
@@ -351,16 +354,16 @@ func stillWorks(ctx context.Context, addr string) bool {
 // runAdvice says what to do about a recovery that was to begin, and has not
 // succeeded. While nodes are alive, it does not begin.
 func runAdvice(err error) error {
-	if errs.Has[*node.AliveError](err) {
+	if errs.Has[*recovery.AliveError](err) {
 		return recoverAdvice(err)
 	}
-	if short, ok := errors.AsType[*node.JournalLossError](err); ok {
+	if short, ok := errors.AsType[*recovery.JournalLossError](err); ok {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), journalAdvice(short.InBuckets))
 	}
 	if errors.Is(err, backup.ErrRunGone) {
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
 	}
-	if errs.Has[*node.BucketError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, backup.ErrDamaged) { // it has not begun
+	if errs.Has[*openerr.BucketError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, backup.ErrDamaged) { // it has not begun
 		return err
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
@@ -369,7 +372,7 @@ func runAdvice(err error) error {
 // recoverAdvice says what to do where the error alone leaves that open.
 func recoverAdvice(err error) error {
 	switch {
-	case errs.Has[*node.AliveError](err):
+	case errs.Has[*recovery.AliveError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
 	case errs.Has[*bucketjournal.RefusedError](err):
 		return exit.Advise(exit.WithCode(exit.Usage, err), "nothing was changed; correct --journal-buckets, or leave it out")
@@ -393,7 +396,7 @@ func journalAdvice(inBuckets bool) string {
 }
 
 // dryRunAdvice says how to avoid the loss that a dry run has found.
-func dryRunAdvice(r *cluster.RecoveryReport) string {
+func dryRunAdvice(r *adopt.Report) string {
 	const copyAdvice = "nothing was changed; if this bucket is a copy, complete it first"
 	if r.JournalsLostSince.IsZero() {
 		return copyAdvice

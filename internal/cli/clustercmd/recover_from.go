@@ -9,11 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -40,9 +42,9 @@ func chooseBackup(cmd *cobra.Command, c *node.RecoverConfig) (err error) {
 	return nil
 }
 
-func copyProgress(say *output.Progress) func(node.BackupProgress) {
+func copyProgress(say *output.Progress) func(backup.Progress) {
 	var said time.Time
-	return func(p node.BackupProgress) {
+	return func(p backup.Progress) {
 		if time.Since(said) >= output.ProgressEvery {
 			said = time.Now()
 			if p.Of == 0 { // the cluster's own bucket gets single objects
@@ -55,7 +57,7 @@ func copyProgress(say *output.Progress) func(node.BackupProgress) {
 }
 
 // sayBackup tells on stderr which run a recovery uses. b may be nil, here and below.
-func sayBackup(cmd *cobra.Command, b *node.RecoveredBackup) {
+func sayBackup(cmd *cobra.Command, b *recovery.RecoveredBackup) {
 	if b != nil && !b.OwnBucket {
 		connect.SayRun(cmd, b.Run)
 	}
@@ -66,7 +68,7 @@ func sayBackup(cmd *cobra.Command, b *node.RecoveredBackup) {
 }
 
 // printTaken says what the cluster's own bucket gets from its backup.
-func printTaken(w io.Writer, b *node.RecoveredBackup) {
+func printTaken(w io.Writer, b *recovery.RecoveredBackup) {
 	if b == nil || !b.OwnBucket {
 		return
 	}
@@ -84,7 +86,7 @@ func printTaken(w io.Writer, b *node.RecoveredBackup) {
 }
 
 // withBackup returns what the confirmation says, given what it would say without a backup.
-func withBackup(what string, b *node.RecoveredBackup, bucket, member string) string {
+func withBackup(what string, b *recovery.RecoveredBackup, bucket, member string) string {
 	switch {
 	case b == nil:
 		return what
@@ -92,7 +94,7 @@ func withBackup(what string, b *node.RecoveredBackup, bucket, member string) str
 		return fmt.Sprintf("%s. It first copies %s back from the backup. It does not go back in time: everything newer than the backup stays",
 			what, output.Plural(int(b.TakenTotal), "object"))
 	}
-	what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(bucket), member)
+	what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobcore.Redact(bucket), member)
 	if b.MetadataLost {
 		what += ". The run's checkpoint is lost, so deleted logs may come back"
 	}
@@ -100,7 +102,7 @@ func withBackup(what string, b *node.RecoveredBackup, bucket, member string) str
 }
 
 // adviseIntactRun is connect.AdviseIntactRun for the recovery of one run into an empty bucket.
-func adviseIntactRun(ctx context.Context, err error, from segment.Store, b *node.RecoveredBackup) error {
+func adviseIntactRun(ctx context.Context, err error, from segment.Store, b *recovery.RecoveredBackup) error {
 	if b == nil || b.OwnBucket {
 		return err
 	}
@@ -108,7 +110,7 @@ func adviseIntactRun(ctx context.Context, err error, from segment.Store, b *node
 }
 
 // printCopied says what was copied from a backup.
-func printCopied(w io.Writer, b *node.RecoveredBackup) {
+func printCopied(w io.Writer, b *recovery.RecoveredBackup) {
 	if b == nil {
 		return
 	}
@@ -129,7 +131,7 @@ func printCopied(w io.Writer, b *node.RecoveredBackup) {
 	}
 }
 
-func damageError(b *node.RecoveredBackup, advice string) error {
+func damageError(b *recovery.RecoveredBackup, advice string) error {
 	if b == nil {
 		return nil
 	}

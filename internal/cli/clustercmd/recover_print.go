@@ -10,11 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -30,7 +31,7 @@ const lossEffects = `readers get a data loss error at lost LSNs, also if those h
 
 // recoveryJSON is what the commands print for programs.
 type recoveryJSON struct {
-	*cluster.RecoveryReport
+	*adopt.Report
 	Done    bool   `json:"done"` // false: it is what would be done
 	DataDir string `json:"data_dir"`
 	// Stateless says that the node which goes on has no data directory.
@@ -38,11 +39,11 @@ type recoveryJSON struct {
 	// Running are the nodes that a dry run found running.
 	Running []string `json:"nodes_running,omitempty"`
 	// Backup is the run that was taken from --from.
-	Backup *node.RecoveredBackup `json:"backup,omitempty"`
+	Backup *recovery.RecoveredBackup `json:"backup,omitempty"`
 }
 
 // tellRecovery prints what was found, and what was or would be done with it.
-func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, from *node.RecoveredBackup, c node.RecoverConfig, done bool, running ...string) error {
+func tellRecovery(cmd *cobra.Command, r *adopt.Report, from *recovery.RecoveredBackup, c node.RecoverConfig, done bool, running ...string) error {
 	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running, from}, func(w io.Writer, ink output.Ink) error {
 		printTaken(w, from)
 		err := printRecovery(w, ink, r, c)
@@ -53,7 +54,7 @@ func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, from *node.Reco
 	})
 }
 
-func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+func printRecovery(w io.Writer, ink output.Ink, r *adopt.Report, c node.RecoverConfig) error {
 	from := map[string]string{
 		"none":           "no snapshot; rebuilt from the bucket",
 		"snapshot":       "saved",
@@ -149,7 +150,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 }
 
 // printRepairs names the lost objects and journals that the recovery goes on without.
-func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printRepairs(w io.Writer, ink output.Ink, r *adopt.Report) {
 	if r.ClusterObjectLost {
 		fmt.Fprintln(w, "cluster.json is lost or damaged: the recovery writes it again, and nothing is given up with it")
 	}
@@ -187,7 +188,7 @@ func printRepairs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 }
 
 // printCollected names what a recovery from outdated metadata takes for trimmed.
-func printCollected(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) {
+func printCollected(w io.Writer, ink output.Ink, r *adopt.Report, c node.RecoverConfig) {
 	if !r.MetadataOutdated {
 		return
 	}
@@ -205,7 +206,7 @@ func printCollected(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c no
 }
 
 // levelText says so if the cluster may have had a higher feature level, which only its metadata knew.
-func levelText(r *cluster.RecoveryReport) string {
+func levelText(r *adopt.Report) string {
 	text := output.Count(r.FeatureLevel)
 	if r.Base == "none" && r.FeatureLevel < fsm.FeatureLevel {
 		text += ", the highest that the bucket shows; wpd cluster upgrade raises it again"
@@ -214,7 +215,7 @@ func levelText(r *cluster.RecoveryReport) string {
 }
 
 // printAhead names each consumer that may be ahead of its results once, however many logs it reads.
-func printAhead(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printAhead(w io.Writer, ink output.Ink, r *adopt.Report) {
 	if len(r.MayBeAhead) == 0 {
 		return
 	}
@@ -235,7 +236,7 @@ func printAhead(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 		r.JournalsLostSince.Format(time.RFC3339))
 }
 
-func lostText(l cluster.LostRange) string {
+func lostText(l adopt.LostRange) string {
 	if l.Cleaned {
 		return fmt.Sprintf("log %s (%d), entries among the cleaned LSNs %d to %d; wpd verify says which", l.Name, l.ID, l.From, l.To-1)
 	}
@@ -246,7 +247,7 @@ func lostText(l cluster.LostRange) string {
 }
 
 // logsText counts the logs by what became of them.
-func logsText(r *cluster.RecoveryReport) string {
+func logsText(r *adopt.Report) string {
 	count := map[string]int{}
 	for _, l := range r.Logs {
 		count[l.State]++
@@ -258,7 +259,7 @@ func logsText(r *cluster.RecoveryReport) string {
 	return text
 }
 
-func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) error {
+func printRecoveredLogs(w io.Writer, ink output.Ink, r *adopt.Report) error {
 	var rows [][]string
 	for _, l := range r.Logs[:min(len(r.Logs), recoverLogsShown)] {
 		tail := output.Count(uint64(l.Tail))
@@ -282,7 +283,7 @@ func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) 
 }
 
 // cantKnow says what is lost with the metadata.
-func cantKnow(r *cluster.RecoveryReport) string {
+func cantKnow(r *adopt.Report) string {
 	if !r.MetadataOutdated {
 		return cantKnowChanges(r)
 	}
@@ -293,7 +294,7 @@ func cantKnow(r *cluster.RecoveryReport) string {
 `
 }
 
-func cantKnowChanges(r *cluster.RecoveryReport) string {
+func cantKnowChanges(r *adopt.Report) string {
 	if r.RaftIndex == 0 {
 		return `without any metadata, the recovery cannot know:
   - which logs were deleted: all that have entries are back, unless another log has taken the name
@@ -309,7 +310,7 @@ func cantKnowChanges(r *cluster.RecoveryReport) string {
 `
 }
 
-func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printExpired(w io.Writer, ink output.Ink, r *adopt.Report) {
 	for _, name := range r.Expired[:min(len(r.Expired), recoverLogsShown)] {
 		fmt.Fprintf(w, "%slog %s may lose entries at once to its retention or expiry\n", ink.Red("expired: "), name)
 	}
@@ -327,13 +328,13 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 }
 
-func printTrashWindow(w io.Writer, r *cluster.RecoveryReport) {
+func printTrashWindow(w io.Writer, r *adopt.Report) {
 	if r.TrashWindowReset {
 		fmt.Fprintln(w, "the trash is empty and has the default window, because no metadata tell another: wpd trash window changes it")
 	}
 }
 
-func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+func printImporting(w io.Writer, ink output.Ink, r *adopt.Report) {
 	for _, name := range r.Importing[:min(len(r.Importing), recoverLogsShown)] {
 		fmt.Fprintf(w, "%s%s may be incomplete: run its restore or mirror again, or keep it as it is with wpd log promote or wpd mirror promote\n", ink.Red("importing: "), name)
 	}
@@ -342,7 +343,7 @@ func printImporting(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 }
 
-func sameFindings(found, done *cluster.RecoveryReport) bool {
+func sameFindings(found, done *adopt.Report) bool {
 	expected := *found
 	if found.Base == "records" && found.MetadataDamage == "" {
 		expected.RaftIndex++ // the recovery's fence
@@ -353,10 +354,10 @@ func sameFindings(found, done *cluster.RecoveryReport) bool {
 const newTargetAdvice = "backups: give wpd backup a new target. It refuses those of earlier incarnations, which you can still restore from\n"
 
 // journalBucketsArgument returns the end of the command that starts the node.
-func journalBucketsArgument(r *cluster.RecoveryReport, urls []string) string {
+func journalBucketsArgument(r *adopt.Report, urls []string) string {
 	var shown []string
 	for _, url := range urls {
-		shown = append(shown, blobstore.Redact(url))
+		shown = append(shown, blobcore.Redact(url))
 	}
 	switch {
 	case len(shown) > 0:
@@ -368,7 +369,7 @@ func journalBucketsArgument(r *cluster.RecoveryReport, urls []string) string {
 }
 
 // sayGoOn says what comes next.
-func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+func sayGoOn(cmd *cobra.Command, r *adopt.Report, c node.RecoverConfig) error {
 	if c.Stateless {
 		_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in the bucket
 now: wpd serve --stateless --bucket %s%s

@@ -13,6 +13,8 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -47,7 +49,7 @@ func TestRunAdvice(t *testing.T) {
 		code int
 		try  string
 	}{
-		{&node.AliveError{Nodes: []string{"n2 at 127.0.0.1:7080"}}, exit.Conflict, "stop them"},
+		{&recovery.AliveError{Nodes: []string{"n2 at 127.0.0.1:7080"}}, exit.Conflict, "stop them"},
 		{errors.New("disk on fire"), exit.Unexpected, "run the same command again; if it had begun"},
 		{&cluster.SnapshotError{}, exit.Conflict, "run the same command again; if it had begun"},
 	} {
@@ -59,7 +61,7 @@ func TestRunAdvice(t *testing.T) {
 
 func TestReportNamesWhatIsGivenUp(t *testing.T) {
 	var out strings.Builder
-	require.NoError(t, printRecovery(&out, output.Ink{}, &cluster.RecoveryReport{
+	require.NoError(t, printRecovery(&out, output.Ink{}, &adopt.Report{
 		Base: "none", FeatureLevel: 8, TrashWindowReset: true, ClusterObjectLost: true,
 		JournalsMissing: []string{"chain 4 has 0 intact journals"}, ChainsReindexed: []uint64{3}, StatesLost: []string{"orders"},
 	}, node.RecoverConfig{}))
@@ -72,11 +74,11 @@ func TestReportNamesWhatIsGivenUp(t *testing.T) {
 }
 
 func TestReportSaysWhatALossDoesToConsumers(t *testing.T) {
-	r := &cluster.RecoveryReport{CommitsInDoubt: []string{"log t, the transaction from LSN 3 to 4"}}
+	r := &adopt.Report{CommitsInDoubt: []string{"log t, the transaction from LSN 3 to 4"}}
 	code, _ := exit.Classify(lossError(r, ""))
 	require.Equal(t, exit.DataLoss, code)
 
-	r.Lost = []cluster.LostRange{{Name: "kv", From: 5}}
+	r.Lost = []adopt.LostRange{{Name: "kv", From: 5}}
 	var out strings.Builder
 	require.NoError(t, printRecovery(&out, output.Ink{}, r, node.RecoverConfig{}))
 	for _, want := range []string{"perhaps committed: log t", "wpd group reset", "until the loss is repaired or accepted"} {

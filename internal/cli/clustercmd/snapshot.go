@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func newClusterSnapshotCommand() *cobra.Command {
@@ -63,7 +64,7 @@ writer uploaded. The file is saved all the same, and the command names those log
 		if err != nil || len(incomplete) == 0 {
 			return err
 		}
-		return exit.AdviseIncomplete(cmd, &backup.IncompleteError{Logs: incomplete})
+		return exit.AdviseIncomplete(cmd, &api.IncompleteError{Logs: incomplete})
 	})
 }
 
@@ -90,7 +91,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 	for range backup.UploadAttempts {
 		snapshot.Reset()
 		// The snapshot itself names the incomplete logs.
-		if err := a.SaveSnapshot(ctx, &snapshot); err != nil && !errs.Has[*backup.IncompleteError](err) {
+		if err := a.SaveSnapshot(ctx, &snapshot); err != nil && !errs.Has[*api.IncompleteError](err) {
 			return 0, nil, err
 		}
 		var s *fsm.State

@@ -13,8 +13,10 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/sandbox"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -56,7 +58,7 @@ func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, 
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil, fmt.Errorf("%s %w: it has no %s", store.URL(), errNoCluster, fragment.ClusterKey)
 	case err != nil:
-		return nil, nil, &node.BucketError{URL: store.URL(), Err: err}
+		return nil, nil, &openerr.BucketError{URL: store.URL(), Err: err}
 	}
 	n, closeNode, err := sandbox.Open(ctx, store, cfg)
 	return n, func() error { return errors.Join(closeNode(), store.Close()) }, err
@@ -78,6 +80,6 @@ func (t Target) explain(err error) error {
 
 // OpenExistingBucket opens a bucket for reading. The directory of a file:// URL must exist,
 // and may be write-protected.
-func OpenExistingBucket(ctx context.Context, bucket string) (*blobstore.Bucket, error) {
-	return blobstore.Open(ctx, bucket, blobstore.Options{ReadOnly: true})
+func OpenExistingBucket(ctx context.Context, bucket string) (*blobcore.Bucket, error) {
+	return blobstore.Open(ctx, bucket, blobcore.Options{ReadOnly: true})
 }

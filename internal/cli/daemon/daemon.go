@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/memlimit"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
@@ -22,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -84,7 +84,7 @@ func (s *Service) Run(ctx context.Context) error {
 	memlimit.LogTo(c.Logger)
 	log := c.Logger
 	log.Info("wpd starts", "version", v.Version, "commit", v.Commit, "node", c.Name,
-		"bucket", blobstore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,
+		"bucket", blobcore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,
 		"raft_listen", c.Cluster.RaftListen, "gossip_listen", c.Cluster.GossipListen)
 	for _, w := range s.Warnings {
 		log.Warn(w)
@@ -120,7 +120,7 @@ func (s *Service) Run(ctx context.Context) error {
 		start := time.Now()
 		if err := closeWithin(n, c.CloseTimeout); err != nil {
 			code, try := exit.Classify(err)
-			if !errs.Has[*blobstore.ProbeError](err) { // otherwise the next start would be refused
+			if !errs.Has[*blobcore.ProbeError](err) { // otherwise the next start would be refused
 				try = "start it again: what is missing is done first"
 			}
 			return exit.Advise(exit.WithCode(code, fmt.Errorf("stop in good order: %w", err)), try)

@@ -8,13 +8,14 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // verifyOffline verifies a bucket on its own, with no node and no data
 // directory, and returns what was found right.
 func verifyOffline(ctx context.Context, url string) (_ string, err error) {
-	bucket, err := blobstore.Open(ctx, url, blobstore.Options{})
+	bucket, err := blobstore.Open(ctx, url, blobcore.Options{})
 	if err != nil {
 		return "", err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // doctorCrew are the other processes of a doctor.
@@ -73,7 +74,7 @@ func NewRacerCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			bucket, err := blobstore.Open(cmd.Context(), strings.TrimSpace(url), blobstore.Options{})
+			bucket, err := blobstore.Open(cmd.Context(), strings.TrimSpace(url), blobcore.Options{})
 			if err != nil {
 				return err
 			}

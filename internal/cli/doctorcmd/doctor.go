@@ -13,12 +13,13 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
-	"github.com/wpd-io/wpd/node"
 )
 
 // doctorProcessesMax is more than what any machine has use for.
@@ -158,7 +159,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	bucket, err := blobstore.Open(ctx, c.bucket, blobstore.Options{})
+	bucket, err := blobstore.Open(ctx, c.bucket, blobcore.Options{})
 	if err != nil {
 		return err
 	}
@@ -199,10 +200,10 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 }
 
 // examination is doctor.Examine or doctor.ExamineJournal.
-type examination func(context.Context, *blobstore.Bucket, doctor.Options) (*doctor.Report, error)
+type examination func(context.Context, *blobcore.Bucket, doctor.Options) (*doctor.Report, error)
 
 // examine runs an examination of the bucket at url, with the other processes.
-func (c *doctorConfig) examine(ctx context.Context, cmd *cobra.Command, url string, bucket *blobstore.Bucket, o doctor.Options, run examination) (*doctor.Report, error) {
+func (c *doctorConfig) examine(ctx context.Context, cmd *cobra.Command, url string, bucket *blobcore.Bucket, o doctor.Options, run examination) (*doctor.Report, error) {
 	crew, err := startCrew(ctx, url, c.processes-1)
 	if err != nil {
 		return nil, err
@@ -228,7 +229,7 @@ const tryClearVerdict = "use another store; if this one was repaired since, run 
 
 // earlierVerdict deals with the failure that a startup check has recorded on a bucket that has
 // now passed. A pass may be luck, so only the operator clears it.
-func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Bucket) error {
+func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobcore.Bucket) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
 	verdict, err := storecheck.Recorded(ctx, bucket)
@@ -243,7 +244,7 @@ func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Buck
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")
 	case verdict != nil:
-		return exit.Advise(&node.UnsafeBucketError{URL: bucket.URL(), Err: verdict}, tryClearVerdict)
+		return exit.Advise(&openerr.UnsafeBucketError{URL: bucket.URL(), Err: verdict}, tryClearVerdict)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/internal/storage/storecheck"
@@ -68,7 +69,7 @@ func (c *doctorConfig) readJournalBuckets(cmd *cobra.Command) error {
 }
 
 // ownerOf returns the deployment in a bucket as its journal buckets name it. Without one, the cluster is empty.
-func ownerOf(ctx context.Context, bucket *blobstore.Bucket) (bucketjournal.Owner, error) {
+func ownerOf(ctx context.Context, bucket *blobcore.Bucket) (bucketjournal.Owner, error) {
 	owner := bucketjournal.Owner{Bucket: bucket.URL()}
 	object, _, err := checked.ReadRecord[checked.ClusterRecord](ctx, bucket, fragment.ClusterKey, nil)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -83,7 +84,7 @@ func ownerOf(ctx context.Context, bucket *blobstore.Bucket) (bucketjournal.Owner
 }
 
 // examineJournals tests the journal buckets one after the other, each within --timeout.
-func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobstore.Bucket, o doctor.Options) (all []*journalFinding, _ error) {
+func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobcore.Bucket, o doctor.Options) (all []*journalFinding, _ error) {
 	if len(c.journalBuckets) == 0 {
 		return nil, nil
 	}
@@ -95,7 +96,7 @@ func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobstore.Bucke
 	}
 	local := bucketjournal.LostWithMachine(main.URL(), c.journalBuckets)
 	for _, url := range c.journalBuckets {
-		f := &journalFinding{URL: blobstore.Redact(url)}
+		f := &journalFinding{URL: blobcore.Redact(url)}
 		if slices.Contains(local, url) {
 			f.Warning = bucketjournal.LocalWarning
 		}
@@ -113,7 +114,7 @@ func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobstore.Bucke
 func (c *doctorConfig) examineJournal(cmd *cobra.Command, url string, owner bucketjournal.Owner, o doctor.Options, earlier []*journalFinding, f *journalFinding) (err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	bucket, err := blobstore.Open(ctx, url, blobstore.Options{})
+	bucket, err := blobstore.Open(ctx, url, blobcore.Options{})
 	if err != nil {
 		return err
 	}
@@ -160,7 +161,7 @@ func (f *journalFinding) refuse(why error, try string) {
 }
 
 // earlierJournalVerdict is earlierVerdict for a journal bucket.
-func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobstore.Bucket, f *journalFinding) error {
+func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobcore.Bucket, f *journalFinding) error {
 	verdict, err := storecheck.Recorded(ctx, bucket)
 	if verdict == nil {
 		return err

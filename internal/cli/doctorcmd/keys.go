@@ -37,12 +37,12 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, time.Minute))
 	defer cancel()
 	defer removeDirs(cmd, temporaryDirs(url))
-	place, err := blobstore.Open(ctx, url, blobstore.Options{})
+	place, err := blobstore.Open(ctx, url, blobcore.Options{})
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
 	}
 	defer func() { err = errors.Join(err, place.Close()) }()
-	if err := place.Probe(ctx); errs.Has[*blobstore.ProbeError](err) {
+	if err := place.Probe(ctx); errs.Has[*blobcore.ProbeError](err) {
 		return nil, exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("key store %s: %w", place.URL(), err)), "use another store")
 	} else if errors.Is(err, blobcore.ErrUnsorted) {
 		return nil, fmt.Errorf("key store: %w", err)

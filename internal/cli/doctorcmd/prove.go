@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/proof"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
@@ -94,7 +95,7 @@ func announcement(o proof.Options, prices *price.List) string {
 	text := fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
 		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
 	for i, url := range o.JournalBuckets {
-		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobstore.Redact(url), proof.Options{Bucket: url, Prefix: o.Prefix}.WholePrefix())
+		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobcore.Redact(url), proof.Options{Bucket: url, Prefix: o.Prefix}.WholePrefix())
 		if p := o.JournalPrices[i]; p != nil {
 			text += ", for at most " + price.Text(o.Limits.Dollars(p))
 		}

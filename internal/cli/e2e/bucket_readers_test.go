@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/readrun"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -191,7 +192,7 @@ func TestReadersWithoutANodeAgree(t *testing.T) {
 
 // countedStore counts the requests to a bucket.
 type countedStore struct {
-	*blobstore.Bucket
+	*blobcore.Bucket
 	requests atomic.Int64
 }
 
@@ -216,7 +217,7 @@ func TestReadOfABucketRequestsLittleMoreThanItPrints(t *testing.T) {
 		since := time.Now()
 		w.OK("append", "busy", clitest.InputFile(t, "last\n"))
 		require.NoError(t, w.Node.Close()) // it seals the chain
-		bucket, err := blobstore.Open(t.Context(), w.Bucket, blobstore.Options{})
+		bucket, err := blobstore.Open(t.Context(), w.Bucket, blobcore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, bucket.Close()) })
 

@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 )
 
 // killForGood kills nodes of a cluster, and takes their data directories where
@@ -33,7 +33,7 @@ func killForGood(t *testing.T, c *devcluster.Cluster, wipe bool, nodes ...int) {
 
 // recoveryJSON is a part of what a recovery prints for programs.
 type recoveryJSON struct {
-	*cluster.RecoveryReport
+	*adopt.Report
 	Done bool
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -54,8 +55,8 @@ func startStalled(w *clitest.World, args []string, resume <-chan struct{}) *stal
 
 // exporterOfBucket returns an export that has found the end of a log, and has read nothing yet.
 func exporterOfBucket(t *testing.T, url, name string) *export.Exporter {
-	open := func(url string) *blobstore.Bucket {
-		store, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	open := func(url string) *blobcore.Bucket {
+		store, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		return store
@@ -205,7 +206,7 @@ func TestBucketTopicStaysInTheCleanedPart(t *testing.T) {
 		}
 		resume := make(chan struct{})
 		r := startStalled(w.Offline(), clitest.TopicReadArgs("--strict"), resume)
-		store, err := blobstore.Open(t.Context(), w.Bucket, blobstore.Options{})
+		store, err := blobstore.Open(t.Context(), w.Bucket, blobcore.Options{})
 		require.NoError(t, err)
 		defer store.Close()
 		var originals []string

@@ -35,7 +35,6 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // The exit codes; scripts rely on them.
@@ -122,9 +121,9 @@ func heldByCursors(err error) bool {
 var kinds = []kind{
 	{anyOf(cluster.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{becameUnsafe, DataLoss, tryBecameUnsafe},
-	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
+	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobcore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, TryVerify + "; all around it can still be read"},
-	{anyOf(offline.ErrBackupDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
+	{anyOf(backup.ErrDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
 	{anyOf(backup.ErrNoRecord), DataLoss, "wpd backup --to COPY --recheck, with the copy's --keep; if the cluster is gone, copy the bucket without backup/, and run wpd cluster recover on that"},
 	{isDamagedRecord, DataLoss, "wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains; wpd verify --bucket URL lists all damage"},
 	{isLost(fragment.ClusterKey), DataLoss, tryClusterObject},
@@ -137,9 +136,9 @@ var kinds = []kind{
 	{errs.Has[*segment.LostError], DataLoss, TryVerify},
 	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/operations/stores.md says which are known, and what to set"},
 	{errs.Has[*openerr.UnsafeBucketError], DataLoss, tryUnsafe},
-	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
+	{errs.Has[*blobcore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
 	{anyOf(blobcore.ErrUnsorted), Usage, ""},
-	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
+	{anyOf(wpd.ErrArchived, blobcore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
 	{anyOf(openerr.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
 	{anyOf(openerr.ErrNoBucketDirectory), NotFound, ""},
 	{anyOf(openerr.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
@@ -166,7 +165,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
 	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
 	{errs.Has[*wpd.LimitError], Limit, ""},
-	{anyOf(blobstore.ErrTooLarge), Limit, ""},
+	{anyOf(blobcore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(bucketjournal.ErrMainChanged), Usage, "check --bucket, and that its volume is mounted; only if that deployment is gone for good, name new --journal-buckets, for example with ?prefix=second/"},
 	{errs.Has[*bucketjournal.RefusedError], Usage, "correct --journal-buckets, because another start will be refused too; wpd doctor --bucket URL --journal-buckets URLS checks them"},
@@ -174,7 +173,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrKey), Unavailable, tryKeyStatus},
-	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
+	{anyOf(wpd.ErrInvalid, blobcore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
 	{errs.Has[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
@@ -214,7 +213,7 @@ var kinds = []kind{
 	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "free space on the disk"},
 	{deniedByStore, Unavailable, CheckAccess},
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
-	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
+	{anyOf(blobcore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
 
 const tryMissingJournals = "if an instance still runs, stop it cleanly, which uploads its entries; otherwise name those buckets in " +
@@ -272,7 +271,7 @@ func isOverWithoutDataDir(err error) bool {
 
 // deniedByStore tells a cloud's refusal from a file system's.
 func deniedByStore(err error) bool {
-	_, _, answered := blobstore.Told(err)
+	_, _, answered := blobcore.Told(err)
 	return answered && errors.Is(err, fs.ErrPermission)
 }
 
@@ -283,17 +282,17 @@ const (
 
 // becameUnsafe matches a write to a store that has broken a promise since its check.
 func becameUnsafe(err error) bool {
-	return errors.Is(err, blobstore.ErrUnknown) && errs.Has[*blobstore.ProbeError](err)
+	return errors.Is(err, blobcore.ErrUnknown) && errs.Has[*blobcore.ProbeError](err)
 }
 
 func notImplementedByStore(err error) bool {
-	_, _, answered := blobstore.Told(err)
+	_, _, answered := blobcore.Told(err)
 	return answered && errors.Is(err, errors.ErrUnsupported)
 }
 
 // isOverQuota tells a cloud's quota from a file system's.
 func isOverQuota(err error) bool {
-	_, _, answered := blobstore.Told(err)
+	_, _, answered := blobcore.Told(err)
 	return answered && errors.Is(err, syscall.EDQUOT) || errors.Is(err, reserve.ErrQuota)
 }
 
@@ -302,7 +301,7 @@ func isBucketWithoutSpace(err error) bool {
 }
 
 func isKeySetting(err error) bool {
-	return errs.Has[*openerr.KeyError](err) && !errors.Is(err, blobstore.ErrUnavailable)
+	return errs.Has[*openerr.KeyError](err) && !errors.Is(err, blobcore.ErrUnavailable)
 }
 
 // isNewDataDir reports whether a new data directory met a bucket that has a cluster.

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/api/googleapi"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -42,16 +42,16 @@ func TestClassify(t *testing.T) {
 		{&cluster.OtherClusterError{}, 4},
 		{&cluster.CopiedError{}, 4},
 		{&bucketjournal.RefusedError{Err: errors.New("foreign")}, 2},
-		{&bucketjournal.RefusedError{Err: &blobstore.ProbeError{}}, 7},
+		{&bucketjournal.RefusedError{Err: &blobcore.ProbeError{}}, 7},
 		{&bucketjournal.MissingError{Err: fs.ErrNotExist}, 5},
 		{wpd.ErrUnavailable, 5},
 		{wpd.ErrClosed, 5},
 		{wpd.ErrArchived, 5},
-		{blobstore.ErrArchived, 5},
+		{blobcore.ErrArchived, 5},
 		{fs.ErrPermission, 1},
 		{fmt.Errorf("%w: %w", fs.ErrPermission, &googleapi.Error{Code: 403}), 5},
-		{&blobstore.ProbeError{}, 7},
-		{&blobstore.UnknownError{Cause: &blobstore.ProbeError{}}, 7},
+		{&blobcore.ProbeError{}, 7},
+		{&blobcore.UnknownError{Cause: &blobcore.ProbeError{}}, 7},
 		{&wpd.BusyError{}, 5},
 		{context.DeadlineExceeded, 5},
 		{api.ErrForbidden, 1},

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
@@ -100,7 +100,7 @@ that a cycle would delete.`,
 			return err
 		}
 		if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
-			u.Bucket = blobstore.Redact(bucket) // the sandbox has no URL
+			u.Bucket = blobcore.Redact(bucket) // the sandbox has no URL
 		}
 		p, err := price.Of(u.Bucket, prices)
 		if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -112,7 +113,7 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 		return err
 	}
 	if bucketurl.Parse(e.KeyStore).MayOverlap(bucketurl.Parse(to)) {
-		return exit.Usagef(cmd, "%s and the key store overlap; a copy needs a place of its own", blobstore.Redact(to))
+		return exit.Usagef(cmd, "%s and the key store overlap; a copy needs a place of its own", blobcore.Redact(to))
 	}
 	if err := keystore.CheckOutsideBuckets(to); err != nil {
 		return err
@@ -198,7 +199,7 @@ func (use keysInUse) checkCopy(ctx context.Context, copied *keystore.Store) erro
 
 func copyKeys(cmd *cobra.Command, e node.EncryptionConfig, to string) error {
 	return withKeyStore(cmd.Context(), e, func(ctx context.Context, store *keystore.Store) (err error) {
-		target, err := blobstore.Open(ctx, to, blobstore.Options{})
+		target, err := blobstore.Open(ctx, to, blobcore.Options{})
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
@@ -28,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -146,7 +146,7 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 	}
 	show := func(ctx context.Context, store *keystore.Store, use keysInUse) (err error) {
 		logs := use.logs
-		s := Status{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []KeyUse{}, WithLogs: !storeOnly}
+		s := Status{KeyStore: blobcore.Redact(e.KeyStore), ID: store.ID(), Keys: []KeyUse{}, WithLogs: !storeOnly}
 		s.ClusterKeys = store.ClusterKeys()
 		s.NotOwner = use.server.GetNotOwner()
 		s.Locked = use.server.GetLocked()

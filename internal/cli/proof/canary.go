@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Nodes seldom create a key that exists, and seldom list. So the run does both all the time, to catch a store that
@@ -49,7 +49,7 @@ func (r *run) canaryRound(ctx context.Context, n int) {
 	race.Go(func() { create("other") })
 	race.Wait()
 	create("too late")
-	_, _, _ = store.ReadRange(ctx, canaryKey(n), 0, blobstore.ObjectBytesMax)
+	_, _, _ = store.ReadRange(ctx, canaryKey(n), 0, blobcore.ObjectBytesMax)
 	for range store.List(ctx, canaryPrefix, canaryKey(n-1)) { //nolint:errcheck // the ledger has counted it
 	}
 }

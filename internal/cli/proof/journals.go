@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 )
 
@@ -19,7 +20,7 @@ const partJournal = "journal-"
 // place is the run's prefix in one store.
 type place struct {
 	localDir string // if the store is a directory
-	bucket   *blobstore.Bucket
+	bucket   *blobcore.Bucket
 	ledger   *ledger
 }
 
@@ -40,7 +41,7 @@ func (r *run) planJournals() {
 // reachJournals opens the journal buckets, and is reach for each. A node would do without one that does not work.
 func (r *run) reachJournals(ctx context.Context) error {
 	for i, p := range r.journals {
-		b, err := blobstore.Open(ctx, r.journalURLs[i], blobstore.Options{HedgePercent: -1})
+		b, err := blobstore.Open(ctx, r.journalURLs[i], blobcore.Options{HedgePercent: -1})
 		if err == nil {
 			p.bucket = bucketjournal.WithSortedListings(b)
 			err = p.reach(ctx)

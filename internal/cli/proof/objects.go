@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -54,7 +54,7 @@ func (p *place) createFirst(ctx context.Context, key string) error {
 func (r *run) readObjects(ctx context.Context) error {
 	for _, p := range r.opened() {
 		err := eachKey(ctx, p.ledger.storedKeys(), func(ctx context.Context, key string) error {
-			_, _, err := p.bucket.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
+			_, _, err := p.bucket.ReadRange(ctx, key, 0, blobcore.ObjectBytesMax)
 			return err
 		})
 		if err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/proof"
 	"github.com/wpd-io/wpd/internal/dev/fakeexpress"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
@@ -184,7 +185,7 @@ func TestProofOnEmulators(t *testing.T) {
 		code, stdout, stderr := clitest.Run("doctor", "--bucket", url, "--prove", "1s")
 		require.Zero(t, code, "%s%s", stdout, stderr)
 		t.Log(stdout)
-		b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+		b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 		require.NoError(t, err)
 		for key, err := range b.List(t.Context(), "", "") {
 			t.Errorf("left %s, %v", key, err)

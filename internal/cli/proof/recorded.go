@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
@@ -21,7 +20,7 @@ import (
 // journal buckets like zonal ones.
 func recording(ctx context.Context, r recorder, model bool) context.Context {
 	defaults := blobcore.OpenDefaultsOf(ctx)
-	defaults.Wrap = func(raw blobstore.Raw) blobstore.Raw {
+	defaults.Wrap = func(raw blobcore.Raw) blobcore.Raw {
 		if !model {
 			return recorded{raw, raw, r}
 		}
@@ -33,13 +32,13 @@ func recording(ctx context.Context, r recorder, model bool) context.Context {
 
 // recorded is a store whose requests pass a recorder.
 type recorded struct {
-	blobstore.Raw
-	journals blobstore.Raw // gets the requests for the keys of journal buckets
+	blobcore.Raw
+	journals blobcore.Raw // gets the requests for the keys of journal buckets
 	recorder recorder
 }
 
 // storeOf tells by a key what a bucket is for, because its wrapper does not learn its URL.
-func (s recorded) storeOf(key string) blobstore.Raw {
+func (s recorded) storeOf(key string) blobcore.Raw {
 	if strings.Contains(key, "/"+partJournal) {
 		return s.journals
 	}
@@ -52,7 +51,7 @@ type modelStore struct{ recorded }
 func (s modelStore) Close() error { return errors.Join(s.journals.Close(), s.Raw.Close()) }
 
 // unowned is a store that its other user closes.
-type unowned struct{ blobstore.Raw }
+type unowned struct{ blobcore.Raw }
 
 func (unowned) Close() error { return nil }
 
@@ -89,7 +88,7 @@ var plainCode = regexp.MustCompile(`^[A-Za-z]{1,40}$`)
 
 // failureOf describes an error without its text, which may name the bucket, the account or a key's id.
 func failureOf(err error) string {
-	status, code, answered := blobstore.Told(err)
+	status, code, answered := blobcore.Told(err)
 	switch {
 	case answered && plainCode.MatchString(code):
 		return fmt.Sprintf("status %d %s", status, code)

@@ -128,7 +128,7 @@ func (r *run) inTempDir(ctx context.Context) (err error) {
 	r.localDir = bucketurl.Dir(r.url(""))
 	r.planJournals()
 	ctx = recording(ctx, r, r.model)
-	if r.bucket, err = blobstore.Open(ctx, r.url(""), blobstore.Options{HedgePercent: -1}); err != nil {
+	if r.bucket, err = blobstore.Open(ctx, r.url(""), blobcore.Options{HedgePercent: -1}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.closeBuckets()) }()

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -33,7 +34,7 @@ func (r *run) verify(ctx context.Context, part string, load *devcluster.Steady) 
 	if err := r.verifyEntries(ctx, part, load); err != nil {
 		return err
 	}
-	bucket, err := blobstore.Open(ctx, r.url(part), blobstore.Options{ReadOnly: true})
+	bucket, err := blobstore.Open(ctx, r.url(part), blobcore.Options{ReadOnly: true})
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -23,7 +23,7 @@ func TestJournalsAreCopied(t *testing.T) {
 			return node.Config{DataDir: filepath.Join(dir, "data"), JournalDir: filepath.Join(dir, "journals"), JournalCopies: 1, NoSync: true, MinFree: -1}
 		}
 		c := config(live)
-		c.Store = blobstore.New(mem, blobstore.Options{})
+		c.Store = blobcore.New(mem, blobcore.Options{})
 		n, err := node.Open(ctx, c)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, n.Close()) }()
@@ -44,7 +44,7 @@ func TestJournalsAreCopied(t *testing.T) {
 		before, err := os.ReadFile(files[0])
 		require.NoError(t, err)
 
-		copied, done, err := Open(ctx, blobstore.New(mem.Clone(), blobstore.Options{}), config(killed))
+		copied, done, err := Open(ctx, blobcore.New(mem.Clone(), blobcore.Options{}), config(killed))
 		require.NoError(t, err)
 		log, err = copied.Client().Log(ctx, "log")
 		require.NoError(t, err)

@@ -7,14 +7,15 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 )
 
 // openKeyStore returns a key store whose changes stay in memory. The sandbox owns it if the node of bucketURL does.
-func openKeyStore(ctx context.Context, url, bucketURL string) (_ *blobstore.Bucket, done func() error, _ error) {
-	below, err := blobstore.Open(ctx, url, blobstore.Options{ReadOnly: true})
+func openKeyStore(ctx context.Context, url, bucketURL string) (_ *blobcore.Bucket, done func() error, _ error) {
+	below, err := blobstore.Open(ctx, url, blobcore.Options{ReadOnly: true})
 	if errors.Is(err, fs.ErrNotExist) { // a node would create the directory
-		memory, err := blobstore.Open(ctx, "mem://", blobstore.Options{})
+		memory, err := blobstore.Open(ctx, "mem://", blobcore.Options{})
 		if err != nil {
 			return nil, nil, err
 		}

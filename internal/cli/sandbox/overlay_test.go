@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 )
 
@@ -15,7 +15,7 @@ func TestOverlayNeverWritesBelow(t *testing.T) {
 	ctx, below := t.Context(), blobtest.NewMem()
 	below.Put("b", []byte("old"))
 	below.Put("d", []byte("old"))
-	b := withChangesInMemory(ctx, blobstore.New(below, blobstore.Options{}), overlay.Options{KeepBelow: true})
+	b := withChangesInMemory(ctx, blobcore.New(below, blobcore.Options{}), overlay.Options{KeepBelow: true})
 	for _, key := range []string{"a", "c", "e"} {
 		require.NoError(t, b.Create(ctx, key, []byte("new")))
 	}

@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal"
@@ -31,7 +31,7 @@ var ErrNoNode = errors.New("is not the data directory of a node")
 // Open starts a node on c.DataDir and a bucket, which it only reads. The directory stays locked
 // until done is called; done also closes the node. Errors: ErrNoNode, *cluster.LockedError, and
 // those of node.Open.
-func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node.Node, done func() error, err error) {
+func Open(ctx context.Context, bucket *blobcore.Bucket, c node.Config) (n *node.Node, done func() error, err error) {
 	var closers []func() error
 	closeAll := func() (err error) {
 		for i := len(closers) - 1; i >= 0; i-- {
@@ -73,7 +73,7 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 	if url := c.Encryption.KeyStore; url != "" {
 		var closeKeys func() error
 		if c.Encryption.Store, closeKeys, err = openKeyStore(ctx, url, bucket.URL()); err != nil {
-			return nil, nil, &node.KeyError{Err: fmt.Errorf("key store: %w", err)}
+			return nil, nil, &openerr.KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		closers = append(closers, closeKeys)
 	}
@@ -86,9 +86,9 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 }
 
 // withChangesInMemory returns a bucket that only reads below. Closing it leaves below open.
-func withChangesInMemory(ctx context.Context, below *blobstore.Bucket, o overlay.Options) *blobstore.Bucket {
+func withChangesInMemory(ctx context.Context, below *blobcore.Bucket, o overlay.Options) *blobcore.Bucket {
 	raw := overlay.Raw{Store: overlay.New(below.Raw(), o)}
-	return blobstore.New(raw, blobstore.Options{Logger: blobcore.OpenDefaultsOf(ctx).Logger})
+	return blobcore.New(raw, blobcore.Options{Logger: blobcore.OpenDefaultsOf(ctx).Logger})
 }
 
 // lock keeps a node from starting on a directory, and fails if one runs there.

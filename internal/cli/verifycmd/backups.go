@@ -8,11 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -66,7 +67,7 @@ func (s search) named(ctx context.Context, urls []string) error {
 	for _, url := range urls {
 		if err := s.one(ctx, url); err != nil {
 			s.report.Next = nil
-			return exit.AdviseByDefault(fmt.Errorf("search the backup %s: %w", blobstore.Redact(url), err),
+			return exit.AdviseByDefault(fmt.Errorf("search the backup %s: %w", blobcore.Redact(url), err),
 				"check the URL and your access to it; if that backup is gone for good, run wpd backup forget with it, and verify without --backup")
 		}
 	}
@@ -87,22 +88,22 @@ func (s search) recorded(ctx context.Context) {
 }
 
 func (s search) one(ctx context.Context, url string) (err error) {
-	s.say.Say("searching the backup %s", blobstore.Redact(url))
+	s.say.Say("searching the backup %s", blobcore.Redact(url))
 	bucket, err := connect.OpenExistingBucket(ctx, s.bucket)
 	if err != nil {
 		return exit.Advise(fmt.Errorf("open the cluster's bucket: %w", err), "this process reads the cluster's bucket itself: give wpd verify --bucket URL in place of --addr")
 	}
 	defer func() { err = errors.Join(err, bucket.Close()) }()
-	backup, err := connect.OpenExistingBucket(ctx, url)
+	target, err := connect.OpenExistingBucket(ctx, url)
 	if errors.Is(err, fs.ErrNotExist) {
 		return askIfMounted(url, err)
 	}
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, backup.Close()) }()
-	err = s.report.SearchBackup(ctx, backup.URL(), backup, bucket)
-	if errors.Is(err, offline.ErrNotBackup) {
+	defer func() { err = errors.Join(err, target.Close()) }()
+	err = s.report.SearchBackup(ctx, target.URL(), target, bucket)
+	if errors.Is(err, backup.ErrNotCopy) {
 		return askIfMounted(url, err)
 	}
 	return err

@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -26,7 +26,7 @@ func TestChoicesMatchANode(t *testing.T) {
 	var choices []requestbudget.Choice
 	prices, _ := price.OrS3("")
 	bubble.Test(t, func(t *testing.T) { // as wpd doctor measures
-		bucket := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{HedgePercent: -1})
+		bucket := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{HedgePercent: -1})
 		defer bucket.Close()
 		put, err := rawlimit.New(bucket, "scratch/", 1).Run(t.Context(), rawlimit.Run{ObjectBytes: 1344, Concurrency: 8, Objects: 4000, For: 3 * time.Second})
 		require.NoError(t, err)
@@ -57,7 +57,7 @@ func trickle(t *testing.T, budget int) (acks []time.Duration, creates float64) {
 		length = 20 * time.Second
 	)
 	store := blobtest.NewFaults(blobtest.LikeS3(blobtest.NewMem(), 2))
-	bucket := blobstore.New(store, blobstore.Options{})
+	bucket := blobcore.New(store, blobcore.Options{})
 	defer bucket.Close()
 	n, err := node.Open(t.Context(), node.Config{Store: bucket, RequestBudget: budget, Jobs: jobs.Held()})
 	require.NoError(t, err)

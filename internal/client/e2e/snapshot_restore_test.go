@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -168,7 +168,7 @@ func TestDamagedSnapshotNamesARemedy(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			mem := blobtest.NewMem()
 			start := func() *node.Node {
-				n, err := node.Open(t.Context(), node.Config{Store: blobstore.New(mem, blobstore.Options{}), Stateless: true})
+				n, err := node.Open(t.Context(), node.Config{Store: blobcore.New(mem, blobcore.Options{}), Stateless: true})
 				require.NoError(t, err)
 				return n
 			}

@@ -14,9 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -396,11 +397,11 @@ func TestBackupHasTheSnapshot(t *testing.T) {
 		d.save(wpd.SnapshotOptions{Keep: 1, Trim: true, Metadata: binaryMetadata})
 		d.write("c")
 		d.liveBytes()
-		copied := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+		copied := blobcore.New(blobtest.NewMem(), blobcore.Options{})
 		_, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(3), midway(func() {
 			report, err := node.Backup(d.ctx, n, node.BackupConfig{ToStore: copied})
 			require.NoError(t, err)
-			require.Equal(t, []node.BackupRange{{Log: "db", First: 3, End: 4}}, report.Logs)
+			require.Equal(t, []backup.Range{{Log: "db", First: 3, End: 4}}, report.Logs)
 		}), wpd.SnapshotOptions{Keep: 1, Trim: true})
 		require.NoError(t, err)
 
@@ -423,7 +424,7 @@ func TestSnapshotOutlivesAStatelessInstance(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
 		start := func() *node.Node {
-			n, err := node.Open(t.Context(), node.Config{Store: blobstore.New(mem, blobstore.Options{}), Stateless: true})
+			n, err := node.Open(t.Context(), node.Config{Store: blobcore.New(mem, blobcore.Options{}), Stateless: true})
 			require.NoError(t, err)
 			return n
 		}

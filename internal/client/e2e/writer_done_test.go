@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/jobs"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -213,7 +213,7 @@ func TestEmbeddedWriterEndsWithItsNode(t *testing.T) {
 
 // countingReads counts the requests by which a node could learn of a fence.
 type countingReads struct {
-	blobstore.Raw
+	blobcore.Raw
 	reads atomic.Int64
 }
 
@@ -238,7 +238,7 @@ func TestWatchingIsFreeOfRequestsToTheBucket(t *testing.T) {
 
 func TestWriterEndsWithItsStatelessNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+		store := blobcore.New(blobtest.NewMem(), blobcore.Options{})
 		defer store.Close()
 		old, err := node.Open(t.Context(), node.Config{Store: store, Stateless: true})
 		require.NoError(t, err)

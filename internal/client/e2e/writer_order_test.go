@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -52,7 +52,7 @@ func requirePairs(t *testing.T, log *wpd.Log, receipts []*wpd.Pending) {
 
 func TestConditionalBatchesShareWritesToTheBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobstore.Options{})
+		store := blobcore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobcore.Options{})
 		defer store.Close()
 		n, err := node.Open(t.Context(), node.Config{Store: store, DataDir: t.TempDir()})
 		require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 const modulePath = "github.com/wpd-io/wpd"
 
 // documented lists the folders of the packages whose aliases get their definitions.
-var documented = []string{".", "node", "cluster", "blobstore"}
+var documented = []string{".", "node"}
 
 func main() {
 	if err := run(); err != nil {

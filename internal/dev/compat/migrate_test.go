@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 )
@@ -58,7 +59,7 @@ func (c *crashImages) copyData() (image compat.Data) {
 
 // steppedStore makes each change of a bucket a step.
 type steppedStore struct {
-	blobstore.Raw
+	blobcore.Raw
 	images *crashImages
 }
 
@@ -79,12 +80,12 @@ func nodeConfig(data compat.Data) node.Config {
 // imagesOfMigration starts a node on data, and returns what a kill after each of its writes would have left.
 func imagesOfMigration(t *testing.T, data compat.Data) []compat.Data {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), data.Bucket, blobstore.Options{})
+	bucket, err := blobstore.Open(t.Context(), data.Bucket, blobcore.Options{})
 	require.NoError(t, err)
 	defer bucket.Close()
 	images := &crashImages{t: t, data: data}
 	c := nodeConfig(data)
-	c.Store = blobstore.New(steppedStore{bucket.Raw(), images}, blobstore.Options{})
+	c.Store = blobcore.New(steppedStore{bucket.Raw(), images}, blobcore.Options{})
 	defer c.Store.Close()
 	c.Write = images.step
 	c.Migrated = func(string) {
@@ -101,7 +102,7 @@ func imagesOfMigration(t *testing.T, data compat.Data) []compat.Data {
 
 func newestCheckpoint(t *testing.T, url string) *fsm.State {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	bucket, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 	require.NoError(t, err)
 	defer bucket.Close()
 	state, damage, err := checkpoint.Newest(t.Context(), bucket)

@@ -12,22 +12,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-func bucketOn(raw blobstore.Raw) *blobstore.Bucket {
-	return blobstore.New(keepOpen{raw}, blobstore.Options{})
+func bucketOn(raw blobcore.Raw) *blobcore.Bucket {
+	return blobcore.New(keepOpen{raw}, blobcore.Options{})
 }
 
 // recoverInto returns the report, which the preview must have foreseen.
-func (w *cursorWorld) recoverInto(home *testcluster.World) []cluster.SetBack {
+func (w *cursorWorld) recoverInto(home *testcluster.World) []adopt.SetBack {
 	r, err := node.OpenRecovery(w.ctx, node.RecoverConfig{Store: bucketOn(home.Raw), DataDir: home.Dir})
 	require.NoError(w, err)
 	preview, err := r.Look(w.ctx)
@@ -77,7 +77,7 @@ func TestRecoverySetsPositionsBack(t *testing.T) {
 				require.NoError(w, err)
 
 				home := &testcluster.World{Raw: target, Dir: filepath.Join(w.TempDir(), "node"), Config: node.Config{GC: node.GCConfig{Interval: -1}}}
-				require.Equal(w, []cluster.SetBack{
+				require.Equal(w, []adopt.SetBack{
 					{Kind: "cursor", Name: "ahead", Log: "orders", LogID: w.log.ID(), From: 21, To: 11},
 					{Kind: "hold", Name: "audit", Log: "orders", LogID: w.log.ID(), From: 15, To: 11},
 				}, w.recoverInto(home))

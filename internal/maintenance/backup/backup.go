@@ -201,7 +201,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	p.fill(report)
 	var incomplete error
 	if len(report.Incomplete) > 0 {
-		incomplete = &IncompleteError{Logs: report.Incomplete}
+		incomplete = &api.IncompleteError{Logs: report.Incomplete}
 	}
 	return report, errors.Join(p.finish(ctx), incomplete)
 }
@@ -281,7 +281,7 @@ func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
 	if c.Moment != nil {
 		return c.Moment(ctx, w)
 	}
-	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*IncompleteError](err) { // the state shows those logs
+	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*api.IncompleteError](err) { // the state shows those logs
 		return Moment{}, err
 	}
 	return Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // UploadAttempts is how many snapshots are taken for one without incomplete logs. A node waits
@@ -26,6 +25,3 @@ func IncompleteLogs(s *fsm.State) []string {
 	slices.Sort(names)
 	return names
 }
-
-// IncompleteError is that of a snapshot, and of a backup that was made from one.
-type IncompleteError = api.IncompleteError

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -99,7 +100,7 @@ func (p *pass) copyParts(ctx context.Context, have *inventory, root *indexstore.
 	return copies.Wait()
 }
 
-func (p *pass) copyPart(ctx context.Context, e fragment.Epoch, id indexstore.PartID, keys []string) error {
+func (p *pass) copyPart(ctx context.Context, e fragment.Epoch, id checked.PartID, keys []string) error {
 	b, err := indexstore.ReadPart(ctx, p.Source, e, id)
 	if errs.Damaged(err) {
 		return p.mendPart(ctx, e, id)
@@ -116,7 +117,7 @@ func (p *pass) copyPart(ctx context.Context, e fragment.Epoch, id indexstore.Par
 }
 
 // mendPart replaces the copies of a part that are damaged or missing in the target.
-func (p *pass) mendPart(ctx context.Context, e fragment.Epoch, id indexstore.PartID) error {
+func (p *pass) mendPart(ctx context.Context, e fragment.Epoch, id checked.PartID) error {
 	keys := id.Keys(e)
 	err := p.mend(ctx, keys[:], id.Check)
 	if errs.Damaged(err) {

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -28,7 +28,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 		ctx := t.Context()
 		store := keepOpen{newMetered(new(meter))}
 		withNode := func(f func(*wpd.Client)) {
-			config := node.Config{Store: blobstore.New(store, blobstore.Options{}), Stateless: true}
+			config := node.Config{Store: blobcore.New(store, blobcore.Options{}), Stateless: true}
 			config.GC.Interval = -1
 			config.Log.ScrubBytesPerSec = -1
 			n, err := node.Open(ctx, config)
@@ -85,7 +85,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 			}
 		})
 
-		bucket := blobstore.New(store, blobstore.Options{})
+		bucket := blobcore.New(store, blobcore.Options{})
 		state, _, err := checkpoint.Newest(ctx, bucket)
 		require.NoError(t, err)
 		for _, name := range []string{"fork", "busy"} {

@@ -16,9 +16,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/internal/tools/restore"
@@ -385,7 +386,7 @@ func TestBackupOfACloneIsRefused(t *testing.T) {
 }
 
 // lookAt returns what a dry run finds, which must change nothing.
-func (w *copiesWorld) lookAt(c node.RecoverConfig) (*cluster.RecoveryReport, *node.RecoveredBackup) {
+func (w *copiesWorld) lookAt(c node.RecoverConfig) (*adopt.Report, *recovery.RecoveredBackup) {
 	w.Helper()
 	before := objects(w.source)
 	r := value(node.OpenRecovery(w.Context(), c))
@@ -484,7 +485,7 @@ func TestRecoveryOfTheOwnBucketTakesJournalsAndWaitsForTheNodes(t *testing.T) {
 
 		alive := func(context.Context, string, string) bool { return true }
 		_, err := node.OpenRecovery(w.Context(), node.RecoverConfig{FromStore: copied, Store: w.bucket(), Stateless: true, Alive: alive})
-		require.ErrorAs(w, err, new(*node.AliveError))
+		require.ErrorAs(w, err, new(*recovery.AliveError))
 		w.recoverWhole(node.RecoverConfig{FromStore: copied, JournalDirs: w.loseAll()})
 	})
 }

@@ -21,7 +21,7 @@ func (w *historyWorld) beginByDefault() *backup.Report {
 
 func TestNewCopyKeepsWhatAMistakeHasTrimmed(t *testing.T) {
 	inHistoryWorld(t, func(w *historyWorld) {
-		run := func() *node.BackupReport {
+		run := func() *backup.Report {
 			time.Sleep(time.Second)
 			return must(node.Backup(w.Context(), w.proc.Node, node.BackupConfig{ToStore: open(keepOpen{w.target})}))
 		}

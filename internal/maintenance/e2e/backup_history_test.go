@@ -182,7 +182,7 @@ func TestOldRunsExpireWithTheirObjects(t *testing.T) {
 
 		failures := 0
 		for _, err := range reader.Read(w.Context(), reader.Logs()[0], offline.ReadOptions{}) {
-			require.ErrorIs(w, err, offline.ErrRunGone, "an expired run is no loss, and no other run takes its place")
+			require.ErrorIs(w, err, backup.ErrRunGone, "an expired run is no loss, and no other run takes its place")
 			failures++
 		}
 		require.Equal(w, 1, failures)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -38,7 +39,7 @@ func TestClusterKnowsItsLastGoodBackup(t *testing.T) {
 			require.Equal(t, float64(micros)/1e6, gauges["wpd_cluster_last_backup_timestamp_seconds"])
 		}
 		var warnings bytes.Buffer
-		backUp := func(to *blobtest.Mem) (*node.BackupReport, error) {
+		backUp := func(to *blobtest.Mem) (*backup.Report, error) {
 			time.Sleep(time.Second)
 			return node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: open(to), Logger: slog.New(slog.NewTextHandler(&warnings, nil))})
 		}
@@ -54,7 +55,7 @@ func TestClusterKnowsItsLastGoodBackup(t *testing.T) {
 
 		flip(t, w.source, holding(t, w.source, "chains/", "a", 2), entry("a", 2))
 		damaged, err := backUp(blobtest.NewMem())
-		require.ErrorAs(t, err, new(*node.BackupDamageError))
+		require.ErrorAs(t, err, new(*backup.DamageError))
 		require.NotNil(t, damaged)
 		requireLast(good.Began.UnixMicro())
 

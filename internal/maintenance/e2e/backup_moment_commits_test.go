@@ -12,14 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // backUpSlowly is a backup with so much metadata that meanwhile runs while they are sent. A failure
 // that is not empty takes the place of the moment.
-func (w *momentWorld) backUpSlowly(failure string, meanwhile func()) *node.BackupReport {
+func (w *momentWorld) backUpSlowly(failure string, meanwhile func()) *backup.Report {
 	n := w.Node(0).Node()
 	save := func(ctx context.Context, to io.Writer) (backup.Moment, error) {
 		var snapshot bytes.Buffer
@@ -36,7 +35,7 @@ func (w *momentWorld) backUpSlowly(failure string, meanwhile func()) *node.Backu
 	}
 	return must(backup.Run(w.Context(), backup.Config{
 		Moment: save, Pause: n.PauseCommits, Logger: slog.New(slog.DiscardHandler),
-		Source: blobstore.New(w.Node(0).Faults, blobstore.Options{}), Target: blobstore.New(w.target, blobstore.Options{}),
+		Source: blobcore.New(w.Node(0).Faults, blobcore.Options{}), Target: blobcore.New(w.target, blobcore.Options{}),
 	}))
 }
 
@@ -67,7 +66,7 @@ func TestCommitsGoOnWhileTheMetadataAreSent(t *testing.T) {
 		require.Equal(w, []error{nil}, commits)
 		require.True(w, r.OneMoment, r.OneMomentFailure)
 		for _, name := range []string{"a", "b"} {
-			require.Contains(w, r.Logs, node.BackupRange{Log: name, First: 1, End: 3}, "the first entry and its marker")
+			require.Contains(w, r.Logs, backup.Range{Log: name, First: 1, End: 3}, "the first entry and its marker")
 		}
 	})
 }

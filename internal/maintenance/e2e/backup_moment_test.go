@@ -12,10 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -38,7 +39,7 @@ type momentWorld struct {
 	*testing.T
 	*testcluster.Cluster
 	target *blobtest.Mem
-	writes []node.BackupRange // how far each write took its log
+	writes []backup.Range // how far each write took its log
 }
 
 func inMomentWorld(t *testing.T, nodes int, test func(w *momentWorld)) {
@@ -61,14 +62,14 @@ func (w *momentWorld) move(log string, to int) {
 // create makes a log at a node, and returns a function that appends to it.
 func (w *momentWorld) create(name string, at int, c wpd.LogConfig) func() {
 	l := must(w.Client().Create(w.Context(), name, c))
-	w.writes = append(w.writes, node.BackupRange{Log: name})
+	w.writes = append(w.writes, backup.Range{Log: name})
 	if len(w.All()) > 1 {
 		w.move(name, at)
 	}
 	writer := must(l.Writer(w.Context()))
 	return func() {
 		lsn := must(writer.Append(w.Context(), []byte("x")))
-		w.writes = append(w.writes, node.BackupRange{Log: name, End: lsn + 1})
+		w.writes = append(w.writes, backup.Range{Log: name, End: lsn + 1})
 	}
 }
 
@@ -76,10 +77,10 @@ func (w *momentWorld) trim(name string) {
 	l := must(w.Client().Log(w.Context(), name))
 	tail := must(l.Tail(w.Context()))
 	require.NoError(w, l.Trim(w.Context(), tail))
-	w.writes = append(w.writes, node.BackupRange{Log: name, First: tail})
+	w.writes = append(w.writes, backup.Range{Log: name, First: tail})
 }
 
-func (w *momentWorld) backUp(from node.BackupSource) *node.BackupReport {
+func (w *momentWorld) backUp(from node.BackupSource) *backup.Report {
 	return must(node.Backup(w.Context(), from, node.BackupConfig{ToStore: open(w.target), Keep: node.BackupKeepNone}))
 }
 
@@ -99,9 +100,9 @@ func during(steps []func(), f func()) {
 }
 
 // requirePrefix returns how many writes a backup holds.
-func (w *momentWorld) requirePrefix(r *node.BackupReport) (held int) {
+func (w *momentWorld) requirePrefix(r *backup.Report) (held int) {
 	for i, write := range w.writes {
-		holds := func(l node.BackupRange) bool {
+		holds := func(l backup.Range) bool {
 			return l.Log == write.Log && l.First >= write.First && l.End >= write.End
 		}
 		if slices.ContainsFunc(r.Logs, holds) {
@@ -114,8 +115,8 @@ func (w *momentWorld) requirePrefix(r *node.BackupReport) (held int) {
 }
 
 // requireRecovers checks that the copy verifies, and that a cluster on it has what the report says.
-func (w *momentWorld) requireRecovers(want *node.BackupReport) {
-	store := blobstore.New(w.target, blobstore.Options{})
+func (w *momentWorld) requireRecovers(want *backup.Report) {
+	store := blobcore.New(w.target, blobcore.Options{})
 	require.Empty(w, must(offline.Verify(w.Context(), store, offline.VerifyOptions{})).Problems)
 	home := &testcluster.World{Raw: w.target, Dir: w.TempDir()}
 	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: store, DataDir: home.Dir}))
@@ -151,7 +152,7 @@ func TestBackupHoldsAPrefixOfDependentWrites(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inMomentWorld(t, c.nodes, func(w *momentWorld) {
-				var reports []*node.BackupReport
+				var reports []*backup.Report
 				during(c.steps(w), func() {
 					for i := range 5 {
 						reports = append(reports, w.backUp(w.Node(i%c.nodes).Node()))

@@ -20,11 +20,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
@@ -267,7 +267,7 @@ func inResponseWorld(t *testing.T, script func(w *responseWorld)) {
 	})
 }
 
-func statelessOn(t *testing.T, raw blobstore.Raw) *testcluster.World {
+func statelessOn(t *testing.T, raw blobcore.Raw) *testcluster.World {
 	home := &testcluster.World{Raw: raw, Config: node.Config{Stateless: true}}
 	configure(&home.Config)
 	home.Config.Log.FragmentBytes = 64 << 10

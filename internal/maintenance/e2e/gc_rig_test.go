@@ -18,12 +18,13 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
 // rig is an embedded node on a file bucket whose requests are counted.
 type rig struct {
-	blobstore.Raw
+	blobcore.Raw
 	reads, lists, writes, readBytes, packBytes atomic.Int64
 
 	b    *testing.B
@@ -35,10 +36,10 @@ type rig struct {
 // newRig opens a node without a scrub and, unless c asks for them, without background cycles.
 func newRig(b *testing.B, c node.Config) *rig {
 	r := &rig{b: b, dir: b.TempDir(), cfg: c}
-	bucket, err := blobstore.Open(b.Context(), "file://"+r.dir, blobstore.Options{})
+	bucket, err := blobstore.Open(b.Context(), "file://"+r.dir, blobcore.Options{})
 	require.NoError(b, err)
 	r.Raw = bucket.Raw()
-	r.cfg.Store, r.cfg.DataDir, r.cfg.Log.ScrubBytesPerSec = blobstore.New(r, blobstore.Options{}), b.TempDir(), -1
+	r.cfg.Store, r.cfg.DataDir, r.cfg.Log.ScrubBytesPerSec = blobcore.New(r, blobcore.Options{}), b.TempDir(), -1
 	if c.GC.Interval == 0 {
 		r.cfg.GC.Interval = -1
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func (w *indexWorld) requireProducers(log string, want ...string) {
@@ -123,7 +123,7 @@ func TestBackupKnowsADeletedProducer(t *testing.T) {
 		w.backup(target)
 		w.deleteProducer(0, "log0", "a")
 		w.backup(target)
-		require.Empty(w, w.problems(blobstore.New(target, blobstore.Options{})))
+		require.Empty(w, w.problems(blobcore.New(target, blobcore.Options{})))
 
 		w.Kill(0)
 		for _, key := range w.mem.Keys("") {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
@@ -216,7 +216,7 @@ func TestAdviceOfVerifyEnds(t *testing.T) {
 				damage(d)
 				require.Contains(d, fmt.Sprint(d.verify().Problems), problem)
 				if strings.HasSuffix(problem, "is gone") {
-					require.Equal(d, []cluster.LostRange{{Name: "a", ID: 1, From: 1, To: 6}}, d.recoverAsAdvised().Lost)
+					require.Equal(d, []adopt.LostRange{{Name: "a", ID: 1, From: 1, To: 6}}, d.recoverAsAdvised().Lost)
 				}
 				require.LessOrEqual(d, len(d.follow()), 3)
 			})

@@ -10,9 +10,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -93,7 +93,7 @@ func TestStayWithoutAttachRecordBeginsWhereTheOneBeforeEnds(t *testing.T) {
 					}
 					preview, report, err := d.recover(node.RecoverConfig{})
 					require.NoError(d, err)
-					require.Equal(d, []cluster.LostRange{{Name: "c", ID: c, From: 3, To: 4}}, report.Lost)
+					require.Equal(d, []adopt.LostRange{{Name: "c", ID: c, From: 3, To: 4}}, report.Lost)
 					require.Equal(d, report.Lost, preview.Lost)
 					d.endWithOneLoss()
 				})
@@ -122,7 +122,7 @@ func TestRecoveryUncoversWhatAnEarlierOneHasHidden(t *testing.T) {
 		require.Equal(d, offline.RepairRecover, d.verify().Next.Repair)
 		_, report, err := d.recover(node.RecoverConfig{})
 		require.NoError(d, err)
-		require.Equal(d, []cluster.LostRange{{Name: "c", ID: c, From: 3, To: 4}}, report.Lost)
+		require.Equal(d, []adopt.LostRange{{Name: "c", ID: c, From: 3, To: 4}}, report.Lost)
 		d.endWithOneLoss()
 	})
 }
@@ -167,7 +167,7 @@ func TestSkippedLSNsAreNotCountedAsEntries(t *testing.T) {
 		d.loseCheckpoints()
 		_, report, err := d.recover(node.RecoverConfig{})
 		require.NoError(d, err)
-		require.Contains(d, report.Lost, cluster.LostRange{Name: "c", ID: c, From: 4})
+		require.Contains(d, report.Lost, adopt.LostRange{Name: "c", ID: c, From: 4})
 		d.Start(0)
 		require.NoError(d, d.openAt0("c").Trim(d.Context(), 6))
 		d.Stop(0)

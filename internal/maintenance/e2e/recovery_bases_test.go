@@ -15,10 +15,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -89,7 +89,7 @@ func (w *lossWorld) backUp(target *blobtest.Mem) error {
 }
 
 // recover replaces the node, which must be closed, by a recovered one. from may be nil.
-func (w *lossWorld) recover(from *blobtest.Mem) *cluster.RecoveryReport {
+func (w *lossWorld) recover(from *blobtest.Mem) *adopt.Report {
 	w.cfg.DataDir = w.TempDir()
 	c := node.RecoverConfig{Store: w.cfg.Store, DataDir: w.cfg.DataDir}
 	if from != nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/node"
 )
 
 // recoverWithoutMetadata also requires that no log shows the blocks of a cleaned part as its entries.
-func (a *aged) recoverWithoutMetadata(c node.RecoverConfig) *cluster.RecoveryReport {
+func (a *aged) recoverWithoutMetadata(c node.RecoverConfig) *adopt.Report {
 	a.crash()
 	a.loseCheckpoints()
 	report := a.recoverAndStart(c)

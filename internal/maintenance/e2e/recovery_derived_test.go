@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -38,8 +38,8 @@ func (d *damaged) derivedKeys() (keys []string) {
 }
 
 // recoverCopy recovers a stateless node in another bucket, and returns what wpd verify says afterwards.
-func (d *damaged) recoverCopy(mem *blobtest.Mem) (*cluster.RecoveryReport, []offline.Problem) {
-	bucket := blobstore.New(keepOpen{mem}, blobstore.Options{})
+func (d *damaged) recoverCopy(mem *blobtest.Mem) (*adopt.Report, []offline.Problem) {
+	bucket := blobcore.New(keepOpen{mem}, blobcore.Options{})
 	r, err := node.OpenRecovery(d.Context(), node.RecoverConfig{Store: bucket, Stateless: true, Force: true})
 	require.NoError(d, err)
 	preview, err := r.Look(d.Context())
@@ -99,7 +99,7 @@ func (d *damaged) replaceDerived(rng *rand.Rand) {
 		require.Greater(d, uint64(l.From), uint64(d.counts[l.Name]), "%v", keys)
 	}
 	for _, p := range problems {
-		require.True(d, slices.ContainsFunc(report.Lost, func(l cluster.LostRange) bool { return l.ID == p.Log && l.From <= p.From }), "%v: %+v", keys, p)
+		require.True(d, slices.ContainsFunc(report.Lost, func(l adopt.LostRange) bool { return l.ID == p.Log && l.From <= p.From }), "%v: %+v", keys, p)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestLossOfAWholeChainCanBeAccepted(t *testing.T) {
 				require.NoError(d, errors.Join(err, admin.Close()))
 				d.appendToAll(report.StatesLost)
 				d.gc()
-				d.requireOnlyLosses(&cluster.RecoveryReport{})
+				d.requireOnlyLosses(&adopt.Report{})
 			})
 		})
 	}

@@ -11,11 +11,12 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/node"
 )
 
-func (w *world) dryRun(c node.RecoverConfig) *cluster.RecoveryReport {
+func (w *world) dryRun(c node.RecoverConfig) *adopt.Report {
 	c.Store = w.bucket()
 	c.DataDir = w.Node(0).Dir
 	c.DryRun = true

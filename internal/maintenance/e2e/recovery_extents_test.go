@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
@@ -40,7 +40,7 @@ func TestLogWithRunsOfExtents(t *testing.T) {
 		require.Len(w, info.Extents, entries-trimmed)
 
 		copied := blobtest.NewMem()
-		store := blobstore.New(keepOpen{copied}, blobstore.Options{})
+		store := blobcore.New(keepOpen{copied}, blobcore.Options{})
 		require.NoError(w, errorOf(node.Backup(w.Context(), w.Node(1).Node(), node.BackupConfig{ToStore: store})))
 		decoded, err := second.Read(copied.Keys(""), func(key string) ([]byte, error) {
 			b, _ := copied.Object(key)

@@ -13,8 +13,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 )
@@ -150,10 +151,10 @@ func TestOneJournalOfThreeIsNotEnough(t *testing.T) {
 	inWorld(t, 3, nil, func(w *world) {
 		journals := w.unknownJournalChain()
 		_, _, err := w.recover(node.RecoverConfig{JournalDirs: journals[:1]})
-		require.ErrorAs(w, err, new(*node.JournalLossError))
+		require.ErrorAs(w, err, new(*recovery.JournalLossError))
 		w.omitJournalCounts()
 		_, _, err = w.recover(node.RecoverConfig{JournalDirs: journals[:1]})
-		require.ErrorAs(w, err, new(*node.JournalLossError))
+		require.ErrorAs(w, err, new(*recovery.JournalLossError))
 		w.recoverWhole(node.RecoverConfig{JournalDirs: journals[:2]})
 	})
 }
@@ -184,7 +185,7 @@ func TestOvertakenUploadIsReportedAsLost(t *testing.T) {
 				require.Contains(w, w.keys("chains/"), fragment.ChainKey(epoch, last+2))
 				_, report, err := w.recover(node.RecoverConfig{AcceptJournalLoss: true})
 				require.NoError(w, err)
-				require.Equal(w, []cluster.LostRange{{Name: "a", ID: log.ID(), From: 2, To: 3}, {Name: "a", ID: log.ID(), From: 4}}, report.Lost)
+				require.Equal(w, []adopt.LostRange{{Name: "a", ID: log.ID(), From: 2, To: 3}, {Name: "a", ID: log.ID(), From: 4}}, report.Lost)
 				require.LessOrEqual(w, report.JournalsLostSince, beforeLoss)
 			})
 		})
@@ -209,7 +210,7 @@ func TestLogWithoutAttachRecordLosesNothing(t *testing.T) {
 		w.loseAll()
 		_, report, err := w.recover(node.RecoverConfig{AcceptJournalLoss: true})
 		require.NoError(w, err)
-		require.Equal(w, []cluster.LostRange{{Name: "a", ID: a.ID(), From: 1}}, report.Lost)
+		require.Equal(w, []adopt.LostRange{{Name: "a", ID: a.ID(), From: 1}}, report.Lost)
 	})
 }
 
@@ -260,9 +261,9 @@ func TestLostJournalsNameTheCursorsAhead(t *testing.T) {
 
 		preview, report, err := w.recover(node.RecoverConfig{AcceptJournalLoss: true})
 		require.NoError(w, err)
-		for _, r := range []*cluster.RecoveryReport{preview, report} {
-			require.True(w, slices.ContainsFunc(r.Lost, func(l cluster.LostRange) bool { return l.Name == "results" && l.From == 1 }), "%+v", r.Lost)
-			require.Equal(w, []cluster.AheadPosition{{Kind: "cursor", Name: "worker", Log: "input", LogID: input.ID(), Next: 2}}, r.MayBeAhead)
+		for _, r := range []*adopt.Report{preview, report} {
+			require.True(w, slices.ContainsFunc(r.Lost, func(l adopt.LostRange) bool { return l.Name == "results" && l.From == 1 }), "%+v", r.Lost)
+			require.Equal(w, []adopt.AheadPosition{{Kind: "cursor", Name: "worker", Log: "input", LogID: input.ID(), Next: 2}}, r.MayBeAhead)
 			require.WithinRange(w, r.JournalsLostSince, acknowledged.Add(-time.Minute), acknowledged)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
@@ -218,7 +219,7 @@ func (a *aged) putBackOld(root string) {
 }
 
 // recoverAndStart requires that the dry run tells the outcome.
-func (a *aged) recoverAndStart(c node.RecoverConfig) *cluster.RecoveryReport {
+func (a *aged) recoverAndStart(c node.RecoverConfig) *adopt.Report {
 	c.Store = a.bucket()
 	c.Stateless = a.stateless
 	if !a.stateless {
@@ -274,16 +275,16 @@ func (a *aged) requireEntries() (names []string) {
 
 // acceptReported requires that a verification finds nothing but the losses of a report, and that their acceptance
 // ends those.
-func (a *aged) acceptReported(report *cluster.RecoveryReport) {
+func (a *aged) acceptReported(report *adopt.Report) {
 	for _, p := range a.verify().Problems {
-		reported := slices.ContainsFunc(report.Lost, func(l cluster.LostRange) bool { return l.ID == p.Log })
+		reported := slices.ContainsFunc(report.Lost, func(l adopt.LostRange) bool { return l.ID == p.Log })
 		require.True(a, reported, "%+v is not among %+v", p, report.Lost)
 	}
 	a.followVerify(func() { a.Fatal("verify advises another recovery") })
 }
 
 // goOn requires that the recovered node keeps its entries through appends, a collection and a restart.
-func (a *aged) goOn(report *cluster.RecoveryReport) {
+func (a *aged) goOn(report *adopt.Report) {
 	names := a.requireEntries()
 	a.acceptReported(report)
 	for i, name := range names {
@@ -397,7 +398,7 @@ func TestRecoveryFromOldMetadataMovesHoldsAndSnapshots(t *testing.T) {
 		a.putBackOld("")
 
 		report := a.recoverAndStart(node.RecoverConfig{})
-		require.Equal(a, []cluster.LostRange{{Name: "log1", ID: log.ID(), From: report.Collected[0].From, To: last}}, report.Collected)
+		require.Equal(a, []adopt.LostRange{{Name: "log1", ID: log.ID(), From: report.Collected[0].From, To: last}}, report.Collected)
 		require.Equal(a, []wpd.Hold{{Name: "h", From: last}}, a.infos()["log1"].Holds)
 		var states []string
 		for name := range a.infos() {

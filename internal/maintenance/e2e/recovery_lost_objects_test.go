@@ -14,11 +14,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
@@ -151,7 +151,7 @@ func (d *damaged) survive(kind lostKind) {
 		_, advice := exit.Classify(err)
 		require.Contains(d, advice, "wpd cluster recover", "%v", err)
 	}
-	report := &cluster.RecoveryReport{}
+	report := &adopt.Report{}
 	if kind.recovers {
 		report = d.recoverAsAdvised()
 	}
@@ -316,7 +316,7 @@ func (d *damaged) startAndUse() (failures []error) {
 }
 
 // recoverAsAdvised follows docs/operations/repair.md, and requires that the dry run tells the outcome.
-func (d *damaged) recoverAsAdvised() *cluster.RecoveryReport {
+func (d *damaged) recoverAsAdvised() *adopt.Report {
 	d.Kill(d.Up()...)
 	c := node.RecoverConfig{Store: d.bucket(), Stateless: d.stateless}
 	if !d.stateless {
@@ -384,11 +384,11 @@ func (d *damaged) appendToAll(statesLost []string) {
 }
 
 // requireOnlyLosses requires that wpd verify finds nothing but the ranges that the recovery has reported.
-func (d *damaged) requireOnlyLosses(report *cluster.RecoveryReport) {
+func (d *damaged) requireOnlyLosses(report *adopt.Report) {
 	verified, err := offline.Verify(d.Context(), d.bucket(), offline.VerifyOptions{})
 	require.NoError(d, err)
 	for _, p := range verified.Problems {
-		reported := slices.ContainsFunc(report.Lost, func(l cluster.LostRange) bool { return l.ID == p.Log && l.From <= p.From })
+		reported := slices.ContainsFunc(report.Lost, func(l adopt.LostRange) bool { return l.ID == p.Log && l.From <= p.From })
 		require.True(d, reported, "%+v is not among %+v", p, report.Lost)
 	}
 }

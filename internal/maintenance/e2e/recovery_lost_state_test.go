@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
@@ -93,7 +93,7 @@ func TestLostStateAbortsItsTransactionsAndNamesThem(t *testing.T) {
 			w.backUp(0)
 			w.restore(restore.Config{Name: "t", As: "u"})
 			require.Equal(w, after, w.contents("u").entries)
-		}, testcluster.WithStoreWrapper(func(raw blobstore.Raw) blobstore.Raw {
+		}, testcluster.WithStoreWrapper(func(raw blobcore.Raw) blobcore.Raw {
 			bucket = blobtest.NewFaults(raw)
 			return bucket
 		}))

@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/internal/tools/restore"
@@ -74,7 +74,7 @@ func TestRecoveryNamesWhatItPurgesFromTheTrash(t *testing.T) {
 		a.loseCheckpoints()
 		a.putBackOld("")
 		report := a.recoverAndStart(node.RecoverConfig{})
-		require.True(a, slices.ContainsFunc(report.Dropped, func(l cluster.DroppedLog) bool {
+		require.True(a, slices.ContainsFunc(report.Dropped, func(l adopt.DroppedLog) bool {
 			return l.Name == "log2" && strings.Contains(l.Reason, "purged from the trash")
 		}))
 	})
@@ -89,7 +89,7 @@ func TestRecoveryWithoutMetadataNamesALostPack(t *testing.T) {
 		a.lose(slices.DeleteFunc(a.mem.Keys(fragment.PacksPrefix()), func(key string) bool { return strings.Contains(key, "index") })...)
 		report := a.recoverAndStart(node.RecoverConfig{})
 		require.Len(a, report.Lost, 1)
-		require.Equal(a, cluster.LostRange{Name: report.Lost[0].Name, ID: a.logs[0].id, From: 1, To: 4}, report.Lost[0])
+		require.Equal(a, adopt.LostRange{Name: report.Lost[0].Name, ID: a.logs[0].id, From: 1, To: 4}, report.Lost[0])
 		a.acceptReported(report)
 	})
 }
@@ -132,7 +132,7 @@ func TestRecoveryKeepsTheKeyStoreObjectAfterOneBadRead(t *testing.T) {
 		time.Sleep(time.Second) // requests that were on their way end
 		mem := w.Store.(*blobtest.Mem).Clone()
 		faults := blobtest.NewFaults(mem)
-		r := value(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(keepOpen{faults}, blobstore.Options{}), Stateless: true}))
+		r := value(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(keepOpen{faults}, blobcore.Options{}), Stateless: true}))
 		value(r.Look(w.Context()))
 		bad := faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: keys.StoreObject, Count: 1, Flip: 1})
 		_, err := r.Run(w.Context())

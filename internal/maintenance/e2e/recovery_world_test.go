@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -42,12 +42,12 @@ func inWorld(t *testing.T, nodes int, config func(*node.Config), script func(w *
 	})
 }
 
-type keepOpen struct{ blobstore.Raw }
+type keepOpen struct{ blobcore.Raw }
 
 func (keepOpen) Close() error { return nil }
 
-func (w *world) bucket() *blobstore.Bucket {
-	return blobstore.New(keepOpen{w.Store}, blobstore.Options{})
+func (w *world) bucket() *blobcore.Bucket {
+	return blobcore.New(keepOpen{w.Store}, blobcore.Options{})
 }
 
 func (w *world) create(name string, c wpd.LogConfig) *wpd.Log {
@@ -88,7 +88,7 @@ func (w *world) loseAll() (journals []string) {
 }
 
 // recover recovers the bucket into node 0's data directory.
-func (w *world) recover(c node.RecoverConfig) (preview, report *cluster.RecoveryReport, err error) {
+func (w *world) recover(c node.RecoverConfig) (preview, report *adopt.Report, err error) {
 	c.Store = w.bucket()
 	c.DataDir = w.Node(0).Dir
 	c.Name = w.Node(0).Name
@@ -102,10 +102,10 @@ func (w *world) recover(c node.RecoverConfig) (preview, report *cluster.Recovery
 }
 
 // recoverWhole recovers, and requires that nothing is lost or reported as lost.
-func (w *world) recoverWhole(c node.RecoverConfig) *cluster.RecoveryReport {
+func (w *world) recoverWhole(c node.RecoverConfig) *adopt.Report {
 	preview, report, err := w.recover(c)
 	require.NoError(w, err)
-	for _, r := range []*cluster.RecoveryReport{preview, report} {
+	for _, r := range []*adopt.Report{preview, report} {
 		require.Empty(w, r.Lost)
 		require.Empty(w, r.Conflicts)
 		require.Empty(w, r.MayBeAhead)

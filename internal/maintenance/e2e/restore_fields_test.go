@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/importing"
@@ -18,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -27,8 +27,8 @@ import (
 func (w *restoreWorld) stored(name string) *bucketread.Log {
 	ctx := w.Context()
 	to := keepOpen{blobtest.NewMem()}
-	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{})}))
-	view := value(backup.OpenAt(ctx, blobstore.New(to, blobstore.Options{}), time.Time{}))
+	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(to, blobcore.Options{})}))
+	view := value(backup.OpenAt(ctx, blobcore.New(to, blobcore.Options{}), time.Time{}))
 	meta := value(view.Metadata(ctx))
 	run := bucketread.Open(bucketread.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
 	defer run.Close()

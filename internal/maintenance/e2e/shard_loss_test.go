@@ -13,14 +13,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/lost"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -69,7 +70,7 @@ func (w *world) loseNewestWith(text string) (key string, was []byte) {
 	return "", nil
 }
 
-func (w *world) backUpTo(target *blobtest.Mem) (*node.BackupReport, error) {
+func (w *world) backUpTo(target *blobtest.Mem) (*backup.Report, error) {
 	return node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: open(keepOpen{target})})
 }
 
@@ -93,8 +94,8 @@ func TestShardOfTransactionsAtALossStopsOnlyItsIDs(t *testing.T) {
 
 		target := blobtest.NewMem()
 		report, err := w.backUpTo(target)
-		require.ErrorAs(w, err, new(*node.BackupDamageError))
-		require.True(w, slices.ContainsFunc(report.Logs, func(l node.BackupRange) bool { return l.Log == "a" && l.End == 2 }))
+		require.ErrorAs(w, err, new(*backup.DamageError))
+		require.True(w, slices.ContainsFunc(report.Logs, func(l backup.Range) bool { return l.Log == "a" && l.End == 2 }))
 
 		admin := w.dialAdmin()
 		_, err = admin.CreateTopic(w.Context(), &logv1.CreateTopicRequest{Name: "topic", Partitions: 2})
@@ -314,7 +315,7 @@ func TestBasesAddNoReadOfASmallDeadObject(t *testing.T) {
 		dead := w.put("plain", "a b c")
 		require.NoError(w, w.log("plain").Trim(w.Context(), 4))
 		faults := blobtest.NewFaults(w.mem)
-		w.cfg.Store = blobstore.New(faults, blobstore.Options{})
+		w.cfg.Store = blobcore.New(faults, blobcore.Options{})
 		w.restart()
 		reads := make(chan string, 1<<16)
 		faults.Hook(func(_ context.Context, op blobtest.Op) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
@@ -62,7 +63,7 @@ func (s *Service) collectPending(ctx context.Context, r *Report) error {
 	case !c.Pending() || ctx.Err() != nil:
 	case !c.Paused:
 		err := s.besideRecent(func() error { return s.collect(ctx, r, false) })
-		if !errors.Is(err, ErrPaused) {
+		if !errors.Is(err, api.ErrGCPaused) {
 			return err
 		}
 	case c.Changed > s.recorded.Index: // the bucket still learns of trims and deletions

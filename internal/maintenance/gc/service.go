@@ -86,9 +86,6 @@ type Config struct {
 	Logger     *slog.Logger // nil: silent
 }
 
-// ErrPaused refuses a cycle while collection is paused.
-var ErrPaused = api.ErrGCPaused
-
 // Report says what a cycle did.
 type Report struct {
 	Trimmed    uint64 // logs, by retention
@@ -205,7 +202,7 @@ func (s *Service) Jobs() []jobs.Job {
 
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free. It leaves the items
 // of the trash that are within the window, unless the disk is full and the cycle spares none; see EmptyTrash.
-// Errors: ErrPaused, and what went wrong on the way; the report is valid then too.
+// Errors: api.ErrGCPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context, cycle logservice.Cycle) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, s.recordIfFull(ctx, err)
@@ -294,7 +291,7 @@ func (s *Service) collection() (c fsm.Collection) {
 
 func (s *Service) unlessPaused() error {
 	if s.collection().Paused {
-		return ErrPaused
+		return api.ErrGCPaused
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const interval = 10 * time.Minute
@@ -79,10 +80,10 @@ func TestPauseStopsASweep(t *testing.T) {
 		w, s, a := sealed(t, Config{DeletesPerSec: 1})
 		time.AfterFunc(4500*time.Millisecond, func() { w.Must(fsm.NewPauseCollection(true)) })
 		r, err := s.Collect(t.Context(), logservice.Cycle{})
-		require.ErrorIs(t, err, ErrPaused)
+		require.ErrorIs(t, err, api.ErrGCPaused)
 		require.EqualValues(t, 5, r.Deleted.Objects, "one per second")
 		_, err = s.Collect(t.Context(), logservice.Cycle{})
-		require.ErrorIs(t, err, ErrPaused)
+		require.ErrorIs(t, err, api.ErrGCPaused)
 
 		w.Trim(a, 15)
 		runInBackground(t, s)

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const day = 24 * time.Hour
@@ -98,7 +99,7 @@ func TestOnlyEmptyTrashPurgesEarly(t *testing.T) {
 
 		require.NoError(t, s.SetPaused(t.Context(), true))
 		_, err = s.EmptyTrash(t.Context(), logservice.EmptyingCycle)
-		require.ErrorIs(t, err, ErrPaused)
+		require.ErrorIs(t, err, api.ErrGCPaused)
 		require.NoError(t, s.SetPaused(t.Context(), false))
 		_, err = s.EmptyTrash(t.Context(), logservice.Cycle{})
 		require.NoError(t, err)

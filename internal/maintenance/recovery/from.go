@@ -14,10 +14,10 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // recoverElsewhere ends the refusals of a recovery on a backup's own bucket.
@@ -25,9 +25,9 @@ const recoverElsewhere = "wpd cluster recover --from COPY --bucket NEW only read
 
 // RecoveredBackup says which run a recovery takes from [Config.From], and what [Recovery.Run] has copied.
 type RecoveredBackup struct {
-	Run           offline.BackupRun `json:"run"`
-	CopiedObjects uint64            `json:"copied_objects"` // excluding those of earlier attempts
-	CopiedBytes   uint64            `json:"copied_bytes"`
+	Run           backup.RunInfo `json:"run"`
+	CopiedObjects uint64         `json:"copied_objects"` // excluding those of earlier attempts
+	CopiedBytes   uint64         `json:"copied_bytes"`
 	// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
 	// in spite of them.
 	Damaged      []backup.Damage `json:"damaged,omitempty"`
@@ -92,7 +92,7 @@ func (r *Recovery) openView(ctx context.Context) error {
 	from := c.FromStore
 	if from == nil && c.From != "" {
 		var err error
-		if from, err = blobstore.Open(ctx, c.From, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+		if from, err = blobstore.Open(ctx, c.From, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
 			return err
 		}
 		r.closers = append(r.closers, from.Close)
@@ -212,7 +212,7 @@ func (r *Recovery) takeBucket(ctx context.Context) error {
 func (r *Recovery) checkWritable(ctx context.Context, isCopy bool) error {
 	err := r.store.Probe(ctx)
 	// The node refuses an unsafe store, unless its operator accepts that.
-	if err == nil || errs.Has[*blobstore.ProbeError](err) {
+	if err == nil || errs.Has[*blobcore.ProbeError](err) {
 		return nil
 	}
 	if ctx.Err() != nil {

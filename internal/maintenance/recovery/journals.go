@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -92,13 +91,13 @@ func (r *Recovery) journaled(x *offline.FoundChain) bool {
 
 // needsJournals reports whether a chain may have acknowledged entries that the bucket lacks.
 // A log takes no appends on a journal chain before the bucket has its attach record.
-func (r *Recovery) needsJournals(x *offline.FoundChain, f cluster.Found) bool {
+func (r *Recovery) needsJournals(x *offline.FoundChain, f adopt.Found) bool {
 	return r.journaled(x) && !x.Sealed && len(r.exposed(x, f)) > 0
 }
 
 // exposed returns the stays on a chain that nothing shows to be over. A log leaves a chain
 // only after all of it is uploaded.
-func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.FoundStay {
+func (r *Recovery) exposed(x *offline.FoundChain, f adopt.Found) []offline.FoundStay {
 	last := lastAttachments(f)
 	s := r.State()
 	return slices.DeleteFunc(slices.Clone(x.Stays), func(stay offline.FoundStay) bool {
@@ -108,7 +107,7 @@ func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.Fou
 }
 
 // lastAttachments returns the highest attachment of each log on the found chains.
-func lastAttachments(f cluster.Found) map[fragment.LogID]fragment.Attachment {
+func lastAttachments(f adopt.Found) map[fragment.LogID]fragment.Attachment {
 	last := make(map[fragment.LogID]fragment.Attachment)
 	for _, c := range f.Chains {
 		for _, stay := range c.Stays {
@@ -192,7 +191,7 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 
 // withJournals completes the request to seal a chain that needs journals. A chain that was
 // opened after checkJournals may lack those on disks too: the report then lists its logs as lost.
-func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) error {
+func (s *sealing) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f adopt.Found) error {
 	if !s.journaled(x) {
 		return nil
 	}
@@ -232,7 +231,7 @@ func attachmentsOf(stays []offline.FoundStay) map[fragment.Attachment]bool {
 
 // journalsLostSince returns the value of Found.JournalsLostSince. A chain that was sealed without
 // its journals has a gap at its end, which shows the loss also to a recovery that is run again.
-func (r *Recovery) journalsLostSince(f cluster.Found) (since fragment.Micros) {
+func (r *Recovery) journalsLostSince(f adopt.Found) (since fragment.Micros) {
 	for _, x := range f.Chains {
 		if r.journaled(x) && x.Damaged {
 			covered := max(x.Covered, 1)
@@ -286,14 +285,14 @@ func (s *sealing) noteJournalGaps(ctx context.Context, q segment.SealRequest, se
 
 // skippedIn lists where the seal of a journal chain made logs skip LSNs: at their ends, and in
 // the fragments whose upload a later one had overtaken.
-func skippedIn(s segment.Sealed) (lost []cluster.LostRange) {
+func skippedIn(s segment.Sealed) (lost []adopt.LostRange) {
 	for _, l := range s.Content.Logs {
 		for i, row := range l.Rows {
 			if !row.Lost {
 				continue
 			}
 			if i == 0 || !l.Rows[i-1].Lost {
-				lost = append(lost, cluster.LostRange{ID: l.Log, From: row.First})
+				lost = append(lost, adopt.LostRange{ID: l.Log, From: row.First})
 			}
 			if next := i + 1; next < len(l.Rows) && !l.Rows[next].Lost {
 				lost[len(lost)-1].To = row.End()
@@ -304,7 +303,7 @@ func skippedIn(s segment.Sealed) (lost []cluster.LostRange) {
 }
 
 // addLost adds ranges to a report, unless it has a range of the log with the same end.
-func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
+func addLost(report *adopt.Report, lost []adopt.LostRange) {
 	if len(lost) == 0 {
 		return
 	}
@@ -327,7 +326,7 @@ func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
 			listed[end{l.ID, l.To}] = true
 		}
 	}
-	slices.SortFunc(report.Lost, func(a, b cluster.LostRange) int {
+	slices.SortFunc(report.Lost, func(a, b adopt.LostRange) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From))
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -50,8 +50,8 @@ func (r *Recovery) lookAndRemember(ctx context.Context) (err error) {
 }
 
 // look returns what the bucket holds beyond the metadata.
-func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
-	f = cluster.Found{Collected: r.collected, Store: r.store, Backup: r.from}
+func (r *Recovery) look(ctx context.Context) (f adopt.Found, err error) {
+	f = adopt.Found{Collected: r.collected, Store: r.store, Backup: r.from}
 	if f.Chains, err = r.findChains(ctx); err != nil {
 		return f, err
 	}

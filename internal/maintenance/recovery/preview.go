@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
@@ -15,7 +15,7 @@ import (
 
 // preview reports what Run would do. The bucket alone does not show what becomes of a chain that needs journals or has
 // lost objects, so it seals and rebuilds in memory. That takes as much as the writers had not uploaded, and the new indexes.
-func (r *Recovery) preview(ctx context.Context) (*cluster.RecoveryReport, error) {
+func (r *Recovery) preview(ctx context.Context) (*adopt.Report, error) {
 	bucket := r.bucket.Store
 	defer func() { r.bucket.Store = bucket }()
 	inMemory := overlay.New(r.asFound(bucket), overlay.Options{})

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/collected"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -39,7 +40,7 @@ type Config struct {
 	// the backup, and is otherwise a recovery without From. At must then be zero.
 	From string
 	// FromStore is used in place of From; the caller closes it.
-	FromStore *blobstore.Bucket
+	FromStore *blobcore.Bucket
 	// At chooses the newest run of From at or before this time. Zero: the last run.
 	At time.Time
 	// CopyProgress is called after every object that is copied from the backup, never concurrently. It may be nil.
@@ -75,7 +76,7 @@ type Config struct {
 	// Those of another bucket are refused, so a recovery of a copy or a backup takes only new ones.
 	JournalBuckets []string
 	// JournalStores are used like JournalBuckets; the caller closes them.
-	JournalStores []*blobstore.Bucket
+	JournalStores []*blobcore.Bucket
 	// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
 	// missing journals held. Without it, Run returns a *JournalLossError.
 	AcceptJournalLoss bool
@@ -87,7 +88,7 @@ type Config struct {
 	Keys keys.Store
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
-	Store *blobstore.Bucket
+	Store *blobcore.Bucket
 	// Progress is called periodically. It may be nil.
 	Progress func(offline.Progress)
 	Logger   *slog.Logger // nil: silent
@@ -109,12 +110,12 @@ type Recovery struct {
 	*cluster.Recovery
 	cfg      Config
 	buckets  Buckets
-	store    *blobstore.Bucket
+	store    *blobcore.Bucket
 	view     segment.Store // store or, if that is a backup copy, its last committed backup
 	bucket   movingView    // view, for the embedded Recovery
 	closers  []func() error
 	finder   *offline.Finder
-	found    cluster.Found // by Look
+	found    adopt.Found // by Look
 	journals oldJournals
 	ends     chainEnds // as Look left them
 
@@ -146,15 +147,15 @@ type Recovery struct {
 // Buckets opens and refuses buckets as a node does at its start. Package node implements it.
 type Buckets interface {
 	// Open returns c.Store, or else opens c.Bucket, read-only in a dry run. It fails if the bucket cannot be read.
-	Open(ctx context.Context, c Config) (b *blobstore.Bucket, closeBucket func() error, err error)
+	Open(ctx context.Context, c Config) (b *blobcore.Bucket, closeBucket func() error, err error)
 	// JournalPlaces returns the journal buckets of c, read-only in a dry run. It refuses what a node's settings refuse.
 	JournalPlaces(c Config) ([]bucketjournal.Place, error)
 	// Checked returns b with a Probe that remembers a failure.
-	Checked(b *blobstore.Bucket) backup.Target
+	Checked(b *blobcore.Bucket) backup.Target
 	// Unusable returns the error for a bucket that cannot be used because of err.
-	Unusable(b *blobstore.Bucket, err error) error
+	Unusable(b *blobcore.Bucket, err error) error
 	// RefuseCopy returns the error for a bucket that is a backup copy.
-	RefuseCopy(b *blobstore.Bucket) error
+	RefuseCopy(b *blobcore.Bucket) error
 }
 
 // Open takes a data directory, and reads the metadata that a cluster is to go on with. Close must follow.
@@ -221,7 +222,7 @@ func (r *Recovery) Close() error {
 
 // Look scans what the bucket holds beyond the metadata, and reports what Run would do. It changes
 // nothing.
-func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
+func (r *Recovery) Look(ctx context.Context) (*adopt.Report, error) {
 	if err := runSteps(ctx, r.findCollected, r.lookAndRemember, r.findRunningOwners); err != nil {
 		return nil, err
 	}
@@ -234,7 +235,7 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 // It may be interrupted at any point; then run a new Recovery, on the same data directory or
 // another one. Entries that the bucket lacks are not an error: the report lists them under Lost.
 // For those in journals, see [JournalLossError].
-func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
+func (r *Recovery) Run(ctx context.Context) (*adopt.Report, error) {
 	if r.cfg.DryRun {
 		return nil, errors.New("recover: the recovery was opened for a dry run")
 	}

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
@@ -31,8 +30,8 @@ type sealing struct {
 	mu      sync.Mutex // guards what follows while run works on several chains
 	seals   map[fragment.Epoch]fsm.Seal
 	rebuilt map[fragment.Epoch]reindex.Result
-	skipped []cluster.LostRange // for lack of journals, in all runs
-	missing []string            // why journals were lacking, in all runs
+	skipped []adopt.LostRange // for lack of journals, in all runs
+	missing []string          // why journals were lacking, in all runs
 
 	missingBuckets bool                          // some of the lacking journals are buckets
 	journalGaps    map[fragment.Epoch]adopt.Gaps // of all runs
@@ -47,7 +46,7 @@ type chainToSeal struct {
 
 // sealAll seals chains until a look finds no new one, and returns that look. From its seal on, nothing is acknowledged
 // on a chain. But a node that still runs opens one more before it sees the claim, and that needs a seal too.
-func (s *sealing) sealAll(ctx context.Context) (cluster.Found, error) {
+func (s *sealing) sealAll(ctx context.Context) (adopt.Found, error) {
 	found, err := s.look(ctx)
 	if err != nil {
 		return found, err
@@ -79,7 +78,7 @@ func (s *sealing) isNew(x *offline.FoundChain) bool {
 }
 
 // run seals the chains that are not known to be, and replaces the lost and damaged derived objects of all chains.
-func (s *sealing) run(ctx context.Context, f cluster.Found) error {
+func (s *sealing) run(ctx context.Context, f adopt.Found) error {
 	s.seals = make(map[fragment.Epoch]fsm.Seal)
 	s.rebuilt = make(map[fragment.Epoch]reindex.Result)
 	last := lastAttachments(f)
@@ -105,7 +104,7 @@ func (s *sealing) run(ctx context.Context, f cluster.Found) error {
 }
 
 // chains returns all chains that are not retired. A conversion rebuilds nothing, so it needs only the unsealed ones.
-func (s *sealing) chains(f cluster.Found) (all []*chainToSeal) {
+func (s *sealing) chains(f adopt.Found) (all []*chainToSeal) {
 	found := make(map[fragment.Epoch]*offline.FoundChain)
 	for _, x := range f.Chains {
 		found[x.Epoch] = x
@@ -125,7 +124,7 @@ func (s *sealing) chains(f cluster.Found) (all []*chainToSeal) {
 	return all
 }
 
-func (s *sealing) seal(ctx context.Context, c *chainToSeal, f cluster.Found, last map[fragment.LogID]fragment.Attachment) error {
+func (s *sealing) seal(ctx context.Context, c *chainToSeal, f adopt.Found, last map[fragment.LogID]fragment.Attachment) error {
 	q := reindex.Request{
 		SealRequest: c.request, Seal: c.seal, State: s.State(), LastAttachments: last,
 		Incarnation: s.Incarnation(), InMemory: s.preview, Turn: &s.turn,
@@ -170,7 +169,7 @@ func (s *sealing) write(ctx context.Context, q reindex.Request) (reindex.Result,
 }
 
 // addTo adds what the adoption does not know to its report, which may be nil.
-func (s *sealing) addTo(report *cluster.RecoveryReport) {
+func (s *sealing) addTo(report *adopt.Report) {
 	if report == nil {
 		return
 	}
@@ -182,7 +181,7 @@ func (s *sealing) addTo(report *cluster.RecoveryReport) {
 }
 
 // unsealed returns the beginning of a request for each chain whose seal the metadata lack.
-func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
+func (r *Recovery) unsealed(f adopt.Found) (all []segment.SealRequest) {
 	for c := range r.State().Unsealed() {
 		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
 		q.Cuts = chainmeta.Cuts(c.Cuts)
@@ -205,7 +204,7 @@ func (r *Recovery) unsealed(f cluster.Found) (all []segment.SealRequest) {
 }
 
 // completeRequest adds what the bucket tells of a chain, and who seals it. x may be nil.
-func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) {
+func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain, f adopt.Found) {
 	if x != nil {
 		q.Durable = max(q.Durable, x.Durable)
 		for _, stay := range x.Stays {

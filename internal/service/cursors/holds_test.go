@@ -12,6 +12,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -25,8 +27,8 @@ func (m metadata) apply(c *fsmpb.Command) error {
 
 // slowNode pauses before each of its steps.
 type slowNode struct {
-	Meta
-	Logs
+	shardlog.Meta
+	logservice.Router
 	m     metadata
 	pause func()
 }

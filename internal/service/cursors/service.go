@@ -21,16 +21,10 @@ const noun = "cursor"
 
 type shard = shardlog.Shard
 
-// Meta is the replicated metadata.
-type Meta = shardlog.Meta
-
-// Logs is the cluster's logs, wherever they are written.
-type Logs = logservice.Router
-
 // Config is what a Service works with.
 type Config struct {
-	Meta    Meta
-	Logs    Logs
+	Meta    shardlog.Meta
+	Logs    logservice.Router
 	History func() positions.History // see shardlog.Config
 	// AtWriter calls f with the service of the node that writes a log, or with nil if that is this
 	// node. A repeatable f is called again after a take-over.

@@ -1,11 +1,15 @@
 package indexstore
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/wpd-io/wpd/internal/storage/checked"
+)
 
 // Copy is one of the two objects of a part.
 type Copy struct {
 	Key  string
-	Part PartID
+	Part checked.PartID
 }
 
 // Copies yields both copies of each part of the root, which may be nil.

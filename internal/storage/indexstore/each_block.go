@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // EachRowBlock calls f with each row block in order, or with the whole index if it has no parts. Unlike ReadRows, it
 // holds only one part and one decoded block at a time. Errors: those of Open.
-func (x Index) EachRowBlock(ctx context.Context, store Store, f func(*fragment.Index)) error {
+func (x Index) EachRowBlock(ctx context.Context, store checked.Store, f func(*fragment.Index)) error {
 	if x.Root == nil {
 		f(x.Whole)
 		return nil
@@ -17,7 +18,7 @@ func (x Index) EachRowBlock(ctx context.Context, store Store, f func(*fragment.I
 }
 
 // EachStateBlock is EachRowBlock for the state blocks.
-func (x Index) EachStateBlock(ctx context.Context, store Store, f func(*fragment.Index)) error {
+func (x Index) EachStateBlock(ctx context.Context, store checked.Store, f func(*fragment.Index)) error {
 	if x.Root == nil {
 		f(x.Whole)
 		return nil
@@ -25,7 +26,7 @@ func (x Index) EachStateBlock(ctx context.Context, store Store, f func(*fragment
 	return x.Root.eachBlock(ctx, store, x.Root.States, f)
 }
 
-func (r *Root) eachBlock(ctx context.Context, store Store, parts []Part, f func(*fragment.Index)) error {
+func (r *Root) eachBlock(ctx context.Context, store checked.Store, parts []Part, f func(*fragment.Index)) error {
 	for _, p := range parts {
 		key := p.ID.Keys(r.Epoch)[0]
 		data, err := ReadPart(ctx, store, r.Epoch, p.ID)

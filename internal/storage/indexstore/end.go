@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // ErrEndLost marks the damage of a chain's last index if the chain cannot rebuild it, because the compacted
@@ -23,7 +24,7 @@ func EndLost(err error) error {
 
 // CheckEnd takes the indexes of a chain in order, and returns an ErrEndLost if the last one can be neither
 // read nor rebuilt. A rebuild starts from any intact index, but cannot cross a compacted cut. Other errors: those of Open.
-func CheckEnd(ctx context.Context, store Store, indexes []Ref) error {
+func CheckEnd(ctx context.Context, store checked.Store, indexes []Ref) error {
 	if !slices.ContainsFunc(indexes, Ref.compacted) {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
 
@@ -299,7 +300,7 @@ func TestFailedPartFailsTheWrite(t *testing.T) {
 }
 
 func TestPartKeys(t *testing.T) {
-	id := PartID{To: 65, Job: fragment.Job{Incarnation: 1, Index: 77}, Digest: Digest([]byte("0123456789abcdef"))}
+	id := checked.PartID{To: 65, Job: fragment.Job{Incarnation: 1, Index: 77}, Digest: checked.Digest([]byte("0123456789abcdef"))}
 	keys := id.Keys(epoch)
 	require.Equal(t, "index/000000000000002a/part-0000000000000041-0000000000000001-000000000000004d-30313233343536373839616263646566-a", keys[0])
 	for _, key := range keys {

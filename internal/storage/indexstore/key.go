@@ -5,16 +5,10 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
-// The keys of parts are parsed with all others, in package checked.
-type (
-	// Digest is the beginning of the SHA-256 of a part.
-	Digest = checked.Digest
-	// PartID names a part within its chain.
-	PartID = checked.PartID
-)
-
 // ParsePartKey is the inverse of PartID.Keys. It reports false for any other key.
-func ParsePartKey(key string) (fragment.Epoch, PartID, bool) { return checked.ParsePartKey(key) }
+func ParsePartKey(key string) (fragment.Epoch, checked.PartID, bool) {
+	return checked.ParsePartKey(key)
+}
 
 // Ref names the first object of an index: the whole index, or its root.
 type Ref struct {

@@ -12,9 +12,6 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
-// Store is the reading side of segment.Store.
-type Store = checked.Store
-
 // Index is what the first object of an index holds. One of its fields is set.
 type Index struct {
 	Whole *fragment.Index
@@ -57,7 +54,7 @@ func Decode(key string, b []byte) (Index, error) {
 
 // Open reads the object that ref names. Errors: fs.ErrNotExist and fragment.ErrCorrupt if it has no
 // intact copy; *fragment.VersionError; the store's.
-func Open(ctx context.Context, store Store, ref Ref) (Index, error) {
+func Open(ctx context.Context, store checked.Store, ref Ref) (Index, error) {
 	return fromAnyCopy("a compacted index", ref.Keys(), twice(func(key string) (Index, error) {
 		b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 		if err != nil {
@@ -73,7 +70,7 @@ func Open(ctx context.Context, store Store, ref Ref) (Index, error) {
 
 // OpenKey reads the first object of an index under one key, and checks it against that. It is for a caller that has no
 // Ref, or that must know the state of one copy. Errors: those of checked.Read.
-func OpenKey(ctx context.Context, store Store, n checked.Name) (Index, checked.Object, error) {
+func OpenKey(ctx context.Context, store checked.Store, n checked.Name) (Index, checked.Object, error) {
 	o, err := checked.Read(ctx, store, n, checked.Whole)
 	if o.Directory == nil {
 		return Index{}, o, err
@@ -113,7 +110,7 @@ func twice[T any](read func(key string) (T, error)) func(key string) (T, error) 
 }
 
 // Read returns the whole index. Errors: those of Open, for any part.
-func (x Index) Read(ctx context.Context, store Store) (*fragment.Index, error) {
+func (x Index) Read(ctx context.Context, store checked.Store) (*fragment.Index, error) {
 	whole, err := x.ReadRows(ctx, store)
 	if err != nil || x.Root == nil {
 		return whole, err
@@ -129,7 +126,7 @@ func (x Index) Read(ctx context.Context, store Store) (*fragment.Index, error) {
 }
 
 // ReadRows is Read without the state parts. The states of a split index then have only the logs' ends.
-func (x Index) ReadRows(ctx context.Context, store Store) (*fragment.Index, error) {
+func (x Index) ReadRows(ctx context.Context, store checked.Store) (*fragment.Index, error) {
 	if x.Root == nil {
 		return x.Whole, nil
 	}
@@ -142,7 +139,7 @@ func (x Index) ReadRows(ctx context.Context, store Store) (*fragment.Index, erro
 }
 
 // ReadRows is Open and Index.ReadRows. It also returns the root, if there is one.
-func ReadRows(ctx context.Context, store Store, ref Ref) (*fragment.Index, *Root, error) {
+func ReadRows(ctx context.Context, store checked.Store, ref Ref) (*fragment.Index, *Root, error) {
 	x, err := Open(ctx, store, ref)
 	if err != nil {
 		return nil, nil, err
@@ -159,7 +156,7 @@ func (r *Root) corrupt(err error) error {
 	return &fragment.CorruptError{Object: fragment.IndexPrefix(r.Epoch), Reason: fmt.Sprintf("the index of objects [%d, %d): %v", r.From, r.To, err)}
 }
 
-func (r *Root) readParts(ctx context.Context, store Store, parts []Part) ([]*fragment.Index, error) {
+func (r *Root) readParts(ctx context.Context, store checked.Store, parts []Part) ([]*fragment.Index, error) {
 	blocks := make([][]*fragment.Index, len(parts))
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(requestsAtOnce)
@@ -179,13 +176,13 @@ func (r *Root) readParts(ctx context.Context, store Store, parts []Part) ([]*fra
 }
 
 // ReadPart returns the bytes of an intact copy of a part. Errors: those of Open.
-func ReadPart(ctx context.Context, store Store, e fragment.Epoch, id PartID) ([]byte, error) {
+func ReadPart(ctx context.Context, store checked.Store, e fragment.Epoch, id checked.PartID) ([]byte, error) {
 	keys := id.Keys(e)
 	return fromAnyCopy("an index part", keys[:], func(key string) ([]byte, error) { return ReadCopy(ctx, store, key, id) })
 }
 
 // ReadCopy reads one copy of a part. Errors: fs.ErrNotExist, *fragment.CorruptError; the store's.
-func ReadCopy(ctx context.Context, store Store, key string, id PartID) ([]byte, error) {
+func ReadCopy(ctx context.Context, store checked.Store, key string, id checked.PartID) ([]byte, error) {
 	o, err := checked.Read(ctx, store, checked.Name{Key: key, Class: checked.IndexPart, Part: id}, checked.Whole)
 	return o.Data, err
 }
@@ -220,7 +217,7 @@ func decodeBlock(key string, offset int, data []byte) (*fragment.Index, error) {
 }
 
 // ReadBlock reads one block of a part. Errors: those of Open.
-func ReadBlock(ctx context.Context, store Store, e fragment.Epoch, id PartID, b Block) (*fragment.Index, error) {
+func ReadBlock(ctx context.Context, store checked.Store, e fragment.Epoch, id checked.PartID, b Block) (*fragment.Index, error) {
 	keys := id.Keys(e)
 	return fromAnyCopy("an index part", keys[:], twice(func(key string) (*fragment.Index, error) {
 		data, _, err := store.ReadRange(ctx, key, int64(b.Offset), int64(b.Length))

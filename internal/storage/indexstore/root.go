@@ -8,6 +8,7 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 )
 
 // Root lists the blocks of an index. It is not changed once it is made.
@@ -23,7 +24,7 @@ type Root struct {
 
 // Part is an object that consists of blocks, at least one.
 type Part struct {
-	ID     PartID
+	ID     checked.PartID
 	Blocks []Block
 }
 
@@ -78,10 +79,10 @@ func (r *Root) StateParts() []Part {
 
 // Find returns the block that would have a position. Among row parts, that block has the log's end, and
 // the attachment's first row that ends after the LSN. It reports false if the index has nothing of the log.
-func Find(parts []Part, at Position) (PartID, Block, bool) {
+func Find(parts []Part, at Position) (checked.PartID, Block, bool) {
 	i := sort.Search(len(parts), func(i int) bool { return parts[i].Blocks[0].First.Compare(at) > 0 })
 	if i == 0 {
-		return PartID{}, Block{}, false
+		return checked.PartID{}, Block{}, false
 	}
 	p := parts[i-1]
 	j := sort.Search(len(p.Blocks), func(j int) bool { return p.Blocks[j].First.Compare(at) > 0 })
@@ -125,7 +126,7 @@ func appendParts(b []byte, parts []Part) []byte {
 // The least that a block and a part take in a root, in bytes.
 const (
 	blockBytesMin = 8
-	partBytesMin  = 4 + len(Digest{}) + blockBytesMin
+	partBytesMin  = 4 + len(checked.Digest{}) + blockBytesMin
 )
 
 // DecodeRoot decodes the section of an object of fragment.KindRoot. Errors: *fragment.CorruptError.
@@ -191,7 +192,7 @@ func (d *rootDecoder) parts(to uint64) (parts []Part) {
 		p.ID.To = d.number(to)
 		p.ID.Job.Incarnation = d.number(anyNumber)
 		p.ID.Job.Index = d.number(anyNumber)
-		p.ID.Digest = Digest(d.bytes(len(Digest{})))
+		p.ID.Digest = checked.Digest(d.bytes(len(checked.Digest{})))
 		var size uint64
 		for range d.number(uint64(len(d.rest) / blockBytesMin)) {
 			x := Block{Offset: uint32(size)}

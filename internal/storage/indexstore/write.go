@@ -152,7 +152,7 @@ func (u *upload) storeAll(blocks []encodedBlock, limit int) (parts []Part) {
 
 func (u *upload) store(blocks []encodedBlock) Part {
 	data := slices.Concat(bytesOf(blocks)...)
-	p := Part{ID: PartID{To: u.to, Job: u.Job, Digest: checked.DigestOf(data)}}
+	p := Part{ID: checked.PartID{To: u.to, Job: u.Job, Digest: checked.DigestOf(data)}}
 	offset := 0
 	for _, b := range blocks {
 		p.Blocks = append(p.Blocks, Block{First: b.first, Offset: uint32(offset), Length: uint32(b.Size), Checksum: fragment.Checksum(b.Parts...)})

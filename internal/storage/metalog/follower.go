@@ -32,7 +32,7 @@ var errFarBehind = errors.New("a checkpoint is the shorter way")
 
 // Follower applies the records of the log's owners, and writes nothing. Safe for concurrent use.
 type Follower struct {
-	store   Store
+	store   checkpoint.Store
 	machine Machine
 	cluster fragment.ClusterID
 	fenced  func(context.Context) error
@@ -62,7 +62,7 @@ type Progress struct {
 //
 // A recovery ends the log with a fence. So fenced is called before the follower passes a fence or
 // skips records, and its error keeps the follower from doing so.
-func NewFollower(store Store, m Machine, s *fsm.State, loaded time.Time, fenced func(context.Context) error) *Follower {
+func NewFollower(store checkpoint.Store, m Machine, s *fsm.State, loaded time.Time, fenced func(context.Context) error) *Follower {
 	return &Follower{
 		store: store, machine: m, cluster: s.Cluster().ID, fenced: fenced, next: after(s), turn: make(chan struct{}, 1),
 		progress: Progress{Looked: loaded, Confirmed: loaded},

@@ -14,7 +14,7 @@ import (
 
 // InUse reports whether an incarnation has a record. It has from the first start of a stateless
 // node on, because fences are never deleted. It costs one listing.
-func InUse(ctx context.Context, store Store, incarnation uint64) (bool, error) {
+func InUse(ctx context.Context, store checkpoint.Store, incarnation uint64) (bool, error) {
 	for key, err := range store.List(ctx, fmt.Sprintf("%s%016x-", Prefix, max(incarnation, 1)), "") {
 		if err != nil {
 			return false, fmt.Errorf("list the metadata records: %w", err)

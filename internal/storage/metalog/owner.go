@@ -43,7 +43,7 @@ type Outcome struct {
 
 // Owner appends to the log. Safe for concurrent use.
 type Owner struct {
-	store   Store
+	store   checkpoint.Store
 	machine Machine
 	nonce   fragment.Nonce
 	cluster fragment.ClusterID
@@ -73,7 +73,7 @@ type proposal struct {
 }
 
 // NewOwner continues the log after Fence has returned s for that nonce. The machine must hold s. budget may be nil.
-func NewOwner(store Store, m Machine, nonce fragment.Nonce, s *fsm.State, budget *requestbudget.Budget) *Owner {
+func NewOwner(store checkpoint.Store, m Machine, nonce fragment.Nonce, s *fsm.State, budget *requestbudget.Budget) *Owner {
 	o := &Owner{
 		store: store, machine: m, nonce: nonce, cluster: s.Cluster().ID, next: after(s), budget: budget,
 		stopKey: stopKey(s.Cluster().Incarnation, NodeOf(s).Boot),

@@ -15,9 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// Store is the bucket.
-type Store = checkpoint.Store
-
 // readsAtOnce bounds the records that a replay fetches at a time. An owner of small metadata writes a
 // checkpoint about that often, so a start usually needs one round.
 const readsAtOnce = CheckpointEvery
@@ -40,7 +37,7 @@ const (
 // has neither a checkpoint nor a record. It writes nothing. known is that of fsm.Restore.
 // Errors: fragment.ErrCorrupt if a record or all usable checkpoints are missing or damaged,
 // *fragment.VersionError, fsm.ErrStop, the store's.
-func Load(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
+func Load(ctx context.Context, store checkpoint.Store, known *fsm.State) (*fsm.State, error) {
 	for {
 		r, err := begin(ctx, store, known)
 		if err != nil {
@@ -59,7 +56,7 @@ func Load(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error
 
 // Continue applies to s the records that follow it. After an error, s has those before the one
 // that failed. Errors: checkpoint.ErrStale, after which s is of no use; those of Load.
-func Continue(ctx context.Context, store Store, s *fsm.State) error {
+func Continue(ctx context.Context, store checkpoint.Store, s *fsm.State) error {
 	r := &replay{store: store, state: s, base: checkpoint.Of(s)}
 	return r.checked(ctx, r.readListed(ctx))
 }
@@ -67,7 +64,7 @@ func Continue(ctx context.Context, store Store, s *fsm.State) error {
 // replay is metadata on their way to the end of the log. They count only once they are checked:
 // records after the base may have been collected, and a stray fence may stand in their place.
 type replay struct {
-	store Store
+	store checkpoint.Store
 	state *fsm.State
 	base  checkpoint.ID
 
@@ -77,7 +74,7 @@ type replay struct {
 }
 
 // begin starts a replay at the newest checkpoint that can be read, ordinary or interim.
-func begin(ctx context.Context, store Store, known *fsm.State) (*replay, error) {
+func begin(ctx context.Context, store checkpoint.Store, known *fsm.State) (*replay, error) {
 	var tried []base
 	var damage error
 	for {
@@ -111,7 +108,7 @@ type base struct {
 }
 
 // begin reads the checkpoint, and meanwhile lists the records after it and begins to fetch them.
-func (b base) begin(ctx context.Context, store Store, known *fsm.State) (*replay, error) {
+func (b base) begin(ctx context.Context, store checkpoint.Store, known *fsm.State) (*replay, error) {
 	r := &replay{store: store, base: b.id}
 	g, reading := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
@@ -128,7 +125,7 @@ func (b base) begin(ctx context.Context, store Store, known *fsm.State) (*replay
 }
 
 // readAhead fetches the first records if they take several rounds. It ends at a failure, which the replay meets again.
-func readAhead(ctx context.Context, store Store, ids []checkpoint.ID) map[checkpoint.ID]*Record {
+func readAhead(ctx context.Context, store checkpoint.Store, ids []checkpoint.ID) map[checkpoint.ID]*Record {
 	fetched := make(map[checkpoint.ID]*Record)
 	for bytes := 0; len(ids) > readsAtOnce && bytes < readAheadBytes; ids = ids[readsAtOnce:] {
 		records, failures := readAtOnce(ctx, store, ids[:readsAtOnce], nil)
@@ -146,7 +143,7 @@ func readAhead(ctx context.Context, store Store, ids []checkpoint.ID) map[checkp
 	return fetched
 }
 
-func (b base) read(ctx context.Context, store Store, known *fsm.State) (*fsm.State, error) {
+func (b base) read(ctx context.Context, store checkpoint.Store, known *fsm.State) (*fsm.State, error) {
 	switch {
 	case b == base{}:
 		return fsm.New(), nil
@@ -157,7 +154,7 @@ func (b base) read(ctx context.Context, store Store, known *fsm.State) (*fsm.Sta
 }
 
 // listBases returns the bases whose records are not collected, the newest first.
-func listBases(ctx context.Context, store Store) ([]base, error) {
+func listBases(ctx context.Context, store checkpoint.Store) ([]base, error) {
 	var ordinary, interim []checkpoint.ID
 	g, listing := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
@@ -214,7 +211,7 @@ func (r *replay) readListed(ctx context.Context) (err error) {
 }
 
 // listFrom lists the records of an incarnation from an index on.
-func listFrom(ctx context.Context, store Store, from checkpoint.ID) ([]checkpoint.ID, error) {
+func listFrom(ctx context.Context, store checkpoint.Store, from checkpoint.ID) ([]checkpoint.ID, error) {
 	prefix := fmt.Sprintf("%s%016x-", Prefix, from.Incarnation)
 	var listed []checkpoint.ID
 	for key, err := range store.List(ctx, prefix, Key(checkpoint.ID{Incarnation: from.Incarnation, Index: from.Index - 1})) {
@@ -229,7 +226,7 @@ func listFrom(ctx context.Context, store Store, from checkpoint.ID) ([]checkpoin
 }
 
 // readAtOnce fetches records at the same time, and returns each one or its error. It takes those that fetched has from there.
-func readAtOnce(ctx context.Context, store Store, ids []checkpoint.ID, fetched map[checkpoint.ID]*Record) ([]*Record, []error) {
+func readAtOnce(ctx context.Context, store checkpoint.Store, ids []checkpoint.ID, fetched map[checkpoint.ID]*Record) ([]*Record, []error) {
 	records := make([]*Record, len(ids))
 	failures := make([]error, len(ids))
 	var g errgroup.Group

@@ -33,7 +33,7 @@ var ErrReadAgain = errors.New("the metadata must be read again")
 // claim is called before each attempt, with the metadata that the fence would follow. It must not
 // change them, and its error ends Fence, except ErrReadAgain. Other errors: the state machine's refusal of a claim,
 // which has fenced the owner all the same; those of Load.
-func Fence(ctx context.Context, store Store, nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) (*fsm.State, error) {
+func Fence(ctx context.Context, store checkpoint.Store, nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) (*fsm.State, error) {
 	for {
 		r, err := begin(ctx, store, nil)
 		if err != nil {

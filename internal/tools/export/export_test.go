@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -144,7 +144,7 @@ func TestReusedLSNsAreRefused(t *testing.T) {
 
 // hookedStore calls a hook before each create. An error from it fails the create.
 type hookedStore struct {
-	blobstore.Raw
+	blobcore.Raw
 	before func(key string) error
 }
 
@@ -155,8 +155,8 @@ func (s hookedStore) Create(ctx context.Context, key string, parts [][]byte) err
 	return s.Raw.Create(ctx, key, parts)
 }
 
-func (w *world) hooked(before func(key string) error) *blobstore.Bucket {
-	return blobstore.New(hookedStore{w.store.Raw(), before}, blobstore.Options{RequestTimeout: time.Hour})
+func (w *world) hooked(before func(key string) error) *blobcore.Bucket {
+	return blobcore.New(hookedStore{w.store.Raw(), before}, blobcore.Options{RequestTimeout: time.Hour})
 }
 
 // TestRunBetweenAnyTwoCreates pauses a run before each of its creates, while another one, which

@@ -6,10 +6,10 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -86,14 +86,14 @@ func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
 
 // FromBucket reads a log of b without a node. A Bucket shows the logs as they were when it was
 // opened, so every Bounds after the first opens store again.
-func FromBucket(b *offline.Bucket, log *offline.Log, store *blobstore.Bucket, o offline.Options) Source {
+func FromBucket(b *offline.Bucket, log *offline.Log, store *blobcore.Bucket, o offline.Options) Source {
 	return &bucketSource{bucket: b, log: log, store: store, opts: o}
 }
 
 type bucketSource struct {
 	bucket *offline.Bucket
 	log    *offline.Log
-	store  *blobstore.Bucket
+	store  *blobcore.Bucket
 	opts   offline.Options
 	used   bool
 	met    wpd.CleaningInfo // by the reads since the last Bounds

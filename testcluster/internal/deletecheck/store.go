@@ -13,9 +13,9 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
@@ -32,7 +32,7 @@ type Config struct {
 
 // Store is a store that checks its deletes. Use [New].
 type Store struct {
-	blobstore.Raw
+	blobcore.Raw
 	cfg     Config
 	written atomic.Bool // a checkpoint was created since the last listing
 
@@ -45,7 +45,7 @@ type Store struct {
 }
 
 // New wraps a store.
-func New(raw blobstore.Raw, c Config) *Store {
+func New(raw blobcore.Raw, c Config) *Store {
 	s := &Store{Raw: raw, cfg: c, turn: make(chan struct{}, 1), deleted: make(map[string]bool)}
 	s.written.Store(true)
 	return s
@@ -191,4 +191,4 @@ func (s *Store) read(ctx context.Context, key string) ([]byte, error) {
 	return b, err
 }
 
-func (s *Store) bucket() *blobstore.Bucket { return blobstore.New(s.Raw, blobstore.Options{}) }
+func (s *Store) bucket() *blobcore.Bucket { return blobcore.New(s.Raw, blobcore.Options{}) }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/stores"
@@ -111,7 +112,7 @@ func runNode(t *testing.T, addr, url string, timeout time.Duration, setenv func(
 	t.Logf("%d acknowledged, %d unknown, %d refused", report.Acknowledged, report.Unknown, report.Refused)
 
 	setenv(addr)
-	direct, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	direct, err := blobstore.Open(t.Context(), url, blobcore.Options{})
 	require.NoError(t, err)
 	all, err = testcluster.ReadBucket(t.Context(), direct, load.AllLogs(), l.ledger)
 	require.NoError(t, err)
@@ -137,7 +138,7 @@ type life struct {
 	*lives
 	proxy *tamper.Proxy
 	rules []*tamper.Rule
-	store *blobstore.Bucket
+	store *blobcore.Bucket
 	node  *node.Node
 }
 
@@ -152,7 +153,7 @@ func (l *lives) begin() *life {
 		x.rules = append(x.rules, p.Add(f))
 	}
 	l.setenv(p.Addr())
-	x.store, err = blobstore.Open(l.t.Context(), strings.ReplaceAll(l.url, l.addr, p.Addr()), blobstore.Options{
+	x.store, err = blobstore.Open(l.t.Context(), strings.ReplaceAll(l.url, l.addr, p.Addr()), blobcore.Options{
 		RequestTimeout: l.timeout, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond,
 	})
 	require.NoError(l.t, err)

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
@@ -41,7 +41,7 @@ func (w world) copied(t *testing.T, dir string) world {
 	return world{w.mem.Clone(), dir, w.saved, w.collected}
 }
 
-func (w world) bucket() *blobstore.Bucket { return blobstore.New(w.mem, blobstore.Options{}) }
+func (w world) bucket() *blobcore.Bucket { return blobcore.New(w.mem, blobcore.Options{}) }
 
 // life is a life of the world's node, which cuts a segment every so many fragments.
 func (w world) life(cut uint64) *testcluster.World {

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -218,7 +218,7 @@ func goOn(t *testing.T, l *testcluster.Ledger, w *testcluster.World, each func(b
 	if err := errors.Join(err, p.Stop()); err != nil {
 		return err
 	}
-	bucket := blobstore.New(w.Raw, blobstore.Options{})
+	bucket := blobcore.New(w.Raw, blobcore.Options{})
 	return testcluster.CheckBucket(ctx, bucket, c.AllLogs(), l, testcluster.Expect{AcknowledgedMin: 1})
 }
 

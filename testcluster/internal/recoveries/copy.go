@@ -6,21 +6,23 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
 // Copy is what is left of a cluster after a disaster, and what its recovery must bring back.
 type Copy struct {
-	Bucket        blobstore.Raw
+	Bucket        blobcore.Raw
 	Keys          node.EncryptionConfig
 	DataDir       string // for the recovered node
 	JournalDirs   []string
-	JournalStores []*blobstore.Bucket
+	JournalStores []*blobcore.Bucket
 
 	// Ledger is the original's. Moment was its Now when the copy began.
 	Ledger *testcluster.Ledger
@@ -30,14 +32,14 @@ type Copy struct {
 	// WithHole are the logs on a journal chain of which the bucket has a fragment, but not an earlier one.
 	WithHole []fragment.LogID
 	// Backup is nil unless the copy is a backup.
-	Backup *node.BackupReport
+	Backup *backup.Report
 }
 
 // Recovered is the cluster that was recovered from a Copy. It has one node.
 type Recovered struct {
 	*node.Node
 	Copy
-	Report *cluster.RecoveryReport
+	Report *adopt.Report
 
 	logs []testcluster.Contents // those of the ledger, as the node had them at its start
 }
@@ -46,10 +48,10 @@ type Recovered struct {
 type Check func(context.Context, *Recovered) error
 
 // Recover recovers the copy, starts a node on it, and checks that node. It uses the copy up.
-func (c Copy) Recover(ctx context.Context, checks ...Check) (*cluster.RecoveryReport, error) {
-	store := blobstore.New(c.Bucket, blobstore.Options{})
+func (c Copy) Recover(ctx context.Context, checks ...Check) (*adopt.Report, error) {
+	store := blobcore.New(c.Bucket, blobcore.Options{})
 	report, err := c.run(ctx, store, false)
-	if errs.Has[*node.JournalLossError](err) && len(c.MayLose) > 0 {
+	if errs.Has[*recovery.JournalLossError](err) && len(c.MayLose) > 0 {
 		report, err = c.run(ctx, store, true)
 	}
 	if err != nil {
@@ -63,7 +65,7 @@ func (c Copy) Recover(ctx context.Context, checks ...Check) (*cluster.RecoveryRe
 	return report, errors.Join(r.check(ctx, checks), n.Close())
 }
 
-func (c Copy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *cluster.RecoveryReport, err error) {
+func (c Copy) run(ctx context.Context, store *blobcore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
 	r, err := node.OpenRecovery(ctx, node.RecoverConfig{
 		Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, JournalStores: c.JournalStores, AcceptJournalLoss: acceptLoss,
 	})
@@ -92,7 +94,7 @@ func (c Copy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool)
 }
 
 // checkReport allows only losses for lack of journals: a log's end, and what a hole in its chain stands for.
-func (c Copy) checkReport(report *cluster.RecoveryReport) error {
+func (c Copy) checkReport(report *adopt.Report) error {
 	for _, lost := range report.Lost {
 		notUploaded := lost.To == 0 || slices.Contains(c.WithHole, lost.ID)
 		if !notUploaded || !slices.Contains(c.MayLose, lost.ID) {
@@ -107,5 +109,5 @@ func (c Copy) checkReport(report *cluster.RecoveryReport) error {
 
 // HasLost reports whether the recovery has given up entries of a log.
 func (r *Recovered) HasLost(log string) bool {
-	return slices.ContainsFunc(r.Report.Lost, func(lost cluster.LostRange) bool { return lost.Name == log })
+	return slices.ContainsFunc(r.Report.Lost, func(lost adopt.LostRange) bool { return lost.Name == log })
 }

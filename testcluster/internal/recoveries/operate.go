@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -137,5 +137,5 @@ func (r *Recovered) verify(ctx context.Context) error {
 }
 
 func (r *Recovered) explains(p offline.Problem) bool {
-	return slices.ContainsFunc(r.Report.Lost, func(lost cluster.LostRange) bool { return p.Log == lost.ID && p.From >= lost.From })
+	return slices.ContainsFunc(r.Report.Lost, func(lost adopt.LostRange) bool { return p.Log == lost.ID && p.From >= lost.From })
 }

@@ -11,13 +11,13 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Store is a store that notes the objects of chains. Safe for concurrent use.
 type Store struct {
-	blobstore.Raw
+	blobcore.Raw
 
 	mu       sync.Mutex
 	writers  map[fragment.Epoch]fragment.Opening // of journal chains
@@ -33,7 +33,7 @@ type object struct {
 }
 
 // Watch wraps a store that has no chains yet.
-func Watch(raw blobstore.Raw) *Store {
+func Watch(raw blobcore.Raw) *Store {
 	return &Store{
 		Raw: raw, writers: make(map[fragment.Epoch]fragment.Opening),
 		journals: make(map[fragment.Epoch]bool), memory: make(map[fragment.Epoch]bool),

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 var (
@@ -31,7 +31,7 @@ func (e *BucketError) Unwrap() error { return e.Err }
 // UnsafeBucketError means that the bucket breaks a promise that wpd rests on.
 type UnsafeBucketError struct {
 	URL string // without secrets
-	Err *blobstore.ProbeError
+	Err *blobcore.ProbeError
 }
 
 func (e *UnsafeBucketError) Error() string {

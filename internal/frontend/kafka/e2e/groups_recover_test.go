@@ -17,16 +17,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -34,15 +34,15 @@ import (
 )
 
 // recovered recovers a bucket into a single node, and starts that.
-func (w *world) recovered(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client, client.Groups) {
+func (w *world) recovered(bucket *blobtest.Mem) ([]adopt.SetBack, *wpd.Client, client.Groups) {
 	setBack, logs, config := w.recoveredAt(bucket)
 	return setBack, logs, w.dial(config)
 }
 
 // recoveredAt is recovered, and returns how to dial the node.
-func (w *world) recoveredAt(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client, client.Config) {
+func (w *world) recoveredAt(bucket *blobtest.Mem) ([]adopt.SetBack, *wpd.Client, client.Config) {
 	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node"), Network: &testcluster.Network{}}
-	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir})
+	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: home.Dir})
 	require.NoError(w, err)
 	report, err := r.Run(w.Context())
 	require.NoError(w, errors.Join(err, r.Close()))
@@ -78,14 +78,14 @@ func TestRecoverySetsOffsetsBack(t *testing.T) {
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
 			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Source:   blobcore.New(source, blobcore.Options{}), Target: blobcore.New(target, blobcore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)
 		time.Sleep(30 * 24 * time.Hour)
 
 		setBack, logs, admin := w.recovered(target)
-		require.Equal(w, []cluster.SetBack{{Kind: "group", Name: "g", Log: "t~0", LogID: 1, From: 21, To: 11}}, setBack)
+		require.Equal(w, []adopt.SetBack{{Kind: "group", Name: "g", Log: "t~0", LogID: 1, From: 21, To: 11}}, setBack)
 		log, err := logs.Log(w.Context(), "t~0")
 		require.NoError(w, err)
 		writer, err := log.Writer(w.Context())

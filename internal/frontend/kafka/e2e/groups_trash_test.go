@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -28,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
@@ -284,7 +284,7 @@ func TestRecoverySetsOffsetsInTheTrashBack(t *testing.T) {
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
 			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Source:   blobcore.New(source, blobcore.Options{}), Target: blobcore.New(target, blobcore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)

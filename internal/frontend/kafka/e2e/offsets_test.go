@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
@@ -213,7 +213,7 @@ func (m *searchModel) step() {
 func (m *searchModel) recover() {
 	m.Kill(0)
 	m.Wipe(0)
-	bucket := blobstore.New(keepOpen{m.Store}, blobstore.Options{})
+	bucket := blobcore.New(keepOpen{m.Store}, blobcore.Options{})
 	r, err := node.OpenRecovery(m.t.Context(), node.RecoverConfig{Store: bucket, DataDir: m.Node(0).Dir, Name: m.Node(0).Name})
 	require.NoError(m.t, err)
 	_, err = r.Run(m.t.Context())

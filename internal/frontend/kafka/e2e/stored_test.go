@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -47,13 +47,13 @@ func entriesOf(t *testing.T, log *wpd.Log, opts ...wpd.ReadOption) (all []fragme
 	return all
 }
 
-type keepOpen struct{ blobstore.Raw }
+type keepOpen struct{ blobcore.Raw }
 
 func (keepOpen) Close() error { return nil }
 
 func requireWholeBucket(t *testing.T, c *kafkatest.Cluster) {
 	t.Helper()
-	report, err := offline.Verify(t.Context(), blobstore.New(keepOpen{c.Store}, blobstore.Options{}), offline.VerifyOptions{})
+	report, err := offline.Verify(t.Context(), blobcore.New(keepOpen{c.Store}, blobcore.Options{}), offline.VerifyOptions{})
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -41,7 +41,7 @@ func TestCostInRoundTrips(t *testing.T) {
 	}, testcluster.WithLinks(near, near))
 }
 
-func likeS3(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeS3(raw, 1) }
+func likeS3(raw blobcore.Raw) blobcore.Raw { return blobtest.LikeS3(raw, 1) }
 
 func TestCostOnProfile(t *testing.T) {
 	testlevel.FullOnly(t, "it only measures")

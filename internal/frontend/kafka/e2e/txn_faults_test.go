@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/txn"
@@ -25,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
@@ -210,7 +210,7 @@ func TestAbandonedTransactionTimesOutWithoutClients(t *testing.T) {
 		w.move(0, shardOf("x"), "t~0")
 		w.Kill(0)
 		time.Sleep(9 * time.Second) // before any participant asks
-		b := must(offline.Open(w.Context(), blobstore.New(w.bucket(), blobstore.Options{}), offline.Options{}))
+		b := must(offline.Open(w.Context(), blobcore.New(w.bucket(), blobcore.Options{}), offline.Options{}))
 		require.EqualValues(w, 5, must(b.Find("t~0")).Stable())
 		require.Equal(w, kerr.ProducerFenced, p.end(true))
 		w.ok(p.init(), p.write(3), p.end(true))
@@ -279,11 +279,11 @@ func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
 						}
 						return nil
 					})
-					n, to := w.Node(0).Node(), blobstore.New(target, blobstore.Options{})
+					n, to := w.Node(0).Node(), blobcore.New(target, blobcore.Options{})
 					if round%2 == 0 {
 						require.True(w, must(node.Backup(w.Context(), n, node.BackupConfig{ToStore: to})).OneMoment)
 					} else {
-						from := blobstore.New(w.Node(0).Faults, blobstore.Options{})
+						from := blobcore.New(w.Node(0).Faults, blobcore.Options{})
 						c := backup.Config{Snapshot: n.SaveSnapshot, Pause: n.PauseCommits, Source: from, Target: to, Logger: slog.New(slog.DiscardHandler)}
 						require.False(w, must(backup.Run(w.Context(), c)).OneMoment)
 						require.GreaterOrEqual(w, lists.Load(), int64(3))
@@ -363,7 +363,7 @@ func TestRecoveryCompletesOrAborts(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
 		decided, open, backup := w.producer("decided", 2), w.producer("open", 1), blobtest.NewMem()
 		w.ok(open.write(1), open.end(true), decided.write(2), open.write(3))
-		must(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})}))
+		must(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})}))
 		markers := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Skip: 1, Hang: true})
 		w.ok(decided.end(true), markers.Wait(w.Context(), 1))
 		w.Kill(0)

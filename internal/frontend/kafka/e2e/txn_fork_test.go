@@ -13,13 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -258,7 +258,7 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		for _, key := range bucket.Keys(checkpoint.Prefix) {
 			w.ok(bucket.Delete(ctx, key))
 		}
-		r := must(node.OpenRecovery(ctx, node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir()}))
+		r := must(node.OpenRecovery(ctx, node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: w.TempDir()}))
 		defer r.Close()
 		require.Contains(w, fmt.Sprint(must(r.Run(ctx)).Conflicts), "only 1 of its 3 partitions")
 	})

@@ -14,14 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/second"
@@ -85,7 +85,7 @@ func (w *world) committed(name string) string {
 func (w *world) bucket() *blobtest.Mem { return w.Store.(*blobtest.Mem) }
 
 func (w *world) offline(bucket *blobtest.Mem, name string, o offline.ReadOptions) string {
-	b := must(offline.Open(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.Options{}))
+	b := must(offline.Open(w.Context(), blobcore.New(bucket, blobcore.Options{}), offline.Options{}))
 	var all []string
 	for e, err := range b.Read(w.Context(), must(b.Find(name)), o) {
 		if errs.Has[*wpd.DataLossError](err) {
@@ -108,9 +108,9 @@ func decoded(bucket *blobtest.Mem) map[string][]string {
 }
 
 // recover starts a single node on a bucket.
-func (w *world) recover(bucket *blobtest.Mem) ([]cluster.AbortedTransaction, *wpd.Client) {
+func (w *world) recover(bucket *blobtest.Mem) ([]adopt.AbortedTransaction, *wpd.Client) {
 	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node")}
-	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir}))
+	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: home.Dir}))
 	report := must(r.Run(w.Context()))
 	require.NoError(w, r.Close())
 	p := must(home.Start(w.Context()))

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
@@ -179,8 +180,8 @@ func (f *finder) chainChanges(ctx context.Context, c *fsm.Chain, was chainMark) 
 }
 
 // namedBy returns the keys of some compacted indexes and of their packs, and their parts.
-func (f *finder) namedBy(ctx context.Context, e fragment.Epoch, cuts []cutMark) (packs []string, parts map[indexstore.PartID]bool, _ error) {
-	parts = make(map[indexstore.PartID]bool)
+func (f *finder) namedBy(ctx context.Context, e fragment.Epoch, cuts []cutMark) (packs []string, parts map[checked.PartID]bool, _ error) {
+	parts = make(map[checked.PartID]bool)
 	for _, m := range cuts {
 		keys := fragment.CompactedIndexKeys(e, m.job)
 		x, root, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref{Key: keys[0], Size: uint64(m.size), Checksum: m.checksum})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -100,7 +100,7 @@ func (c *Collector) advance(s search) {
 // indexCache remembers what some indexes name, up to cachedMax ids.
 type indexCache struct {
 	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
-	parts  map[fsm.Ref][]indexstore.PartID // by any index
+	parts  map[fsm.Ref][]checked.PartID    // by any index
 	ids    int
 }
 
@@ -112,7 +112,7 @@ func (c *indexCache) admit(ids int) bool {
 	}
 	if c.needed == nil {
 		c.needed = make(map[fsm.Ref][]fragment.ObjectID)
-		c.parts = make(map[fsm.Ref][]indexstore.PartID)
+		c.parts = make(map[fsm.Ref][]checked.PartID)
 	}
 	c.ids += entryCost + ids
 	return true
@@ -124,7 +124,7 @@ func (c *indexCache) putNeeded(ref fsm.Ref, ids []fragment.ObjectID) {
 	}
 }
 
-func (c *indexCache) putParts(ref fsm.Ref, ids []indexstore.PartID) {
+func (c *indexCache) putParts(ref fsm.Ref, ids []checked.PartID) {
 	if _, known := c.parts[ref]; !known && c.admit(len(ids)) {
 		c.parts[ref] = ids
 	}

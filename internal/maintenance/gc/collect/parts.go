@@ -7,13 +7,14 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 )
 
 // part judges a copy of an index part. A new root has only parts of its own, and parts of a root that the
 // metadata name. So a part is dead for good once its own root can no longer be committed, and no named root has it.
-func (f *finder) part(ctx context.Context, e fragment.Epoch, id indexstore.PartID) (Reason, error) {
+func (f *finder) part(ctx context.Context, e fragment.Epoch, id checked.PartID) (Reason, error) {
 	c, known := f.state.Chain(e)
 	switch {
 	case !known || f.mayBeCommitted(c, id):
@@ -28,7 +29,7 @@ func (f *finder) part(ctx context.Context, e fragment.Epoch, id indexstore.PartI
 }
 
 // mayBeCommitted reports whether the metadata may yet name the root that a part was written for.
-func (f *finder) mayBeCommitted(c *fsm.Chain, id indexstore.PartID) bool {
+func (f *finder) mayBeCommitted(c *fsm.Chain, id checked.PartID) bool {
 	if !id.Job.IsZero() {
 		return f.unfinished(c, id.Job)
 	}
@@ -46,17 +47,17 @@ type chainParts struct {
 	epoch fragment.Epoch
 	roots []fsm.Ref // see indexesOf
 	read  []bool    // for each of them
-	named map[indexstore.PartID]bool
+	named map[checked.PartID]bool
 	lost  bool // a root cannot be read, so all parts are kept
 }
 
 // named reports whether a root of the chain has a part. A root inherits only from earlier ones, so those that
 // end before the part's own are not read. It is true with every error, and an error is returned only once per chain.
-func (f *finder) named(ctx context.Context, c *fsm.Chain, id indexstore.PartID) (bool, error) {
+func (f *finder) named(ctx context.Context, c *fsm.Chain, id checked.PartID) (bool, error) {
 	p := &f.parts
 	if p.epoch != c.Epoch {
 		roots := indexesOf(c)
-		*p = chainParts{epoch: c.Epoch, roots: roots, read: make([]bool, len(roots)), named: make(map[indexstore.PartID]bool)}
+		*p = chainParts{epoch: c.Epoch, roots: roots, read: make([]bool, len(roots)), named: make(map[checked.PartID]bool)}
 	}
 	for i := chainmeta.CutAt(c, id.To-1); i < len(p.roots) && !p.lost && !p.named[id]; i++ {
 		if p.read[i] {
@@ -80,7 +81,7 @@ func (f *finder) named(ctx context.Context, c *fsm.Chain, id indexstore.PartID) 
 }
 
 // noteRoot returns the parts of an index, and offers them to the cache. root is nil if it has none.
-func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) (ids []indexstore.PartID) {
+func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) (ids []checked.PartID) {
 	for _, p := range root.Parts() {
 		ids = append(ids, p.ID)
 	}

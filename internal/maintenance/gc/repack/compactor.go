@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// Meta is the replicated metadata. The contracts are those of wal.Meta.
+// Meta is the replicated metadata. The contracts are those of metadata.Source.
 type Meta interface {
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
 	View(f func(*fsm.State))

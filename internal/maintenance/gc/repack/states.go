@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -32,7 +33,7 @@ func (p *pass) secureStates(ctx context.Context, r *run) (bool, error) {
 // lostStateParts returns the positions of the run's state parts that have no intact copy. It leaves out those
 // that a compacted cut just before the run has too: their fragments are gone, and they can be most of the states.
 func (p *pass) lostStateParts(ctx context.Context, r *run, before []segment.Cut) (lost []int, err error) {
-	shared := make(map[indexstore.PartID]bool)
+	shared := make(map[checked.PartID]bool)
 	if n := len(before); n > 0 && before[n-1].Compacted() {
 		x, err := indexstore.Open(ctx, p.cfg.Store, indexstore.Ref(before[n-1].Index))
 		if err != nil && !errs.Damaged(err) { // without that index, every part is read

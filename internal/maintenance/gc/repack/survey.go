@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -73,7 +74,7 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 		return nil
 	}
 	c := &chainSurvey{Survey: s, chain: chain, id: segment.Chain{Cluster: s.State.Cluster().ID, Epoch: chain.Epoch, Window: uint64(chain.Window)}}
-	c.parts = make(map[indexstore.PartID]partFate)
+	c.parts = make(map[checked.PartID]partFate)
 	cuts := chain.Cuts // a whole cycle has the writer cut again, so the last cut counts too
 	if chain.State == fsm.ChainSealed {
 		cuts = chain.Compactable()
@@ -122,7 +123,7 @@ type chainSurvey struct {
 	fresh     []segment.Run // the ranges of the runs of new cuts
 	freshSize indexSize     // about that of their index once they are compacted
 	surveyed  []surveyedRun
-	parts     map[indexstore.PartID]partFate
+	parts     map[checked.PartID]partFate
 }
 
 // uncut surveys the fragments behind the last cut of an unsealed chain, up to the first hole.

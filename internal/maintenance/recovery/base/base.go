@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// The values of Base.Name, and so of cluster.RecoveryReport.Base.
+// The values of Base.Name, and so of adopt.Report.Base.
 const (
 	None       = "none"
 	Snapshot   = "snapshot"

@@ -155,7 +155,7 @@ func (r *rebuild) mayLackProducers(x *fragment.Index, stateParts []indexstore.Pa
 type producers struct {
 	index *fragment.Index // has them; nil if they are all lost
 	parts []indexstore.Part
-	lost  map[indexstore.PartID]bool
+	lost  map[checked.PartID]bool
 }
 
 // addTo completes a log's end, and reports false if its state is lost.
@@ -174,7 +174,7 @@ func (r *rebuild) producersIn(ctx context.Context, x stored) (producers, error) 
 	if x.root == nil {
 		return producers{index: x.index}, nil
 	}
-	p := producers{index: &fragment.Index{}, parts: x.root.States, lost: make(map[indexstore.PartID]bool)}
+	p := producers{index: &fragment.Index{}, parts: x.root.States, lost: make(map[checked.PartID]bool)}
 	for _, part := range p.parts {
 		data, err := indexstore.ReadPart(ctx, r.store, r.Chain.Epoch, part.ID)
 		if errs.Damaged(err) {

@@ -22,8 +22,8 @@ const indexesAtOnce = 4
 type survey struct {
 	mu              sync.Mutex // guards all while the indexes are read
 	lost            bool       // an index or a part has no intact copy
-	seenParts       map[indexstore.PartID]bool
-	lostParts       map[indexstore.PartID]bool
+	seenParts       map[checked.PartID]bool
+	lostParts       map[checked.PartID]bool
 	used            map[fragment.ObjectID]bool // the objects that a row is in
 	lostRows        map[stay][]fsm.Range
 	cutsWithoutRows map[segment.Cut]bool
@@ -32,7 +32,7 @@ type survey struct {
 // survey reads every index and part of cuts. It replaces a lost or damaged twin by the other one.
 func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, error) {
 	s := &survey{
-		seenParts: make(map[indexstore.PartID]bool), lostParts: make(map[indexstore.PartID]bool),
+		seenParts: make(map[checked.PartID]bool), lostParts: make(map[checked.PartID]bool),
 		used: make(map[fragment.ObjectID]bool), lostRows: make(map[stay][]fsm.Range), cutsWithoutRows: make(map[segment.Cut]bool),
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -53,7 +53,7 @@ func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, erro
 }
 
 // add notes an index, and returns those of its parts that no other index has brought.
-func (s *survey) add(cut segment.Cut, x stored) (parts []indexstore.PartID) {
+func (s *survey) add(cut segment.Cut, x stored) (parts []checked.PartID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range x.root.Parts() {
@@ -88,7 +88,7 @@ func (r *rebuild) repairCompactedTwin(ctx context.Context, cut segment.Cut) erro
 	return err
 }
 
-func (r *rebuild) repairParts(ctx context.Context, s *survey, parts []indexstore.PartID) error {
+func (r *rebuild) repairParts(ctx context.Context, s *survey, parts []checked.PartID) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(indexesAtOnce)
 	for _, id := range parts {

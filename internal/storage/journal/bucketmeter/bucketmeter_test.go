@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -25,13 +25,13 @@ func TestMeterCountsAndReportsLastingFailure(t *testing.T) {
 			return nil
 		})
 		m := &Meter{}
-		store := m.Watch(blobstore.New(faults, blobstore.Options{}))
+		store := m.Watch(blobcore.New(faults, blobcore.Options{}))
 		require.NoError(t, store.Create(t.Context(), "a", []byte("12"), []byte("345")))
 		for _, err := range store.List(t.Context(), "", "") {
 			require.NoError(t, err)
 		}
 		require.NoError(t, store.Delete(t.Context(), "a"))
-		require.Equal(t, Counts{Requests: blobstore.Requests{Create: 1, List: 1, Delete: 1}, CreatedBytes: 5}, m.Counts())
+		require.Equal(t, Counts{Requests: blobcore.Requests{Create: 1, List: 1, Delete: 1}, CreatedBytes: 5}, m.Counts())
 
 		readFor := func(d time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), d)

@@ -1,6 +1,7 @@
-package blobstore
+package blobcore
 
 import (
+	"bytes"
 	"errors"
 	"io"
 )
@@ -78,3 +79,11 @@ func (r *partsReader) Seek(offset int64, whence int) (int64, error) {
 
 // Len is what is left to read, in bytes.
 func (r *partsReader) Len() int { return int(max(r.size-r.at, 0)) }
+
+// NewPartsReader reads the concatenation of parts. It can seek, so that no SDK needs its own copy.
+func NewPartsReader(parts [][]byte) io.ReadSeeker {
+	if len(parts) == 1 {
+		return bytes.NewReader(parts[0])
+	}
+	return &partsReader{parts: parts, size: Size(parts)}
+}

@@ -1,4 +1,4 @@
-package blobstore
+package blobcore
 
 import (
 	"context"
@@ -7,14 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"iter"
-	"net/url"
-	"slices"
-	"strings"
 
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
@@ -30,37 +26,11 @@ type GoCloudBucket = blob.Bucket
 // The caller keeps b: closing the returned bucket leaves it open.
 func FromGoCloud(b *GoCloudBucket, opts Options) *Bucket {
 	raw := &foreign{cloud: cloud{bucket: b}, borrowed: true}
-	return blobcore.NewAt(raw, blobcore.Place{URL: "(the program's gocloud bucket)"}, opts)
+	return NewAt(raw, Place{URL: "(the program's gocloud bucket)"}, opts)
 }
 
-// checkRegistered refuses a scheme that the program has not registered with gocloud.
-func checkRegistered(scheme string) error {
-	mux := blob.DefaultURLMux()
-	if mux.ValidBucketScheme(scheme) {
-		return nil
-	}
-	known := append(mux.BucketSchemes(), "file", "s3", "gs", "azblob", "mem")
-	slices.Sort(known)
-	return fmt.Errorf("unknown scheme %q: want one of %s", scheme, strings.Join(slices.Compact(known), ", "))
-}
-
-// openRegistered opens a URL whose scheme the program has registered with gocloud.
-func openRegistered(ctx context.Context, u *url.URL) (Raw, error) {
-	b, err := blob.DefaultURLMux().OpenBucketURL(ctx, u)
-	if err != nil {
-		return nil, &redactedError{err: err, text: strings.ReplaceAll(err.Error(), u.String(), show(u))}
-	}
-	return &foreign{cloud: cloud{bucket: b}}, nil
-}
-
-// redactedError is an opener's error without the secrets of the URL that it repeats.
-type redactedError struct {
-	err  error
-	text string
-}
-
-func (e *redactedError) Error() string { return e.text }
-func (e *redactedError) Unwrap() error { return e.err }
+// ForeignRaw returns the store behind a gocloud driver of unknown quality. Its Close closes b.
+func ForeignRaw(b *GoCloudBucket) Raw { return &foreign{cloud: cloud{bucket: b}} }
 
 // foreign is a store behind a gocloud driver of unknown quality. Its NotFound proves nothing: gocloud's own drivers
 // also give that code to a missing bucket, a proxy's 404, a 403 (gcsblob) and a host name that does not resolve
@@ -75,9 +45,9 @@ type foreign struct {
 func (f *foreign) Create(ctx context.Context, key string, parts [][]byte) error {
 	writing, abort := context.WithCancel(ctx)
 	defer abort()
-	w, err := f.bucket.NewWriter(writing, key, &blob.WriterOptions{ContentType: contentType, IfNotExist: true})
+	w, err := f.bucket.NewWriter(writing, key, &blob.WriterOptions{ContentType: ContentType, IfNotExist: true})
 	if err == nil {
-		if _, err = io.Copy(w, newPartsReader(parts)); err != nil {
+		if _, err = io.Copy(w, NewPartsReader(parts)); err != nil {
 			abort()
 		}
 		if cerr := w.Close(); err == nil {
@@ -85,15 +55,15 @@ func (f *foreign) Create(ctx context.Context, key string, parts [][]byte) error 
 		}
 	}
 	if err == nil { // gocloud does not pass the store's proof on
-		return receiptBare.confirm(ctx, f, key, parts)
+		return ReceiptBare.Confirm(ctx, f, key, parts)
 	}
-	if _, answered := blobcore.AnswerOf(err); answered {
-		return blobcore.ClassifyCreate(ctx, f, key, err)
+	if _, answered := AnswerOf(err); answered {
+		return ClassifyCreate(ctx, f, key, err)
 	}
 	if code := gcerrors.Code(err); code == gcerrors.FailedPrecondition || code == gcerrors.AlreadyExists {
 		return fmt.Errorf("%w: %w", fs.ErrExist, err)
 	}
-	return blobcore.Classify(f.classify(err))
+	return Classify(f.classify(err))
 }
 
 func (f *foreign) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -113,10 +83,10 @@ var errListed = errors.New("the driver does not find an object that it lists")
 
 // checked keeps fs.ErrNotExist only if the service itself said so, or if a listing succeeds and lacks the key.
 func (f *foreign) checked(ctx context.Context, key string, err error) error {
-	a, answered := blobcore.AnswerOf(err)
+	a, answered := AnswerOf(err)
 	switch {
 	case !errors.Is(err, fs.ErrNotExist):
-		return blobcore.Classify(err)
+		return Classify(err)
 	case answered && a.Missing():
 		return err
 	}
@@ -124,12 +94,19 @@ func (f *foreign) checked(ctx context.Context, key string, err error) error {
 	first, _, lerr := f.bucket.ListPage(ctx, blob.FirstPageToken, 1, &blob.ListOptions{Prefix: key})
 	switch {
 	case lerr != nil:
-		return fmt.Errorf("%v; and a listing to confirm that: %w", err, blobcore.Classify(lerr))
+		return fmt.Errorf("%v; and a listing to confirm that: %w", err, Classify(lerr))
 	case len(first) > 0 && first[0].Key == key:
 		return fmt.Errorf("%w: %v", errListed, err)
 	}
 	return err
 }
+
+// isDirectory reports whether a gocloud driver has listed a directory as an object.
+var isDirectory = func(*blob.ListObject) bool { return false }
+
+// RegisterDirectories sets how directories are recognized. Only Azure lists them, and that takes its SDK.
+// Call it from an init function.
+func RegisterDirectories(is func(*blob.ListObject) bool) { isDirectory = is }
 
 // progressKeys is how many dropped keys count as one step of a listing: as many as in
 // the largest page of any built-in store.
@@ -150,14 +127,14 @@ func (f *foreign) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				return
 			}
 			if err != nil {
-				yield("", blobcore.Classify(f.classify(err)))
+				yield("", Classify(f.classify(err)))
 				return
 			}
 			if isDirectory(obj) {
 				continue
 			}
 			if obj.Key <= last {
-				yield("", fmt.Errorf("the store lists %q after %q, %w", obj.Key, last, blobcore.ErrOrder))
+				yield("", fmt.Errorf("the store lists %q after %q, %w", obj.Key, last, ErrOrder))
 				return
 			}
 			if last = obj.Key; last > after {

@@ -1,12 +1,10 @@
-package blobstore
+package blobcore
 
 import (
 	"bytes"
 	"io"
 	"testing"
 	"testing/iotest"
-
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestPartsReader(t *testing.T) {
@@ -14,10 +12,10 @@ func TestPartsReader(t *testing.T) {
 		nil, {nil}, {nil, nil}, {[]byte("abc")}, {[]byte("ab"), nil, []byte("c"), []byte("defgh"), nil},
 	} {
 		want := bytes.Join(parts, nil)
-		if err := iotest.TestReader(&partsReader{parts: parts, size: blobcore.Size(parts)}, want); err != nil {
+		if err := iotest.TestReader(&partsReader{parts: parts, size: Size(parts)}, want); err != nil {
 			t.Errorf("%q: %v", parts, err)
 		}
-		r := &partsReader{parts: parts, size: blobcore.Size(parts)}
+		r := &partsReader{parts: parts, size: Size(parts)}
 		for from := range int64(len(want) + 2) {
 			if _, err := r.Seek(from, io.SeekStart); err != nil {
 				t.Fatal(err)

@@ -1,7 +1,6 @@
-package blobstore
+package blobcore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,22 +12,24 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
-// contentType is the content type of all objects. gocloud's Upload requires one, and it must not be guessed from the
+// ContentType is the content type of all objects. gocloud's Upload requires one, and it must not be guessed from the
 // bytes.
-const contentType = "application/octet-stream"
+const ContentType = "application/octet-stream"
 
 // cloud is a store behind a gocloud driver whose error codes are reliable: memblob and, in tests, filebucket's driver.
 // For any other driver, see [foreign].
 type cloud struct{ bucket *blob.Bucket }
 
+// ReliableRaw returns the store behind a gocloud driver whose error codes are reliable. Its Close closes b.
+func ReliableRaw(b *GoCloudBucket) Raw { return &cloud{bucket: b} }
+
 // Create uses Upload, because WriteAll hashes the bytes twice.
 func (c *cloud) Create(ctx context.Context, key string, parts [][]byte) error {
-	err := c.bucket.Upload(ctx, key, newPartsReader(parts), &blob.WriterOptions{
-		ContentType: contentType,
+	err := c.bucket.Upload(ctx, key, NewPartsReader(parts), &blob.WriterOptions{
+		ContentType: ContentType,
 		IfNotExist:  true,
 	})
 	switch gcerrors.Code(err) {
@@ -124,16 +125,8 @@ func (c *cloud) classify(err error) error {
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	case code == gcerrors.PermissionDenied:
 		return fmt.Errorf("%w: %w", fs.ErrPermission, err)
-	case code == gcerrors.ResourceExhausted && !blobcore.DiskFull(err): // filebucket's driver uses this code for a full disk
+	case code == gcerrors.ResourceExhausted && !DiskFull(err): // filebucket's driver uses this code for a full disk
 		return &ThrottledError{Err: err}
 	}
 	return err
-}
-
-// newPartsReader reads the concatenation of parts. It can seek, so that no SDK needs its own copy.
-func newPartsReader(parts [][]byte) io.ReadSeeker {
-	if len(parts) == 1 {
-		return bytes.NewReader(parts[0])
-	}
-	return &partsReader{parts: parts, size: blobcore.Size(parts)}
 }
