@@ -23,7 +23,7 @@ import (
 )
 
 // embeddedWriter opens a node with a close timeout of 2 s, and a writer that has appended once.
-func embeddedWriter(t *testing.T, logs wal.Config) (*node.Node, *blobtest.Faults, *wpd.Writer) {
+func embeddedWriter(t *testing.T, logs wal.Settings) (*node.Node, *blobtest.Faults, *wpd.Writer) {
 	faults := blobtest.NewFaults(blobtest.NewMem())
 	n, err := node.Open(t.Context(), node.Config{Store: blobcore.New(faults, blobcore.Options{}), CloseTimeout: 2 * time.Second, Log: logs})
 	require.NoError(t, err)
@@ -41,7 +41,7 @@ func TestCloseOnSilentStore(t *testing.T) {
 	for _, state := range []string{"idle", "appending", "closing"} {
 		t.Run(state, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				n, faults, w := embeddedWriter(t, wal.Config{})
+				n, faults, w := embeddedWriter(t, wal.Settings{})
 				silence := faults.Add(blobtest.Fault{Kind: blobtest.Any, Hang: true})
 				var pending *wpd.Pending
 				if state != "idle" {
@@ -72,7 +72,7 @@ func TestCloseOnSilentStore(t *testing.T) {
 // TestCloseFlushesAtOnce: an append under way does not wait for a flush interval beyond CloseTimeout.
 func TestCloseFlushesAtOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n, _, w := embeddedWriter(t, wal.Config{FlushInterval: 10 * time.Second})
+		n, _, w := embeddedWriter(t, wal.Settings{FlushInterval: 10 * time.Second})
 		pending := w.AppendAsync(t.Context(), wpd.Entry{Data: []byte("x")})
 		require.NoError(t, n.Close())
 		lsn, err := pending.Wait(t.Context())
@@ -84,14 +84,14 @@ func TestCloseFlushesAtOnce(t *testing.T) {
 // TestCloseAfterFailedAppend: the error of an old append is the writer's, not the node's.
 func TestCloseAfterFailedAppend(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n, _, w := embeddedWriter(t, wal.Config{})
+		n, _, w := embeddedWriter(t, wal.Settings{})
 		_, err := w.AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, fragment.EntryBytesDefault+1)}).Wait(t.Context())
 		require.ErrorAs(t, err, new(*wpd.LimitError))
 		require.NoError(t, n.Close())
 		require.ErrorAs(t, w.Close(), new(*wpd.LimitError))
 	})
 	bubble.Test(t, func(t *testing.T) {
-		n, faults, w := embeddedWriter(t, wal.Config{})
+		n, faults, w := embeddedWriter(t, wal.Settings{})
 		faults.Add(blobtest.Fault{Kind: blobtest.Create, Delay: 100 * time.Millisecond})
 		w.AppendAsync(t.Context(), wpd.Entry{Data: []byte("under way")})
 		late := make(chan *wpd.Pending, 1)

@@ -26,7 +26,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	if at := n.Addr(); at != nil && !x.on() {
 		member.Addr = dialable(at)
 	}
-	member.FoundingLevel = x.FoundingLevel
+	member.FoundingLevel = c.FoundingLevel
 	member.Waiting = n.router.SetWaiting
 	member.Migrated = c.Migrated
 	n.kind.prepareMember(&member)
@@ -59,7 +59,7 @@ func (n *Node) setMember(m *cluster.Member) {
 func (n *Node) openCompany(member *cluster.Config) (err error) {
 	c, x := &n.cfg, &n.cfg.Cluster
 	for _, l := range []struct{ name, addr string }{{raftListener, x.RaftListen}, {gossipListener, x.GossipListen}} {
-		if x.Network == nil {
+		if c.Network == nil {
 			if _, err := c.checkListen(l.name, l.addr); err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	}
 	member.Listen, member.Advertise = x.RaftListen, x.AdvertiseRaft
 	member.GossipListen, member.GossipAdvertise = x.GossipListen, x.AdvertiseGossip
-	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
+	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, c.Network
 	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.stopping})
 	member.Heartbeat, member.Security = x.Heartbeat, n.credentials.memberSecurity()
 	member.NoEarlyVerdicts = x.NoEarlyVerdicts

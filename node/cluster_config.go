@@ -51,14 +51,9 @@ type Cluster struct {
 	// Heartbeat is how long the other nodes wait without hearing from the leader before they elect a
 	// new one. Default 600 ms; a longer time makes idle nodes cheaper.
 	Heartbeat time.Duration
-	// FoundingLevel is the feature level of a new cluster, for tests of an upgrade. Default: the highest.
-	FoundingLevel uint64
 	// MovesPerSecond limits how many logs are moved per second to balance the nodes. Default 10,
 	// negative: none.
 	MovesPerSecond float64
-	// Network is used in place of the system's, for tests. With it,
-	// Config.Listener is what clients and other nodes reach at AdvertiseGRPC.
-	Network cluster.Network
 }
 
 // The defaults of Cluster.LeaseTTL and Cluster.MovesPerSecond.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
 	"strings"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -60,13 +58,11 @@ type Config struct {
 	// then warns at every start. Without it, Open returns an *UnsafeBucketError.
 	UnsafeBucket bool
 
-	// Store is used in place of Bucket, for tests; the caller closes it. It is
-	// not probed.
+	// Store is used in place of Bucket; the caller closes it. It is not probed.
 	Store *blobcore.Bucket
 
-	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, ReadOnly, Admit, Budget,
-	// DiskCache, Keys, EncryptByDefault, SpareBytes, Jobs, Logger and Registerer are filled in by Open.
-	Log wal.Config
+	// Log tunes writing and reading. Open sets its SpareBytes.
+	Log wal.Settings
 	// GC tunes retention, compaction and garbage collection.
 	GC GCConfig
 
@@ -90,9 +86,6 @@ type Config struct {
 	// They should be fast, and in different zones. They also serve a Stateless node, and belong to one
 	// deployment: all of its nodes name the same ones. It cannot be combined with GoCloudBucket.
 	JournalBuckets []string
-	// JournalStores are used in place of JournalBuckets, for tests; the caller closes them. They are
-	// not probed.
-	JournalStores []*blobcore.Bucket
 
 	// MemoryLimit is how many bytes the node may use in total. The node lowers its caches and the
 	// budgets of its listeners to fit. Above 1 GiB it raises the window, the buffer and the prefetch,
@@ -104,26 +97,6 @@ type Config struct {
 	// appends, takes no logs, and gives up leadership if it can, until there is space again. Default
 	// 256 MiB, negative: no minimum.
 	MinFree int64
-	// FreeSpace is for tests. It returns how many bytes are free on the disk of a directory. If it is
-	// nil, the node asks the operating system.
-	FreeSpace func(dir string) (uint64, error)
-	// NoSync is for tests that kill nodes, but never crash the machine: the metadata are written
-	// without a sync.
-	NoSync bool
-	// SnapshotEntries is for tests: see the field of that name in [cluster.Config].
-	SnapshotEntries uint64
-	// Write is for tests. It wraps each write of the metadata to disk, and calls write to perform it.
-	// It may delay, fail or skip the write, as a disk might.
-	Write func(write func() error) error
-	// JournalWrite is for tests. It replaces Write for the journal files.
-	JournalWrite func(write func() error) error
-	// CacheIO is for tests. It wraps each read, write and deletion of a file in CacheDir, and calls do
-	// to perform it.
-	CacheIO func(do func() error) error
-	// Wall is for tests. It replaces the wall clock that the node uses for leases.
-	Wall func() time.Time
-	// Jobs lets wpd's own tests pause and single-step the periodic jobs. Leave it nil.
-	Jobs *jobs.Set
 
 	// RequestTimeout bounds one request to the object store. The default is that of package blobstore.
 	RequestTimeout time.Duration
@@ -142,8 +115,6 @@ type Config struct {
 	// gRPC; port 0 picks a free port. If it is empty, the node does not serve gRPC, and this process
 	// uses it through Client.
 	Listen string
-	// Listener is used in place of Listen, for tests; the node closes it.
-	Listener net.Listener
 	// HTTPListen is the address for metrics, health checks and profiles. If it is empty, they are not
 	// served.
 	HTTPListen string
@@ -194,6 +165,8 @@ type Config struct {
 	// nil, no spans are recorded. Its span processors must not block, so use a batch span processor to
 	// export.
 	TracerProvider trace.TracerProvider
+
+	testHooks
 }
 
 // Setting is an effective setting, and where it came from: default, file,

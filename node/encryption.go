@@ -103,7 +103,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 	e, k := &n.cfg.Encryption, &n.keyStore
 	k.node = n
 	if !e.on() {
-		store := cmp.Or(n.cfg.Log.Keys, keys.None) // tests may give one
+		store := cmp.Or(n.cfg.Keys, keys.None)
 		if store == keys.None && !e.AllowMissingKeys {
 			k.beforeTakeover = refuseEncryptedLogs
 		}

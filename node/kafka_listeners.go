@@ -158,7 +158,7 @@ func (n *Node) takeKafkaAddresses() error {
 
 func (c *Config) listenKafka(e kafkaEndpoint) (net.Listener, error) {
 	if c.onClusterNetwork(e) {
-		return c.Cluster.Network.Listen(e.listen)
+		return c.Network.Listen(e.listen)
 	}
 	return c.listen(e.label(), e.listen)
 }
@@ -166,7 +166,7 @@ func (c *Config) listenKafka(e kafkaEndpoint) (net.Listener, error) {
 // onClusterNetwork reports whether a listener is opened on a network that replaces the system's.
 // KafkaConfig.Listener serves that purpose for the default one.
 func (c *Config) onClusterNetwork(e kafkaEndpoint) bool {
-	return c.Cluster.Network != nil && e.name != topics.DefaultListener
+	return c.Network != nil && e.name != topics.DefaultListener
 }
 
 // advertisedAddrs returns the default listener's address, and those of the others as in topics.Broker.Listeners.

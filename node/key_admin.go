@@ -52,7 +52,7 @@ func (k *keyAdmin) status() *adminv1.Keys {
 	if locked != nil {
 		var used int
 		k.node.member.View(func(s *fsm.State) { used = fsm.KeyCount(s) })
-		given := cmp.Or(k.node.cfg.Log.Keys, keys.None) != keys.None // by a test
+		given := cmp.Or(k.node.cfg.Keys, keys.None) != keys.None // by a test
 		if k.cache == nil && (used == 0 || given) {
 			return nil
 		}

@@ -34,7 +34,7 @@ func TestNewAddress(t *testing.T) {
 					l, err := moved.Listen("moved:7070")
 					require.NoError(t, err)
 					require.NoError(t, conf.Listener.Close())
-					conf.Listener, conf.Cluster.Network = l, moved
+					conf.Listener, conf.Network = l, moved
 					conf.Cluster.AdvertiseGRPC, conf.Cluster.RaftListen, conf.Cluster.GossipListen = "moved:7070", "moved:7071", "moved:7072"
 				}))
 				requireWrites(t, c, 0, "before")

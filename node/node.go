@@ -216,7 +216,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	n.budget = n.requestBudget()
 	n.journals.buckets = c.openJournalBuckets(ctx, n.store, n.budget)
 	n.closers = append(n.closers, n.journals.buckets.set.Close)
-	logs := c.Log
+	logs := wal.Config{Settings: c.Log}
 	logs.PrefetchBytes = c.prefetchBytes(store)
 	finishKeys, err := n.openKeys(ctx)
 	if err != nil {

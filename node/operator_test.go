@@ -203,7 +203,7 @@ func TestNamesResolveLate(t *testing.T) {
 		c := testcluster.New(t, 1, testcluster.WithConfig(func(i int, x *node.Config) {
 			if i == 1 {
 				x.Cluster.Join, x.Cluster.AdvertiseGossip = []string{"n1:7072"}, "n2:7072"
-				x.Cluster.Network = lateNames{x.Cluster.Network.(*testcluster.Host), map[string]time.Time{
+				x.Network = lateNames{x.Network.(*testcluster.Host), map[string]time.Time{
 					"n2": began.Add(20 * time.Second), "n1": began.Add(80 * time.Second),
 				}}
 			}

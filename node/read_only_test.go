@@ -143,7 +143,7 @@ func TestReadOnlyReaderOutlastsCleaningAndCollection(t *testing.T) {
 		ctx := t.Context()
 		b := newStatelessBucket(t)
 		writer := b.writer()
-		reader := b.reader(node.Config{Log: wal.Config{CacheBytes: -1}}) // so that it asks for collected fragments
+		reader := b.reader(node.Config{Log: wal.Settings{CacheBytes: -1}}) // so that it asks for collected fragments
 		log, err := writer.Client().Create(ctx, "table", wpd.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin}})
 		require.NoError(t, err)
 		w, err := log.Writer(ctx)

@@ -21,7 +21,6 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -148,7 +147,7 @@ func TestRestoreLogs(t *testing.T) {
 	}
 	before := cutUpTo(metadataOf(t, metadata))
 	require.Eventually(t, func() (further bool) { // cuts are made in the background
-		membership.ViewNode(p.Node, func(s *fsm.State) { further = cutUpTo(s) > before })
+		node.MemberOf(p.Node).View(func(s *fsm.State) { further = cutUpTo(s) > before })
 		return further
 	}, time.Minute, time.Millisecond)
 	// The next chain: every log is attached anew, and what was trimmed is told.

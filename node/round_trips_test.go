@@ -47,7 +47,7 @@ func newDistantSite(t *testing.T, shape siteShape, distant func(blobcore.Raw) bl
 	s := &distantSite{t: t, siteShape: shape, distant: distant, raw: distant(blobtest.NewMem())}
 	s.config = node.Config{
 		DataDir: filepath.Join(t.TempDir(), "node"), NoSync: true,
-		Log: wal.Config{CutFragments: shape.cutFragments}, GC: node.GCConfig{Interval: -1},
+		Log: wal.Settings{CutFragments: shape.cutFragments}, GC: node.GCConfig{Interval: -1},
 	}
 	t.Cleanup(s.crash)
 	return s

@@ -33,7 +33,7 @@ func TestScrubRaisesNoFalseAlarm(t *testing.T) {
 			testcluster.WithLinks(testcluster.Link{Delay: time.Millisecond}, testcluster.Link{Delay: 2 * time.Millisecond, Jitter: 4 * time.Millisecond}),
 			testcluster.WithLogger(slog.New(slog.NewTextHandler(said, nil))),
 			testcluster.WithConfig(func(_ int, n *node.Config) {
-				n.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4, ScrubInterval: time.Second, ScrubBytesPerSec: 1 << 30}
+				n.Log = wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4, ScrubInterval: time.Second, ScrubBytesPerSec: 1 << 30}
 			}))
 		ledger := testcluster.NewLedger(seed, nil)
 		logs := []string{"a", "b", "c"}

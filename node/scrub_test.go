@@ -147,7 +147,7 @@ func newScrubbed(t *testing.T) *scrubbed {
 	s.w = worldOn(t, s.mem)
 	s.w.Config.Logger = slog.New(slog.NewTextHandler(s.said, nil))
 	s.w.Config.GC.Interval = -1 // the tests damage fragments that they pick by number
-	s.w.Config.Log = wal.Config{
+	s.w.Config.Log = wal.Settings{
 		Window: 4, FragmentBytes: 64 << 10, CutFragments: 1, CutAge: 24 * time.Hour, CacheBytes: -1,
 		ScrubInterval: 10 * time.Second, ScrubBytesPerSec: 1 << 40,
 	}

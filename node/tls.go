@@ -114,7 +114,7 @@ func (cr *credentials) dialsTLS() bool { return cr.certs != nil && cr.cfg.TLS.Mo
 // dialer reaches the gRPC listeners of other nodes.
 func (cr *credentials) dialer() rpc.Dialer {
 	dial := rpc.DialTCP
-	if network := cr.cfg.Cluster.Network; network != nil {
+	if network := cr.cfg.Network; network != nil {
 		dial = network.Dial
 	}
 	if cr.dialsTLS() {

@@ -51,8 +51,8 @@ func (c *Config) validateListeners() error {
 		all = append(all, listener{e.label(), e.listen, e.advertise, e.socket != nil || c.onClusterNetwork(e)})
 	}
 	all = append(all,
-		listener{raftListener, x.RaftListen, x.AdvertiseRaft, x.Network != nil},
-		listener{gossipListener, x.GossipListen, x.AdvertiseGossip, x.Network != nil},
+		listener{raftListener, x.RaftListen, x.AdvertiseRaft, c.Network != nil},
+		listener{gossipListener, x.GossipListen, x.AdvertiseGossip, c.Network != nil},
 	)
 	for _, l := range all {
 		if l.addr == "" || l.replaced {

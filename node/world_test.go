@@ -18,8 +18,8 @@ import (
 )
 
 // small are settings that make chains of many small fragments and segments.
-func small() wal.Config {
-	return wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}
+func small() wal.Settings {
+	return wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}
 }
 
 // underStore is what tests do to a store behind a node's back.

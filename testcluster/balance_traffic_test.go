@@ -67,7 +67,7 @@ func TestIdleLeaderWrites(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var writes [12]atomic.Int64
 		c := New(t, 3, WithConfig(func(i int, c *node.Config) {
-			c.Cluster.Network = countingHost{c.Cluster.Network.(*Host), &writes[i]}
+			c.Network = countingHost{c.Network.(*Host), &writes[i]}
 			c.Listener = countingListener{c.Listener, &writes[i]}
 		}))
 		perSecond := func() float64 {

@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
 )
 
@@ -32,7 +32,7 @@ func (c *Cluster) states(f func(*fsm.State)) {
 	c.mu.Unlock()
 	for _, n := range nodes {
 		if up := n.Node(); up != nil {
-			membership.ViewNode(up, f)
+			node.MemberOf(up).View(f)
 		}
 	}
 }

@@ -340,7 +340,7 @@ func TestKeyFailures(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		store := new(keys.Memory)
 		f := &family{T: t, mem: blobtest.NewMem(), logs: make(map[string]*familyLog)}
-		f.Cluster = New(t, 1, WithStore(f.mem), WithConfig(func(_ int, c *node.Config) { c.Log.Keys, c.Log.EncryptByDefault = store, true }))
+		f.Cluster = New(t, 1, WithStore(f.mem), WithConfig(func(_ int, c *node.Config) { c.Keys, c.Log.EncryptByDefault = store, true }))
 		f.create("a", wpd.LogConfig{})
 		f.write("a", 2)
 		for cause, want := range map[error]error{

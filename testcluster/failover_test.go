@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -100,7 +99,7 @@ func (x *failover) pause() time.Duration {
 
 // chain is an epoch's chain as a node knows it.
 func (x *failover) chain(i int, e fragment.Epoch) (c *fsm.Chain) {
-	membership.ViewNode(x.Node(i).Node(), func(s *fsm.State) { c, _ = s.Chain(e) })
+	node.MemberOf(x.Node(i).Node()).View(func(s *fsm.State) { c, _ = s.Chain(e) })
 	return c
 }
 
@@ -399,7 +398,7 @@ func TestStopHandsOverBeforeRefusing(t *testing.T) {
 			blocked = append(blocked, w)
 		}
 		var epoch fragment.Epoch
-		membership.ViewNode(x.Node(0).Node(), func(s *fsm.State) {
+		node.MemberOf(x.Node(0).Node()).View(func(s *fsm.State) {
 			l, _ := s.LogByName("busy-0")
 			c, _ := s.Owner(l.ID)
 			epoch = c.Epoch

@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -265,7 +264,7 @@ func TestForkIsIndependent(t *testing.T) {
 				f.check()
 				f.checkBucket(f.bucket())
 				deletedSource := func() (found bool) {
-					membership.ViewNode(f.Node(f.Leader()).Node(), func(s *fsm.State) { found = s.DeletedSource("a") })
+					node.MemberOf(f.Node(f.Leader()).Node()).View(func(s *fsm.State) { found = s.DeletedSource("a") })
 					return found
 				}
 				require.True(f, deletedSource())

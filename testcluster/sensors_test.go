@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -105,7 +105,7 @@ func TestIdleNodeWithoutBucketIsSick(t *testing.T) {
 		rule := c.Node(idle).Faults.Add(blobtest.Fault{Hang: true})
 		time.Sleep(20 * time.Second)
 		require.Positive(t, rule.Hits())
-		require.Len(t, membership.Verdicts(c.Node(c.Leader()).Node()), 1)
+		require.Len(t, cluster.Verdicts(node.MemberOf(c.Node(c.Leader()).Node())), 1)
 		rule.Release()
 		rule.Remove()
 		c.AwaitReady()
@@ -135,7 +135,7 @@ func TestReaderLeavesASickNodeThatStillAnswers(t *testing.T) {
 		}
 
 		hang := c.Node(home).Faults.Add(blobtest.Fault{Hang: true}) // an idle node would not notice a delay
-		c.Await("the verdict", func() bool { return len(membership.Verdicts(c.Node(home).Node())) == 1 })
+		c.Await("the verdict", func() bool { return len(cluster.Verdicts(node.MemberOf(c.Node(home).Node()))) == 1 })
 		slow := c.Node(home).Faults.Add(blobtest.Fault{Delay: delay})
 		defer slow.Remove()
 		hang.Remove()

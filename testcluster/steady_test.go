@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
@@ -247,7 +247,7 @@ func (x *steady) awaitDisk(i int) {
 // writers returns the name of each log's writer, as node at knows it. A log without a writer is left out.
 func (x *steady) writers(at int) map[string]string {
 	writers := make(map[string]string)
-	membership.ViewNode(x.Node(at).Node(), func(s *fsm.State) {
+	node.MemberOf(x.Node(at).Node()).View(func(s *fsm.State) {
 		for _, name := range x.logs {
 			log, _ := s.LogByName(name)
 			if chain, ok := s.Owner(log.ID); ok {
@@ -272,9 +272,9 @@ func (x *steady) logsOf(i, at int) (n int) {
 // verdicts returns the verdicts that node at knows, by the sick node's name.
 func (x *steady) verdicts(at int) map[string]health.Verdict {
 	up := x.Node(at).Node()
-	byIdentity := membership.Verdicts(up)
+	byIdentity := cluster.Verdicts(node.MemberOf(up))
 	byName := make(map[string]health.Verdict)
-	membership.ViewNode(up, func(s *fsm.State) {
+	node.MemberOf(up).View(func(s *fsm.State) {
 		for identity, verdict := range byIdentity {
 			n, _ := s.Node(identity)
 			byName[n.Name] = verdict

@@ -47,7 +47,7 @@ func (h staleHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func (s *staleNames) configure(_ int, c *node.Config) {
-	c.Cluster.Network = staleHost{c.Cluster.Network.(*Host), s}
+	c.Network = staleHost{c.Network.(*Host), s}
 }
 
 // logOnEachNode creates one log for each node, which that node writes.

@@ -90,7 +90,7 @@ func inWeather(t *testing.T, expect map[string]int, script func(w *weather)) {
 
 // smallChains makes chains of many small fragments and segments.
 func smallChains(_ int, c *node.Config) {
-	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 32}
+	c.Log = wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 32}
 }
 
 // load starts a load, which ends with the script's.

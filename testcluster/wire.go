@@ -26,9 +26,10 @@ func (n *Node) wire(conf *node.Config, host *Host) error {
 	}
 	at := func(name string, port int) string { return fmt.Sprintf("%s:%d", name, port) }
 	conf.Listener = l
+	conf.Network = host
 	conf.Cluster = node.Cluster{
 		RaftListen: at(n.Name, portRaft), GossipListen: at(n.Name, portGossip), AdvertiseGRPC: n.Addr(),
-		Expect: n.expect, Network: host,
+		Expect: n.expect,
 	}
 	for _, i := range n.cluster.All() {
 		conf.Cluster.Join = append(conf.Cluster.Join, at(n.cluster.Node(i).Name, portGossip))

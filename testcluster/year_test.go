@@ -59,7 +59,7 @@ func TestYear(t *testing.T) {
 	testlevel.FullOnly(t, "simulates a year of metadata, which takes long")
 	bubble.Test(t, func(t *testing.T) {
 		y := &year{T: t, Cluster: New(t, 3, WithConfig(func(_ int, c *node.Config) {
-			c.Log = wal.Config{CutFragments: 1, FlushInterval: 50 * time.Millisecond}
+			c.Log = wal.Settings{CutFragments: 1, FlushInterval: 50 * time.Millisecond}
 		}))}
 		for i := range yearLogs {
 			log, err := y.Client().Create(t.Context(), fmt.Sprintf("tenant-%03d/orders/%05d", i%100, i), wpd.LogConfig{})

@@ -28,7 +28,7 @@ func TestDedicatedThroughNode(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(s, 0))
 		w := &testcluster.World{
 			Raw: blobtest.NewMem(), Dir: filepath.Join(dir, "node"),
-			Config: node.Config{Log: wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}},
+			Config: node.Config{Log: wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}},
 		}
 		l := testcluster.NewLedger(s, nil)
 		load := testcluster.Load{

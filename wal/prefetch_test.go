@@ -27,7 +27,7 @@ import (
 // start opens a node in memory, stopped at the end of the test.
 func start(t *testing.T, c wal.Config) *testcluster.Proc {
 	t.Helper()
-	w := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c, Jobs: jobs.Held()}} // tests count requests
+	w := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c.Settings, Jobs: jobs.Held()}} // tests count requests
 	p, err := w.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })

@@ -35,7 +35,7 @@ type entities struct {
 }
 
 func newEntities(t *testing.T, logs int, c wal.Config) *entities {
-	e := &entities{t: t, logs: logs, world: &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Stateless: true, Log: c, Jobs: jobs.Held()}}}
+	e := &entities{t: t, logs: logs, world: &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Stateless: true, Log: c.Settings, Jobs: jobs.Held()}}}
 	e.restart()
 	t.Cleanup(func() { require.NoError(t, e.p.Stop()) })
 	return e

@@ -21,12 +21,12 @@ const (
 	prefetchBytesGrown = windowMax * fragment.FragmentBytes / 4 * 5
 )
 
-func (c Config) defaultWindow() uint32 {
+func (c Settings) defaultWindow() uint32 {
 	more := max(c.SpareBytes, 0) / 2 / fragment.FragmentBytes
 	return uint32(min(windowDefault+more, windowMax))
 }
 
-func (c Config) defaultBufferBytes() int64 {
+func (c Settings) defaultBufferBytes() int64 {
 	fragments := int64(c.defaultWindow())
 	if c.Window != 0 {
 		fragments = int64(c.Window) + fillingFragments
@@ -34,12 +34,12 @@ func (c Config) defaultBufferBytes() int64 {
 	return max(fragments*int64(c.FragmentBytes), chains.BufferBytesMin)
 }
 
-func (c Config) defaultPrefetchBytes() int64 {
+func (c Settings) defaultPrefetchBytes() int64 {
 	return min(prefetchBytesDefault+max(c.SpareBytes, 0)/2, prefetchBytesGrown)
 }
 
 // partialMax is segment.Options.PartialMax. c must not have its defaults yet.
-func (c Config) partialMax() int {
+func (c Settings) partialMax() int {
 	if c.Window != 0 {
 		return 0
 	}
@@ -48,7 +48,7 @@ func (c Config) partialMax() int {
 
 // journalBufferBytes does not grow with spare memory: the node that seals a chain loads what only the journals hold,
 // and may have less memory. c must not have its defaults yet.
-func (c Config) journalBufferBytes() int64 {
+func (c Settings) journalBufferBytes() int64 {
 	c.SpareBytes = 0
 	return c.WithDefaults().BufferBytes
 }

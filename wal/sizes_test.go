@@ -39,7 +39,7 @@ func TestSizesFollowSpareMemory(t *testing.T) {
 // startWithin opens a node with a memory limit, and a log with a writer.
 func startWithin(t *testing.T, memoryLimit int64, c wal.Config) (*testcluster.Proc, *wpd.Log, *wpd.Writer) {
 	t.Helper()
-	world := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c, MemoryLimit: memoryLimit, Jobs: jobs.Held()}}
+	world := &testcluster.World{Raw: blobtest.NewMem(), Config: node.Config{Log: c.Settings, MemoryLimit: memoryLimit, Jobs: jobs.Held()}}
 	p, err := world.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })

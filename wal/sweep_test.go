@@ -54,7 +54,7 @@ func newReplay(t *testing.T, logs, rounds, size int, prefetch int64) *replay {
 // newSpreadReplay makes several fragments of each round, and spreads the logs over them at random.
 func newSpreadReplay(t *testing.T, logs, rounds, size int, prefetch int64, fragments int) *replay {
 	r := &replay{T: t, mem: blobtest.NewMem(), rounds: rounds, size: size}
-	w := &testcluster.World{Raw: r.mem, Config: node.Config{Log: wal.Config{
+	w := &testcluster.World{Raw: r.mem, Config: node.Config{Log: wal.Settings{
 		CacheBytes: -1, PrefetchNodeBytes: prefetch, FlushInterval: 10 * time.Millisecond, ScrubBytesPerSec: -1,
 	}}}
 	var err error

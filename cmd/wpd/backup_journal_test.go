@@ -22,7 +22,7 @@ func crashedWithJournals(t *testing.T) (image string) {
 	dir, image := t.TempDir(), t.TempDir()
 	n, err := node.Open(t.Context(), node.Config{
 		Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"),
-		JournalDir: filepath.Join(dir, "journals"), JournalCopies: 1, Log: wal.Config{UploadInterval: 10 * time.Minute},
+		JournalDir: filepath.Join(dir, "journals"), JournalCopies: 1, Log: wal.Settings{UploadInterval: 10 * time.Minute},
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()

@@ -66,7 +66,7 @@ func TestOfflineCommandsWarnOfJournals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 				dir := t.TempDir()
-				c := node.Config{Bucket: connect.FileURL(t.TempDir()), Log: wal.Config{UploadInterval: time.Hour}}
+				c := node.Config{Bucket: connect.FileURL(t.TempDir()), Log: wal.Settings{UploadInterval: time.Hour}}
 				configure(&c, dir)
 				w := base.Serve(c)
 				entry := clitest.InputFile(t, "x\n")

@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -191,7 +191,7 @@ func (w *world) repaired() (err error) {
 		if up == nil {
 			return fmt.Errorf("%s does not run", k.node.Name)
 		}
-		membership.ViewNode(up, func(s *fsm.State) {
+		node.MemberOf(up).View(func(s *fsm.State) {
 			for c := range s.Unsealed() {
 				if w.isRuined(c.Epoch) || slices.ContainsFunc(c.Journals, func(id string) bool { return !slices.Contains(identities, id) }) {
 					err = fmt.Errorf("chain %d is %s, although one of its journals %v is lost", uint64(c.Epoch), c.State, c.Journals)

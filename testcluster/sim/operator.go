@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -98,7 +97,7 @@ func (w *world) collectAll(ctx context.Context) {
 	}
 	fragments := slices.DeleteFunc(w.fragmentKeys(ctx), func(key string) bool { return !slices.Contains(before, key) })
 	chains := len(nodes)
-	membership.ViewNode(up, func(s *fsm.State) {
+	node.MemberOf(up).View(func(s *fsm.State) {
 		for c := range s.Unsealed() {
 			if c.Kind == fsm.KindJournal {
 				chains++

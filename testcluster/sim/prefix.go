@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -163,7 +162,7 @@ func (c *prefixCall) writes(id wpd.LogID) (is bool) {
 	if c.w.stateless { // only read-only instances have no keeper
 		return slices.ContainsFunc(c.w.keepers, func(k *keeper) bool { return k.node.Name == c.through })
 	}
-	membership.ViewNode(c.node, func(s *fsm.State) {
+	node.MemberOf(c.node).View(func(s *fsm.State) {
 		l, exists := s.Log(id)
 		self, isMember := s.NodeByName(c.through)
 		if exists && isMember {

@@ -37,7 +37,7 @@ func runMoves(t testcluster.TB, seed uint64, result *Result) {
 		result.Time = time.Since(w.start)
 	}()
 	w.startCluster(nodes, func(_ int, c *node.Config) {
-		c.Log = wal.Config{CutFragments: 4 * cutFragments}
+		c.Log = wal.Settings{CutFragments: 4 * cutFragments}
 		c.GC = node.GCConfig{Interval: 20 * time.Second, CompactionDelay: time.Second}
 		c.Cluster.Heartbeat = slowness * cluster.HeartbeatDefault
 		c.Cluster.LeaseTTL = slowness * node.LeaseTTLDefault

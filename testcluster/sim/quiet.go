@@ -42,7 +42,7 @@ func runQuiet(t testcluster.TB, seed uint64, result *Result) {
 	cutFragments := oneOf[uint64](q.rnd, 1, 1, 2, 64)
 	q.logf("%+v, cuts of %d fragments", shape, cutFragments)
 	q.startCluster(shape.nodes, func(_ int, c *node.Config) {
-		c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, UploadInterval: quietUpload}
+		c.Log = wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, UploadInterval: quietUpload}
 		c.JournalCopies = shape.journalCopies
 		c.Cluster.Heartbeat = slowness * cluster.HeartbeatDefault
 		c.Cluster.LeaseTTL = lease

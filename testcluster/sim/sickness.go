@@ -10,10 +10,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -156,18 +157,18 @@ func (w *world) injectVerdict(ctx context.Context, name string, cause health.Cau
 			continue
 		}
 		var identity string
-		membership.ViewNode(up, func(s *fsm.State) {
+		node.MemberOf(up).View(func(s *fsm.State) {
 			for n := range s.Nodes() {
 				if n.Name == name && !n.Removed {
 					identity = n.Identity
 				}
 			}
 		})
-		if _, sick := membership.Verdicts(up)[identity]; sick || identity == "" {
+		if _, sick := cluster.Verdicts(node.MemberOf(up))[identity]; sick || identity == "" {
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, time.Second) // a deposed leader may not know it
-		err := membership.InjectVerdict(limited, up, identity, cause)
+		err := cluster.InjectVerdict(limited, node.MemberOf(up), identity, cause)
 		cancel()
 		if err == nil {
 			return true
@@ -224,7 +225,7 @@ func (w *world) awaitNoVerdicts(ctx context.Context) bool {
 			up := k.node.Node()
 			if up == nil {
 				err = fmt.Errorf("%s does not run", k.node.Name)
-			} else if verdicts := membership.Verdicts(up); len(verdicts) > 0 {
+			} else if verdicts := cluster.Verdicts(node.MemberOf(up)); len(verdicts) > 0 {
 				err = fmt.Errorf("%s has the verdicts %v", k.node.Name, verdicts)
 			}
 		}

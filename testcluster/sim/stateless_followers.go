@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -123,7 +122,7 @@ func (d *deployment) followerPaused(ctx context.Context, rnd *rand.Rand) bool {
 	defer h.claimed.Store(false)
 	resume := d.pause(h)
 	var index uint64
-	membership.ViewNode(h.Node.Node(), func(s *fsm.State) { index = s.AppliedIndex() })
+	node.MemberOf(h.Node.Node()).View(func(s *fsm.State) { index = s.AppliedIndex() })
 	opens(ctx, d.startOne())
 	overtaken := d.collectUntil(ctx, func() bool { return d.records.collectedBeyond(index + 1) })
 	return resume() && overtaken

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -122,7 +121,7 @@ func (d *deployment) open(in *instance) *node.Node {
 	up := in.host.Node.Node()
 	var boot uint64
 	if up != nil {
-		membership.ViewNode(up, func(s *fsm.State) { boot = metalog.NodeOf(s).Boot })
+		node.MemberOf(up).View(func(s *fsm.State) { boot = metalog.NodeOf(s).Boot })
 		d.logf("%v is open as boot %d", in, boot)
 		d.did(instancesOpened, 1)
 		d.checkState(in.host.Node)
@@ -394,7 +393,7 @@ func (d *deployment) checkState(n *testcluster.Node) {
 	if up == nil {
 		return
 	}
-	membership.ViewNode(up, func(s *fsm.State) {
+	node.MemberOf(up).View(func(s *fsm.State) {
 		if err := d.records.checkState(s); err != nil {
 			d.Errorf("the instance on %s: %v", n.Name, err)
 		}

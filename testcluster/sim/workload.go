@@ -139,7 +139,7 @@ func newSite(w *world, change func(*world, *node.Config)) *site {
 		c.ReadOnly = !c.Stateless
 		c.DataDir = ""
 		c.Cluster = node.Cluster{}
-		c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4 * cutFragments}
+		c.Log = wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4 * cutFragments}
 		c.GC = node.GCConfig{Interval: 10 * time.Second, CompactionDelay: time.Second}
 		c.Encryption.NewLogs = w.encryptsAll()
 		if change != nil {

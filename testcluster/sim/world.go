@@ -22,7 +22,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -174,7 +173,7 @@ func (w *world) tally() {
 	w.did(packMerges, w.count("wpd_gc_pack_merges_total"))
 	w.did(verdicts, w.count("wpd_cluster_lease_crash_takeovers_total"))
 	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
-	membership.ViewNode(w.keepers[0].node.Node(), func(s *fsm.State) {
+	node.MemberOf(w.keepers[0].node.Node()).View(func(s *fsm.State) {
 		for c := range s.Chains() {
 			if c.Retired {
 				w.did(retired, 1)
@@ -244,7 +243,7 @@ const slowness = 8
 // With most seeds, cycles are so frequent that a node can miss several of them in one fault.
 // With some, reads have no cache.
 func (w *world) configure(i int, c *node.Config) {
-	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute, UploadInterval: w.uploadInterval()}
+	c.Log = wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute, UploadInterval: w.uploadInterval()}
 	if w.seed%7 == 1 {
 		c.Log.Window = 0 // the default, of which only a part may be partly filled
 	}
@@ -260,7 +259,7 @@ func (w *world) configure(i int, c *node.Config) {
 		w.logf("%s has no Kafka listener: %v", c.Name, err) // it was killed while it started
 	}
 	if w.upgrades() {
-		c.Cluster.FoundingLevel = fsm.LevelServed
+		c.FoundingLevel = fsm.LevelServed
 	}
 	c.Encryption.NewLogs = w.encryptsAll()
 	write := c.Write

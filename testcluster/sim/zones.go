@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -87,7 +87,7 @@ func (zs *zones) openChains() map[fragment.Epoch][]fragment.JournalBucket {
 		if up == nil {
 			continue
 		}
-		membership.ViewNode(up, func(s *fsm.State) {
+		node.MemberOf(up).View(func(s *fsm.State) {
 			for c := range s.Unsealed() {
 				if len(c.JournalBuckets) > 0 {
 					open[c.Epoch] = c.JournalBuckets

@@ -55,7 +55,7 @@ type benchConfig struct {
 	// looked for, see window and readAhead.
 	rawAtOnce int
 
-	log wal.Config
+	log wal.Settings
 }
 
 // key is what the result may be compared with.

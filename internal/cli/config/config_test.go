@@ -176,12 +176,12 @@ func TestConfigErrors(t *testing.T) {
 // TestEveryFieldHasASetting: no field of a package's configuration is forgotten, and
 // none is changed by two.
 func TestEveryFieldHasASetting(t *testing.T) {
-	others := map[string]bool{ // not settings, but what a process gives a node
-		"node.Store": true, "node.Listener": true, "node.Log": true, "node.Limits": true, "node.GC": true, "node.Cluster": true, "node.TLS": true, "node.Auth": true, "node.HTTPAPI": true, "node.Reflection": true, "node.Version": true, "node.Commit": true,
-		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Migrated": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.JournalWrite": true, "node.CacheIO": true, "node.Wall": true,
-		"node.JournalStores": true, "node.Jobs": true, "wal.Jobs": true,
-		"node.Encryption": true, "wal.Keys": true, "wal.ReadOnly": true, "wal.Stateless": true, "wal.EncryptByDefault": true, "encryption.Store": true, "encryption.MasterKey": true, "node.GoCloudBucket": true, "node.Kafka": true, "kafka.Listener": true, "node.TracerProvider": true,
-		"cluster.Network": true, "cluster.Heartbeat": true, "cluster.FoundingLevel": true, "wal.Store": true, "wal.ScrubStore": true, "wal.Meta": true, "wal.Peers": true, "wal.Identity": true, "wal.Logger": true, "wal.Admit": true, "wal.Budget": true, "wal.SpareBytes": true, "wal.OnJournalBuffer": true, "wal.DiskCache": true, "wal.Journals": true, "wal.Registerer": true,
+	others := map[string]bool{} // not settings, but what a process gives a node
+	for name := range strings.FieldsSeq(`
+		node.Store node.GoCloudBucket node.Log node.Limits node.GC node.Cluster node.TLS node.Auth node.HTTPAPI node.Encryption node.Kafka
+		node.Reflection node.Version node.Commit node.Settings node.Level node.Migrated node.Logger node.Registerer node.TracerProvider node.testHooks
+		encryption.Store encryption.MasterKey kafka.Listener cluster.Heartbeat wal.EncryptByDefault wal.SpareBytes wal.OnJournalBuffer`) {
+		others[name] = true
 	}
 	s := New()
 	fields := map[string]reflect.Value{}
@@ -255,12 +255,10 @@ func TestDefaults(t *testing.T) {
 		}
 	}
 	s.Node.Log = s.Node.Log.WithDefaults()
-	s.Node.Log.Logger = nil
-	want := wal.Config{}.WithDefaults()
-	want.Logger = nil
+	want := wal.Settings{}.WithDefaults()
 	require.Equal(t, want, s.Node.Log)
-	require.EqualValues(t, 96<<20+96<<20+memory.Overhead, memory.Limit(wal.Config{}))
-	require.Equal(t, memory.Limit(wal.Config{}), memory.Limit(s.Node.Log))
+	require.EqualValues(t, 96<<20+96<<20+memory.Overhead, memory.Limit(wal.Settings{}))
+	require.Equal(t, memory.Limit(wal.Settings{}), memory.Limit(s.Node.Log))
 }
 
 // Sizes that are not given are shown with their defaults, but reach the node unset, which fits them to its memory.

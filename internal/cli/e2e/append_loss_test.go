@@ -22,7 +22,7 @@ func TestAppendResumesAfterAcceptedLoss(t *testing.T) {
 		dir, crashed := filepath.Join(t.TempDir(), "live"), t.TempDir()
 		config := node.Config{
 			Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"),
-			JournalCopies: 1, NoSync: true, Log: wal.Config{UploadInterval: time.Hour},
+			JournalCopies: 1, NoSync: true, Log: wal.Settings{UploadInterval: time.Hour},
 		}
 		w := base.Serve(config)
 		config.Listen = w.Node.Addr().String()

@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -179,7 +178,7 @@ func TestLogConfigIsStored(t *testing.T) {
 		w.requireConfig(w.full, names...)
 
 		var state *fsm.State
-		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
+		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
 			var snapshot bytes.Buffer
 			require.NoError(t, s.Snapshot(&snapshot))
 			state, err = fsm.Restore(&snapshot, nil)

@@ -20,7 +20,7 @@ func TestDurabilityCommands(t *testing.T) {
 		dir := t.TempDir()
 		w := base.Serve(node.Config{
 			Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"),
-			JournalCopies: 1, Log: wal.Config{UploadInterval: time.Hour},
+			JournalCopies: 1, Log: wal.Settings{UploadInterval: time.Hour},
 		})
 
 		require.Contains(t, w.Fails(exit.Usage, "log", "create", "a", "--durability", "fast"), "want bucket or journal")

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -46,7 +46,7 @@ func TestBucketDescribesLogsAsANodeDoes(t *testing.T) {
 		require.Equal(t, "compact,delete", want["wide~2"].CleanupPolicy)
 
 		var snapshot bytes.Buffer
-		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { err = s.Snapshot(&snapshot) })
+		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) { err = s.Snapshot(&snapshot) })
 		require.NoError(t, err)
 		state, err := fsm.Restore(&snapshot, nil)
 		require.NoError(t, err)

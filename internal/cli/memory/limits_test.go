@@ -18,19 +18,19 @@ import (
 func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	var c wal.Config
+	var c wal.Settings
 	PrepareWithin(&c, 512<<20)
 	c.OnJournalBuffer(256 << 20)
 	require.EqualValues(t, 512<<20-outsideHeap+len(ballast), debug.SetMemoryLimit(-1))
 }
 
 func TestFullCacheIsNoShortage(t *testing.T) {
-	require.EqualValues(t, 348, inUseMax(wal.Config{}, 512<<20-outsideHeap)>>20, "the figures of docs/reference/details/clusters.md")
-	require.EqualValues(t, 732, inUseMax(wal.Config{}, 1<<30-outsideHeap)>>20)
+	require.EqualValues(t, 348, inUseMax(wal.Settings{}, 512<<20-outsideHeap)>>20, "the figures of docs/reference/details/clusters.md")
+	require.EqualValues(t, 732, inUseMax(wal.Settings{}, 1<<30-outsideHeap)>>20)
 
 	const total = 16 << 30
 	for _, cache := range []int64{8 << 30, 14 << 30, 16 << 30, 64 << 30} {
-		c := wal.Config{CacheBytes: cache}.WithDefaults()
+		c := wal.Settings{CacheBytes: cache}.WithDefaults()
 		plan := listenerbudget.Divide(listenerbudget.Wants{Memory: total, Buffer: c.BufferBytes, Cache: cache, Prefetch: c.PrefetchNodeBytes})
 		mark := inUseMax(c, total-outsideHeap)
 		require.Greater(t, mark, plan.Cache+c.BufferBytes, "a cache of %d GiB", cache>>30)
@@ -41,14 +41,14 @@ func TestFullCacheIsNoShortage(t *testing.T) {
 func TestMemoryForLogs(t *testing.T) {
 	for total, want := range map[int64]int64{160: 12, 256: 36, 512: 84, 1024: 450, 1536: 834, 2048: 1126, 4096: 2252} {
 		ceiling := max(total<<20-outsideHeap, total<<19)
-		require.Equal(t, want, forLogs(wal.Config{}, total<<20, ceiling)>>20, "the figure of docs/reference/details/clusters.md for %d MiB", total)
+		require.Equal(t, want, forLogs(wal.Settings{}, total<<20, ceiling)>>20, "the figure of docs/reference/details/clusters.md for %d MiB", total)
 	}
 }
 
 func TestWhatIsInUseCountsAgainstTheNodesLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "off") // the limit holds without Go's
 	defer memlimit.Set(nil)
-	PrepareWithin(&wal.Config{}, 128<<20)
+	PrepareWithin(&wal.Settings{}, 128<<20)
 	runtime.GC()
 	require.NoError(t, memlimit.Admit("new producer", 0))
 

@@ -57,14 +57,14 @@ func PrepareBuffers(bytes int64) { hugePages.Do(func() { preferHugePages(bytes) 
 // what is in use. And it asks for huge pages for that much. The buffer of journal logs is
 // added once it is used: garbage would fill it in a node that has none. The limit rises
 // with what no setting bounds, such as the metadata.
-func Prepare(c *wal.Config) { PrepareWithin(c, 0) }
+func Prepare(c *wal.Settings) { PrepareWithin(c, 0) }
 
 // outsideHeap is what Go's limit must leave of the process's: the program's text, and what the
 // kernel holds for its sockets.
 const outsideHeap = 80 << 20
 
 // PrepareWithin is Prepare for a process that may use so many bytes in all; 0: any number.
-func PrepareWithin(c *wal.Config, total int64) {
+func PrepareWithin(c *wal.Settings, total int64) {
 	TakeBallast(NodeBallast)
 	ceiling := int64(math.MaxInt64)
 	if total != 0 {
@@ -86,21 +86,21 @@ func PrepareWithin(c *wal.Config, total int64) {
 
 // inUseMax leaves a quarter of the memory beside the cache for garbage, and for buffers that fill later.
 // A cache fills and stays full, so a large one must not count as a shortage.
-func inUseMax(c wal.Config, ceiling int64) int64 {
+func inUseMax(c wal.Settings, ceiling int64) int64 {
 	return ceiling - (ceiling-cacheThatFits(c, ceiling))/4
 }
 
-func forLogs(c wal.Config, total, ceiling int64) int64 {
+func forLogs(c wal.Settings, total, ceiling int64) int64 {
 	return logbudget.BytesFor(total, ceiling, cacheThatFits(c, ceiling), Limit(c))
 }
 
-func cacheThatFits(c wal.Config, ceiling int64) int64 {
+func cacheThatFits(c wal.Settings, ceiling int64) int64 {
 	c = c.WithDefaults()
 	return max(min(c.CacheBytes, ceiling-c.BufferBytes-Overhead), 0)
 }
 
 // Limit derives the limit from those of buffer and cache.
-func Limit(c wal.Config) int64 {
+func Limit(c wal.Settings) int64 {
 	c = c.WithDefaults()
 	return c.BufferBytes + max(c.CacheBytes, 0) + Overhead
 }

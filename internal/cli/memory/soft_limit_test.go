@@ -14,7 +14,7 @@ import (
 
 // TestLimitsOfTheDocs has the figures of docs/reference/configuration.md, in MiB.
 func TestLimitsOfTheDocs(t *testing.T) {
-	b := bounds{floor: Limit(wal.Config{}), ceiling: 4<<30 - outsideHeap}
+	b := bounds{floor: Limit(wal.Settings{}), ceiling: 4<<30 - outsideHeap}
 	for inUse, want := range map[int64]int64{0: 344, 306: 344, 307: 346, 1000: 1732, 3000: 4016, 5000: 4016} {
 		require.Equal(t, want, b.limit(inUse<<20, 0)>>20, "%d MiB in use", inUse)
 	}
@@ -30,7 +30,7 @@ func TestLimitFollowsTheHeap(t *testing.T) {
 			return reached(debug.SetMemoryLimit(-1) - int64(len(ballast)))
 		}, time.Minute, time.Millisecond, what)
 	}
-	var c wal.Config
+	var c wal.Settings
 	PrepareWithin(&c, 8<<30)
 	metadata := uncleared.Bytes(400 << 20)
 	await("it rises", func(limit int64) bool { return limit > 500<<20 && limit < 700<<20 })

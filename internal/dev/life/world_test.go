@@ -75,7 +75,7 @@ func newLife(t *testing.T, base *clitest.World, seed uint64) *life {
 	l.must(os.Mkdir(l.bucket, 0o750))
 	l.config = node.Config{
 		Bucket: connect.FileURL(l.bucket), Stateless: l.oneIn(2), CloseTimeout: 10 * time.Second, MinFree: -1,
-		Log: wal.Config{CutFragments: pick(l, []uint64{3, 8, 4096}), ScrubInterval: 15 * time.Second, ScrubBytesPerSec: 1 << 30},
+		Log: wal.Settings{CutFragments: pick(l, []uint64{3, 8, 4096}), ScrubInterval: 15 * time.Second, ScrubBytesPerSec: 1 << 30},
 		GC:  node.GCConfig{Interval: pick(l, []time.Duration{4 * time.Second, time.Hour}), CompactionDelay: pick(l, []time.Duration{time.Second, time.Hour})},
 	}
 	if !l.config.Stateless {

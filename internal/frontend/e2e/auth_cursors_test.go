@@ -109,7 +109,7 @@ func TestReadChangesNoCursor(t *testing.T) {
 
 func TestConsumersGoOnAfterTheRaiseToCursorPermission(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelCursorPermission - 1 }))
+		w := newWorld(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.FoundingLevel = fsm.LevelCursorPermission - 1 }))
 		w.log("a")
 		for range 3 {
 			_, err := w.writer(w.Client(), "a").Append(w.ctx, []byte("x"))

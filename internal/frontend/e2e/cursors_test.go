@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -91,7 +90,7 @@ func (w *cursorWorld) info() wpd.LogInfo {
 func (w *cursorWorld) view(f func(*fsm.State)) {
 	_, err := w.Node(w.Up()[0]).Client().GCStatus(w.ctx) // catches up
 	require.NoError(w, err)
-	membership.ViewNode(w.Node(w.Up()[0]).Node(), f)
+	node.MemberOf(w.Node(w.Up()[0]).Node()).View(f)
 }
 
 func (w *cursorWorld) raftIndex() (index uint64) {

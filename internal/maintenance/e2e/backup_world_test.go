@@ -40,7 +40,7 @@ func configure(c *node.Config) {
 }
 
 func homeOn(t *testing.T, mem *blobtest.Mem) *testcluster.World {
-	w := &testcluster.World{Raw: mem, Dir: filepath.Join(t.TempDir(), "node"), Config: node.Config{Log: wal.Config{FragmentBytes: 64 << 10}}}
+	w := &testcluster.World{Raw: mem, Dir: filepath.Join(t.TempDir(), "node"), Config: node.Config{Log: wal.Settings{FragmentBytes: 64 << 10}}}
 	configure(&w.Config)
 	return w
 }

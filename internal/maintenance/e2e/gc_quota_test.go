@@ -112,7 +112,7 @@ func inQuotaWorlds(t *testing.T, byCount bool, lag, cycles time.Duration, test f
 				store := &quotaStore{Mem: blobtest.NewMem(), byCount: byCount, lag: lag}
 				world := &testcluster.World{Raw: store, Config: node.Config{
 					Stateless: stateless, NoSync: true, GC: node.GCConfig{Interval: cycles},
-					Log: wal.Config{ScrubBytesPerSec: -1, FlushInterval: 10 * time.Millisecond},
+					Log: wal.Settings{ScrubBytesPerSec: -1, FlushInterval: 10 * time.Millisecond},
 				}}
 				world.Options.BackoffMin, world.Options.BackoffMax = 100*time.Millisecond, 2*time.Second
 				if !stateless {

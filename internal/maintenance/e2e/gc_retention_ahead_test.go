@@ -28,7 +28,7 @@ func clocks(t *testing.T) func(offset time.Duration, life func(w *retentionWorld
 		bubble.Test(t, func(t *testing.T) {
 			time.Sleep(2*year + offset)
 			w := &retentionWorld{t: t, mem: mem, world: &testcluster.World{Raw: mem, Dir: dir, Config: node.Config{
-				Log: wal.Config{CacheBytes: -1, ScrubBytesPerSec: -1}, GC: node.GCConfig{Interval: manual},
+				Log: wal.Settings{CacheBytes: -1, ScrubBytesPerSec: -1}, GC: node.GCConfig{Interval: manual},
 			}}}
 			w.start()
 			defer func() { require.NoError(t, w.Stop()) }()

@@ -34,7 +34,7 @@ type retentionWorld struct {
 func newRetentionWorld(t *testing.T, cycles time.Duration) *retentionWorld {
 	w := &retentionWorld{t: t, mem: blobtest.NewMem()}
 	w.world = &testcluster.World{Raw: w.mem, Dir: filepath.Join(t.TempDir(), "node"), Config: node.Config{
-		Log: wal.Config{CacheBytes: -1, ScrubBytesPerSec: -1, CutFragments: 8, CutAge: interval},
+		Log: wal.Settings{CacheBytes: -1, ScrubBytesPerSec: -1, CutFragments: 8, CutAge: interval},
 		GC:  node.GCConfig{Interval: cycles, CompactionDelay: time.Second},
 	}}
 	w.start()

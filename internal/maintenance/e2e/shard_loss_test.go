@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
@@ -225,14 +224,14 @@ func (w *world) giveUpJournalsWithoutRanges(e fragment.Epoch) {
 	require.Error(w, errorOf(n.Node().AcceptJournalLoss(soon, uint64(e))))
 	seal.Release()
 	w.Await("the seal", func() (sealed bool) {
-		membership.ViewNode(n.Node(), func(s *fsm.State) {
+		node.MemberOf(n.Node()).View(func(s *fsm.State) {
 			c, _ := s.Chain(e)
 			sealed = c.State == fsm.ChainSealed
 		})
 		return sealed
 	})
 	log := w.openAt0("a").ID()
-	membership.ViewNode(n.Node(), func(s *fsm.State) { require.Empty(w, lost.Accepted(s, log)) })
+	node.MemberOf(n.Node()).View(func(s *fsm.State) { require.Empty(w, lost.Accepted(s, log)) })
 }
 
 func TestLossOfJournalsIsAcceptedOnce(t *testing.T) {

@@ -174,7 +174,7 @@ func (x *life) open() (err error) {
 	for x.node == nil && ctx.Err() == nil {
 		x.node, err = node.Open(ctx, node.Config{
 			Store: x.store, DataDir: x.dir, CloseTimeout: 10 * time.Second,
-			Log: wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 16},
+			Log: wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 16},
 		})
 	}
 	return err

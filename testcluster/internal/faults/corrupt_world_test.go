@@ -46,7 +46,7 @@ func (w world) bucket() *blobcore.Bucket { return blobcore.New(w.mem, blobcore.O
 // life is a life of the world's node, which cuts a segment every so many fragments.
 func (w world) life(cut uint64) *testcluster.World {
 	return &testcluster.World{Raw: w.mem, Dir: w.dir, Config: node.Config{
-		NoSync: true, MinFree: -1, GC: node.GCConfig{Interval: -1}, Log: wal.Config{CutFragments: cut, FragmentBytes: 64 << 10},
+		NoSync: true, MinFree: -1, GC: node.GCConfig{Interval: -1}, Log: wal.Settings{CutFragments: cut, FragmentBytes: 64 << 10},
 	}}
 }
 

@@ -116,8 +116,8 @@ func worldIn(dir string) (*testcluster.World, func() error, error) {
 }
 
 // small are settings that make chains of many small fragments and segments.
-func small() wal.Config {
-	return wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}
+func small() wal.Settings {
+	return wal.Settings{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}
 }
 
 // open opens a node. each, if not nil, is called for its requests to the store.

@@ -41,7 +41,7 @@ func live(t *testing.T, seed uint64, logs, followers int) (hs histories) {
 	bubble.Test(t, func(t *testing.T) {
 		seals := recoveries.Watch(blobtest.NewMem())
 		c := testcluster.New(t, 3, testcluster.WithSeed(seed), testcluster.WithLinks(peers, store), testcluster.WithStore(seals),
-			testcluster.WithConfig(func(_ int, c *node.Config) { c.Log = wal.Config{Window: 4, CutFragments: 64} }))
+			testcluster.WithConfig(func(_ int, c *node.Config) { c.Log = wal.Settings{Window: 4, CutFragments: 64} }))
 		via := dial(c, "client", clientCount)
 		own := dial(c, "follower", followers) // a client leaves a node that can't say what is new
 		for i := range logs {

@@ -17,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/testlevel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
@@ -139,7 +138,7 @@ func TestEmptyGroupsExpire(t *testing.T) {
 		w.pass(groups.RetentionDefault - time.Hour)
 		w.gc() // no client has asked for a coordinator, but the abandoned member's session ends
 		time.Sleep(2 * sessionTimeout)
-		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
+		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
 			l, _ := s.LogByName(shardLog("idle"))
 			require.Greater(w, int(l.First), 60, "the shard's log is trimmed to its last snapshot")
 		})
@@ -204,7 +203,7 @@ func TestCostOfManyGroups(t *testing.T) {
 					for i := range creates {
 						creates[i] = w.Node(i).Faults.Count(blobtest.Create)
 					}
-					membership.ViewNode(w.Node(w.Leader()).Node(), func(s *fsm.State) { index = s.AppliedIndex() })
+					node.MemberOf(w.Node(w.Leader()).Node()).View(func(s *fsm.State) { index = s.AppliedIndex() })
 					return creates, index
 				}
 				run(0, seconds) // uses up the burst of writes

@@ -25,7 +25,6 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -68,7 +67,7 @@ func TestRecoverySetsOffsetsBack(t *testing.T) {
 		source, target := live.Clone(), blobtest.NewMem()
 		w.produce(10)
 		require.NoError(w, a.commit(20))
-		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
+		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
 			l, _ := s.LogByName(shardLog("g"))
 			x, _ := l.Last()
 			for _, key := range live.Keys(fragment.ChainPrefix(x.Epoch)) {

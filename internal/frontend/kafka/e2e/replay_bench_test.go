@@ -50,7 +50,7 @@ func farNode(b *testing.B) restartable {
 		far := blobtest.NewFaults(blobtest.LikeS3(mem, 1))
 		reads := countReads(far, mem)
 		n, err := node.Open(b.Context(), node.Config{
-			Store: blobcore.New(far, blobcore.Options{}), DataDir: dir, Log: wal.Config{FlushInterval: flush},
+			Store: blobcore.New(far, blobcore.Options{}), DataDir: dir, Log: wal.Settings{FlushInterval: flush},
 			Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
 		})
 		require.NoError(b, err)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/membership"
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
@@ -53,7 +52,7 @@ func TestTopicsAreRecovered(t *testing.T) {
 				w.warm(0, grown.Partitions[0].Log, api.DurabilityBucket)
 				w.warm(0, shrunk.Partitions[1].Log, api.DurabilityBucket)
 				if withCheckpoint {
-					membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
+					node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
 						_, err := checkpoint.Write(ctx, blobcore.New(keepOpen{w.Store}, blobcore.Options{}), s)
 						require.NoError(w, err)
 					})
@@ -89,7 +88,7 @@ func TestTopicsAreRecovered(t *testing.T) {
 					require.Len(w, all[i].Partitions, len(want.Partitions), want.Name)
 					require.Equal(w, want.Partitions[0], all[i].Partitions[0])
 				}
-				membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) { require.Equal(w, 3+5+1, s.UserLogCount()) })
+				node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) { require.Equal(w, 3+5+1, s.UserLogCount()) })
 				require.Equal(w, sequence(producer, 2), w.values(ctx, "again~1", 1))
 				require.Empty(w, w.values(ctx, "again~2", 1))
 				require.EqualValues(w, 1, w.store(0, all[0].Partitions[1].Log, producer, 2).From, "a retry")
@@ -104,7 +103,7 @@ func TestRecoveryDropsRetentionOfCompactedTopic(t *testing.T) {
 		ctx := w.Context()
 		topic, err := w.at(0).Create(ctx, "t", 2, topics.Config{LogConfig: api.LogConfig{RetentionAge: time.Hour}}, false)
 		require.NoError(w, err)
-		membership.ViewNode(w.Node(0).Node(), func(s *fsm.State) {
+		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
 			_, err := checkpoint.Write(ctx, blobcore.New(keepOpen{w.Store}, blobcore.Options{}), s)
 			require.NoError(w, err)
 		})

@@ -58,7 +58,7 @@ func Stored(values ...string) fragment.Batch {
 
 // Listen gives a node of a testcluster.Cluster a listener at Addr. Call it in testcluster.WithConfig.
 func Listen(c *node.Config) error {
-	l, err := c.Cluster.Network.(*testcluster.Host).Listen(Addr(c.Name))
+	l, err := c.Network.(*testcluster.Host).Listen(Addr(c.Name))
 	c.Kafka.Listener, c.Kafka.Advertise = l, Addr(c.Name)
 	return err
 }
