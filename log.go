@@ -323,7 +323,7 @@ func (l *Log) Get(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, erro
 }
 
 // getEntry is Get for options that may also have LargeValues.
-func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.Options) (Entry, error) {
+func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.ReaderOptions) (Entry, error) {
 	e, err := l.get(ctx, lsn, given)
 	if !errors.Is(err, io.EOF) {
 		return e, err
@@ -343,14 +343,14 @@ func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.Options) (En
 }
 
 // get is one try of Get. It returns io.EOF if the LSN is the node's tail.
-func (l *Log) get(ctx context.Context, lsn LSN, given readopts.Options) (Entry, error) {
+func (l *Log) get(ctx context.Context, lsn LSN, given readopts.ReaderOptions) (Entry, error) {
 	var open error
 	noteOpen := func(warning error) {
 		if errs.Has[*OpenTransactionError](warning) { // the other warnings concern only whole tables
 			open = warning
 		}
 	}
-	r, err := l.Reader(ctx, From(lsn), func(o *readopts.Options) {
+	r, err := l.Reader(ctx, From(lsn), func(o *readopts.ReaderOptions) {
 		*o = given
 		o.Request.To = min(lsn, math.MaxUint64-1) + 1
 		o.AllowIncomplete = true

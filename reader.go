@@ -63,11 +63,11 @@ type Reader struct {
 	remote      logservice.Remote             // the stream, if it comes over the network; otherwise nil
 }
 
-func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
+func openReader(ctx context.Context, l *Log, p Position, o readopts.ReaderOptions) (*Reader, error) {
 	r := o.Request
 	r.Log, r.From, r.Value = l.id, p.from, p.value
 	if !o.AllowIncomplete {
-		r = readopts.Whole(r, l.name)
+		r = readopts.WholeRead(r, l.name)
 	}
 	switch p.from {
 	case api.FromLSN:
@@ -426,7 +426,7 @@ func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }
 // ones. f gets the reader's Position. It is also called if there is nothing to return, as in an empty log, but not
 // if the read ends earlier. Opening the reader takes one more call to the service, or two with Linearizable.
 func OnCaughtUp(f func(next LSN)) ReadOption {
-	return func(o *readopts.Options) { o.OnCaughtUp = &f }
+	return func(o *readopts.ReaderOptions) { o.OnCaughtUp = &f }
 }
 
 // catchUp is a call of OnCaughtUp that a reader has yet to make.
@@ -438,14 +438,14 @@ type catchUp struct {
 }
 
 // newCatchUp must run before the stream is opened, or a read without Follow could end before the tail that it gets.
-func newCatchUp(ctx context.Context, l *Log, o readopts.Options) (catchUp, error) {
+func newCatchUp(ctx context.Context, l *Log, o readopts.ReaderOptions) (catchUp, error) {
 	if o.OnCaughtUp == nil || *o.OnCaughtUp == nil {
 		return catchUp{}, nil
 	}
 	c := catchUp{notify: *o.OnCaughtUp}
 	level := o.Request.Level
 	if !o.AllowStale {
-		level = readopts.OrDefault(level) // also for a follower
+		level = readopts.OrDefaultLevel(level) // also for a follower
 	}
 	if level.ByDefault {
 		tail, err := l.awaitTail(ctx, level)

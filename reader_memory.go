@@ -24,10 +24,10 @@ const (
 )
 
 // freesChunks is what all Readers tell their streams. It is never changed.
-var freesChunks = readmem.Options{FreesChunks: true, PrivateChunks: true}
+var freesChunks = readmem.ReadMemory{FreesChunks: true, PrivateChunks: true}
 
 // memoryOptions returns nil for a service of the program's own, which may keep the chunks that pass it.
-func (c *Client) memoryOptions() *readmem.Options {
+func (c *Client) memoryOptions() *readmem.ReadMemory {
 	if c.dialled || c.node != nil {
 		return &freesChunks
 	}
@@ -36,9 +36,9 @@ func (c *Client) memoryOptions() *readmem.Options {
 
 // readMemory is a Reader's state for the ownership of its entries.
 type readMemory struct {
-	copies  bool            // the entries of the open batch are copied one by one
-	copied  int             // towards shortReadBytes
-	scratch *readmem.Buffer // holds the open batch, if that is compressed and copies is set
+	copies  bool                // the entries of the open batch are copied one by one
+	copied  int                 // towards shortReadBytes
+	scratch *readmem.ReadBuffer // holds the open batch, if that is compressed and copies is set
 }
 
 // openEntries verifies a batch of r.chunk, and starts the walk over it at r.pos.
@@ -57,7 +57,7 @@ func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err er
 	}
 	compressed := b.Codec() == CodecS2 || b.Codec() == CodecZstd
 	if m.copies && compressed {
-		m.scratch = readmem.NewBuffer(b.RawLen())
+		m.scratch = readmem.NewReadBuffer(b.RawLen())
 		entries, err = b.EntriesInto(m.scratch.Bytes())
 	} else {
 		entries, err = b.Entries()

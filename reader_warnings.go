@@ -63,19 +63,19 @@ type MissedDeletionsError = readopts.MissedDeletionsError
 // A strict read also fails with ErrInvalid if the Log has the name of a topic that has grown from one partition: open
 // each partition, as in "views~0". Without Follow, so does one of a log whose restore has not finished.
 func Strict() ReadOption {
-	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = true, false }
+	return func(o *readopts.ReaderOptions) { o.Strict, o.AllowIncomplete = true, false }
 }
 
 // AllowIncomplete turns the errors of Strict into warnings, and reads what there is of a grown topic's partition 0 or of an
 // unfinished restore. It is for a reader that builds no state from the log.
 // It does not shorten the wait for open transactions, or accept its failure: AllowStale does.
 func AllowIncomplete() ReadOption {
-	return func(o *readopts.Options) { o.Strict, o.AllowIncomplete = false, true }
+	return func(o *readopts.ReaderOptions) { o.Strict, o.AllowIncomplete = false, true }
 }
 
 // OnWarning makes Next and NextBatch call f with each warning: see AllowIncomplete. Without
 // it, warnings are in Reader.Warnings, and are logged: see WithLogger.
-func OnWarning(f func(error)) ReadOption { return func(o *readopts.Options) { o.OnWarning = &f } }
+func OnWarning(f func(error)) ReadOption { return func(o *readopts.ReaderOptions) { o.OnWarning = &f } }
 
 // TombstonesFrom returns the second argument of Resume. It is 0, except in a read that began without earlier
 // entries and has not left the cleaned part of a log: that reader holds no value which a tombstone below this LSN deletes.
@@ -128,7 +128,7 @@ type warningTimes [warningKinds]atomic.Int64
 // warner tells the caller of one read what that lacks.
 type warner struct {
 	log       *Log
-	options   readopts.Options
+	options   readopts.ReaderOptions
 	deletions *readopts.Deletions
 	last      [warningKinds]error
 
@@ -136,7 +136,7 @@ type warner struct {
 	callerChecksEnd bool // see readopts.WithDeletions
 }
 
-func newWarner(l *Log, p Position, o readopts.Options) warner {
+func newWarner(l *Log, p Position, o readopts.ReaderOptions) warner {
 	deletions := o.Deletions
 	if deletions == nil {
 		deletions = &readopts.Deletions{}

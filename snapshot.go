@@ -122,7 +122,7 @@ type Snapshot struct {
 	ctx     context.Context
 	log     *Log
 	entries *Reader // of the data log; nil if the snapshot is empty
-	bytes   *chunks.Reader
+	bytes   *chunks.ChunkReader
 	pin     *snapshotPin // nil once a restorer has taken it
 	err     error        // returned by every further call
 	lent    bool         // to the function of Restore, which need not close it
@@ -132,7 +132,7 @@ type Snapshot struct {
 func (s *Snapshot) Info() SnapshotInfo { return s.info }
 
 func (s *Snapshot) open() error {
-	s.bytes = chunks.NewReader(chunks.Sum{Bytes: s.info.Size, Chunks: s.info.Chunks, CRC: s.info.Checksum}, s.nextChunk)
+	s.bytes = chunks.NewChunkReader(chunks.Sum{Bytes: s.info.Size, Chunks: s.info.Chunks, CRC: s.info.Checksum}, s.nextChunk)
 	if s.info.Chunks == 0 {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (s *Snapshot) open() error {
 	ctx, cancel := context.WithTimeout(s.ctx, snapshotWait)
 	defer cancel()
 	var err error
-	s.entries, err = s.log.dataLog(s.info.ID).Reader(ctx, From(1), func(o *readopts.Options) { o.Request = request })
+	s.entries, err = s.log.dataLog(s.info.ID).Reader(ctx, From(1), func(o *readopts.ReaderOptions) { o.Request = request })
 	if s.ctx.Err() != nil && err != nil {
 		return s.ctx.Err()
 	}

@@ -33,13 +33,13 @@ import (
 // Earliest and From fail with ErrInvalid, and so do Until, Limit, filters and cursors.
 func Restore(load func(*Snapshot) error) ReadOption {
 	erased := func(s any) error { return load(s.(*Snapshot)) }
-	return func(o *readopts.Options) { o.Restore = &erased }
+	return func(o *readopts.ReaderOptions) { o.Restore = &erased }
 }
 
 // restorer is the part of a Reader that has the option Restore.
 type restorer struct {
 	log     *Log
-	options readopts.Options
+	options readopts.ReaderOptions
 
 	loaded      bool               // the state is from a snapshot
 	incarnation uint64             // of the cluster that this snapshot was read from; 0: unknown
@@ -63,7 +63,7 @@ type stateGap struct {
 }
 
 // openRestoring is openReader with the option Restore.
-func openRestoring(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
+func openRestoring(ctx context.Context, l *Log, p Position, o readopts.ReaderOptions) (*Reader, error) {
 	if p.from == api.FromEarliest {
 		p = From(1)
 	}

@@ -202,7 +202,7 @@ func (s *snapshotSave) store(ctx context.Context, data snapshotSource, codec Cod
 		w.cancel()    // after a failure, the chunks in flight do not matter
 		_ = w.Close() // the splitter has seen the outcome of each chunk
 	}()
-	splitter := chunks.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) chunks.Pending {
+	splitter := chunks.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) chunks.PendingChunk {
 		return w.AppendAsync(ctx, Entry{Data: chunk})
 	})
 	readErr := data(splitter)

@@ -258,9 +258,9 @@ func (a *largeAppend) sendChunks(ctx context.Context, r io.Reader) error {
 	w := a.writer
 	// A chunk has room for data, because the final entry fits, and its header is the longer one.
 	chunkHeader, _ := largevalue.LongestHeaders()
-	chunkBytes := min(chunks.BytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
+	chunkBytes := min(chunks.ChunkBytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
 	next := largevalue.Chunk{ID: a.value.ID}
-	a.split = chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
+	a.split = chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.PendingChunk {
 		if err := w.Err(); err != nil {
 			return failed(err)
 		}

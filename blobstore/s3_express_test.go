@@ -51,9 +51,9 @@ func (w withoutProgress) List(ctx context.Context, prefix, after string) iter.Se
 }
 
 func TestExpressSuite(t *testing.T) {
-	fakeexpress.Setenv(t)
+	fakeexpress.SetExpressEnv(t)
 	blobtest.Run(t, func(t *testing.T) blobcore.Raw {
-		s := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 100})
+		s := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PageKeys: 100})
 		t.Cleanup(func() { require.Empty(t, s.Refusals()) })
 		member := bucketjournal.WithSortedListings(openExpress(t, s.URL(), io.Discard))
 		return withoutProgress{member.Raw(), member}
@@ -74,13 +74,13 @@ func TestExpressSettings(t *testing.T) {
 		"no sessions":      {variable: "AWS_S3_DISABLE_EXPRESS_SESSION_AUTH", value: "true"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fakeexpress.Setenv(t)
+			fakeexpress.SetExpressEnv(t)
 			if c.variable != "" {
 				t.Setenv(c.variable, c.value)
 			}
-			s := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 3, PutLatency: time.Millisecond})
+			s := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PageKeys: 3, PutLatency: time.Millisecond})
 			b := openExpress(t, s.URL()+c.params, io.Discard)
-			require.NoError(t, storecheck.Run(t.Context(), bucketjournal.WithSortedListings(b)))
+			require.NoError(t, storecheck.Check(t.Context(), bucketjournal.WithSortedListings(b)))
 			large := bytes.Repeat([]byte("large"), 60_000)
 			require.NoError(t, b.Create(t.Context(), "k", large))
 			require.NoError(t, b.Create(t.Context(), "k", large), "it is known for our own")
@@ -98,11 +98,11 @@ func TestExpressSettings(t *testing.T) {
 }
 
 func TestExpressRefusesUnsortedUse(t *testing.T) {
-	fakeexpress.Setenv(t)
-	s := fakeexpress.Start(t, fakeexpress.Options{})
+	fakeexpress.SetExpressEnv(t)
+	s := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{})
 	b := openExpress(t, s.URL(), io.Discard)
 	for _, view := range []*blobcore.Bucket{b, b.Background(), b.Through(func(raw blobcore.Raw) blobcore.Raw { return raw })} {
-		err := storecheck.Run(t.Context(), view)
+		err := storecheck.Check(t.Context(), view)
 		require.ErrorIs(t, err, blobcore.ErrUnsorted)
 		require.ErrorContains(t, err, "journal_buckets")
 		var listing []error
@@ -121,21 +121,21 @@ const expressPut = 2 * time.Second
 
 // expressRig is a directory bucket in fake time.
 type expressRig struct {
-	*fakeexpress.Server
+	*fakeexpress.Express
 	t      *testing.T
 	bucket *blobcore.Bucket
 	log    strings.Builder
 }
 
 func newExpressRig(t *testing.T) *expressRig {
-	x := &expressRig{Server: fakeexpress.New(fakeexpress.Options{PutLatency: expressPut}), t: t}
+	x := &expressRig{Express: fakeexpress.NewExpress(fakeexpress.ExpressOptions{PutLatency: expressPut}), t: t}
 	x.bucket = openExpress(t, x.URL(), &x.log)
-	blobstore.ServeForTest(x.bucket, x.Server)
+	blobstore.ServeForTest(x.bucket, x.Express)
 	return x
 }
 
 func testExpress(t *testing.T, test func(t *testing.T, x *expressRig)) {
-	fakeexpress.Setenv(t)
+	fakeexpress.SetExpressEnv(t)
 	bubble.Test(t, func(t *testing.T) { test(t, newExpressRig(t)) })
 }
 
@@ -224,13 +224,13 @@ func TestExpressReplacesEndedSession(t *testing.T) {
 }
 
 func TestExpressFollowsReplacedKeys(t *testing.T) {
-	fakeexpress.Setenv(t)
+	fakeexpress.SetExpressEnv(t)
 	file := filepath.Join(t.TempDir(), "credentials")
 	write := func(id string) {
-		profile := fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", id, fakeexpress.Secret)
+		profile := fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", id, fakeexpress.ExpressSecret)
 		require.NoError(t, os.WriteFile(file, []byte(profile), 0o600))
 	}
-	write(fakeexpress.AccessKey)
+	write(fakeexpress.ExpressAccessKey)
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")

@@ -25,7 +25,7 @@ type sdk func(context.Context, *url.URL, *slog.Logger) (blobcore.Raw, error)
 var sdks = make(map[string]sdk)
 
 // sdkTags holds the build tag that leaves out each SDK, by URL scheme.
-var sdkTags = map[string]buildtags.Tag{"s3": buildtags.NoS3, "gs": buildtags.NoGCS, "azblob": buildtags.NoAzure}
+var sdkTags = map[string]buildtags.BuildTag{"s3": buildtags.NoS3, "gs": buildtags.NoGCS, "azblob": buildtags.NoAzure}
 
 // checkLinked refuses the scheme of a cloud whose SDK is left out.
 func checkLinked(scheme string) error {

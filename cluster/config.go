@@ -249,7 +249,7 @@ func (c *Config) validateGroup() (err error) {
 	if c.Autopilot.RemoveDeadAfter == 0 {
 		c.Autopilot.RemoveDeadAfter = deadDefault
 	}
-	if c.Autopilot.Voters, err = membership.Voters(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
+	if c.Autopilot.Voters, err = membership.VoterCount(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
 		return err
 	}
 	if c.Network == nil {

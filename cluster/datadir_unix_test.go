@@ -13,7 +13,7 @@ import (
 )
 
 func TestUnreadableDir(t *testing.T) {
-	nobody.Run(t, func(t *testing.T) {
+	nobody.RunAsNobody(t, func(t *testing.T) {
 		dir := t.TempDir()
 		require.NoError(t, os.Chmod(dir, 0))
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o700) })

@@ -13,7 +13,7 @@ import (
 
 // metrics are a member's collectors, which live as long as the member.
 type metrics struct {
-	*metricset.Set
+	*metricset.Metrics
 	commits        *prometheus.CounterVec
 	proposals      *prometheus.CounterVec
 	proposeSeconds prometheus.Histogram
@@ -32,9 +32,9 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	s := &metricset.Set{Prefix: "wpd_cluster_"}
+	s := &metricset.Metrics{Prefix: "wpd_cluster_"}
 	return &metrics{
-		Set:            s,
+		Metrics:        s,
 		commits:        s.CounterVec("commits_total", "Raft commands applied on this node, by kind, including those replayed at startup. They grow with chains, cuts and moves of logs, never with appends: compare with wpd_wal_appended_batches_total to see whether metadata is on the write path.", "command"),
 		proposals:      s.CounterVec("proposals_total", "Metadata commands proposed, by outcome. They grow with chains and moves of logs, never with appends; refused ones rising means that callers decide on old metadata, uncertain ones that leadership is lost.", "outcome"),
 		proposeSeconds: s.Histogram("propose_seconds", "Time from a proposal until it was applied. A rise means slow disks or a slow network between voters, or no leader.", prometheus.ExponentialBuckets(0.0001, 2, 16)),

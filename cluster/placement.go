@@ -162,7 +162,7 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 			identity: n.Identity, zone: n.Zone, draining: at.report.Draining, eligible: t.takesLocked(n.Identity, at),
 			logs: at.report.Logs + at.load.pending(), rate: at.load.rate, steady: float64(at.report.SteadyBytesPerSec),
 		}
-		if busiest := at.report.Busiest; len(busiest) >= lograte.BusiestMax {
+		if busiest := at.report.Busiest; len(busiest) >= lograte.BusiestLogsMax {
 			x.unlisted = float64(busiest[len(busiest)-1].BytesPerSec)
 		}
 		switch {

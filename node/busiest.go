@@ -15,8 +15,8 @@ func (n *Node) trackBusiest(report func() cluster.Report) func() cluster.Report 
 	var last atomic.Pointer[cluster.Report]
 	last.Store(&cluster.Report{})
 	n.wg.Go(func() {
-		var tracker lograte.Tracker
-		for retry.Sleep(n.draining, lograte.Every) == nil {
+		var tracker lograte.RateTracker
+		for retry.Sleep(n.draining, lograte.RateEvery) == nil {
 			busiest, sum := tracker.Sample(n.appendedBytes)
 			r := &cluster.Report{SteadyBytesPerSec: sum}
 			for _, l := range busiest {

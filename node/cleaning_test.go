@@ -167,7 +167,7 @@ func TestCleaningInTheBackground(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		l.has(l.all[2:])
 		time.Sleep(5 * time.Second)
-		var requests idletest.Requests
+		var requests idletest.RequestCounter
 		c.p.Faults.Hook(requests.Hook)
 		time.Sleep(5 * time.Second)
 		require.Zero(c, requests.Load(), "an idle log costs nothing")

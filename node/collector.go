@@ -241,7 +241,7 @@ func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error
 }
 
 // survey runs f on a forecast of the metadata. For purge, see gc.Service.Forecast.
-func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(context.Context, survey.Source) error) error {
+func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(context.Context, survey.SurveySource) error) error {
 	return c.do(ctx, func(ctx context.Context) error {
 		select {
 		case c.surveys <- struct{}{}:
@@ -260,8 +260,8 @@ func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(
 // PlanGC implements logservice.Collector.
 func (c *collector) PlanGC(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
-	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.Source) (err error) {
-		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {
+	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.SurveySource) (err error) {
+		p, err = survey.Survey(ctx, src, func(o api.Garbage) error {
 			if each != nil {
 				stopped = each(o)
 			}
@@ -277,7 +277,7 @@ func (c *collector) PlanGC(ctx context.Context, cycle logservice.Cycle, each fun
 
 // Usage implements logservice.Collector.
 func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
-	err = c.survey(ctx, nil, func(ctx context.Context, src survey.Source) (err error) {
+	err = c.survey(ctx, nil, func(ctx context.Context, src survey.SurveySource) (err error) {
 		var sum api.RequestRates
 		var missing []string
 		for _, x := range c.nodes(ctx) {
@@ -294,7 +294,7 @@ func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err 
 				break
 			}
 		}
-		if u, err = survey.Usage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
+		if u, err = survey.SurveyUsage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
 			return err
 		}
 		u.Bucket, u.Skipped = c.n.store.URL(), append(u.Skipped, missing...)

@@ -86,12 +86,12 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("GET /readyz", n.serveReady)
 	mux.HandleFunc("GET /loglevel", n.serveLevel)
 	mux.HandleFunc("PUT /loglevel", n.serveSetLevel)
-	mux.HandleFunc("GET /debug/pprof/", profiles.Named)
-	mux.HandleFunc("GET /debug/pprof/cmdline", profiles.CommandLine)
-	mux.HandleFunc("GET /debug/pprof/profile", profiles.CPU)
-	mux.HandleFunc("GET /debug/pprof/symbol", profiles.Symbols)
-	mux.HandleFunc("POST /debug/pprof/symbol", profiles.Symbols) // from go tool pprof
-	mux.HandleFunc("GET /debug/pprof/trace", profiles.Trace)
+	mux.HandleFunc("GET /debug/pprof/", profiles.ServeNamedProfile)
+	mux.HandleFunc("GET /debug/pprof/cmdline", profiles.ServeCommandLine)
+	mux.HandleFunc("GET /debug/pprof/profile", profiles.ServeCPUProfile)
+	mux.HandleFunc("GET /debug/pprof/symbol", profiles.ServeSymbols)
+	mux.HandleFunc("POST /debug/pprof/symbol", profiles.ServeSymbols) // from go tool pprof
+	mux.HandleFunc("GET /debug/pprof/trace", profiles.ServeTrace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		name := n.router.Starting()
 		if n.router.Local() != nil {

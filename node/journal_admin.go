@@ -77,7 +77,7 @@ func (j *journalBuckets) problems() (all []error) {
 func (j *journalBuckets) status(rates []journalRate) (all []*adminv1.JournalBucket) {
 	problems := j.problems()
 	for i, b := range j.set.Status() {
-		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: price.Round(rates[i].dollars)}
+		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: price.RoundDollars(rates[i].dollars)}
 		x.CanSeal = b.CanSeal && j.meters[i].Failure() == nil
 		if problems[i] != nil {
 			x.Problem = problems[i].Error()
@@ -95,7 +95,7 @@ func (j *journalBuckets) counts() (all []*adminv1.JournalBucketCounts) {
 	return all
 }
 
-func journalCountsOf(url string, c bucketmeter.Counts) *adminv1.JournalBucketCounts {
+func journalCountsOf(url string, c bucketmeter.MeterCounts) *adminv1.JournalBucketCounts {
 	return &adminv1.JournalBucketCounts{Url: url, Requests: requestCountsOf(c.Requests), CreatedBytes: c.CreatedBytes}
 }
 

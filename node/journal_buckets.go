@@ -142,7 +142,7 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 }
 
 func journalPlace(url string, open func(context.Context) (*blobcore.Bucket, func() error, error)) bucketjournal.Place {
-	prices, _ := price.OrExpress(url)
+	prices, _ := price.PricesOrExpress(url)
 	return bucketjournal.Place{URL: url, Open: open, CreatePrice: prices.Requests(1, 0, 0, 0)}
 }
 
@@ -151,7 +151,7 @@ func probeJournalBucket(ctx context.Context, b *blobcore.Bucket) error {
 	if strings.HasPrefix(b.URL(), "mem:") {
 		return nil
 	}
-	return storecheck.Run(ctx, b)
+	return storecheck.Check(ctx, b)
 }
 
 // journalBuckets are the journal buckets of a node.

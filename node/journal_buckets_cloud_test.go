@@ -75,12 +75,12 @@ func (c *zonalCloud) writer(in *instance) *wpd.Writer {
 
 // dollars returns what the requests of an instance have cost so far.
 func (c *zonalCloud) dollars(in *instance) float64 {
-	cost := func(p *price.List, b *blobcore.Bucket) float64 {
+	cost := func(p *price.Prices, b *blobcore.Bucket) float64 {
 		r := b.Requests()
 		return p.Requests(float64(r.Create), float64(r.Read), float64(r.List), float64(r.Delete))
 	}
-	standard, _ := price.OrS3("")
-	express, _ := price.OrExpress("")
+	standard, _ := price.PricesOrS3("")
+	express, _ := price.PricesOrExpress("")
 	sum := cost(standard, in.store)
 	for _, b := range c.config.JournalStores {
 		sum += cost(express, b)

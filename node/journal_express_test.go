@@ -17,10 +17,10 @@ import (
 )
 
 // startDirectoryBuckets starts a bucket for each latency of a PUT.
-func startDirectoryBuckets(t testing.TB, latencies ...time.Duration) (servers []*fakeexpress.Server, urls []string) {
-	fakeexpress.Setenv(t)
+func startDirectoryBuckets(t testing.TB, latencies ...time.Duration) (servers []*fakeexpress.Express, urls []string) {
+	fakeexpress.SetExpressEnv(t)
 	for _, latency := range latencies {
-		s := fakeexpress.Start(t, fakeexpress.Options{PutLatency: latency, PageKeys: 5})
+		s := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PutLatency: latency, PageKeys: 5})
 		servers = append(servers, s)
 		urls = append(urls, s.URL())
 	}

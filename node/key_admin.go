@@ -67,7 +67,7 @@ func (k *keyAdmin) status() *adminv1.Keys {
 }
 
 func (k *keyAdmin) registerMetrics() error {
-	var set metricset.Set
+	var set metricset.Metrics
 	set.GaugeFunc("wpd_keys_cached", "Keys of encrypted logs that the node holds in memory.", func() float64 {
 		if k.cache == nil {
 			return 0

@@ -10,8 +10,8 @@ import (
 )
 
 func (c *Config) validateLogMetrics() error {
-	if c.LogMetrics < 0 || c.LogMetrics > logmetrics.LimitMax {
-		return fmt.Errorf("LogMetrics is %d, want 0 to %d", c.LogMetrics, logmetrics.LimitMax)
+	if c.LogMetrics < 0 || c.LogMetrics > logmetrics.LogMetricsMax {
+		return fmt.Errorf("LogMetrics is %d, want 0 to %d", c.LogMetrics, logmetrics.LogMetricsMax)
 	}
 	return nil
 }
@@ -23,7 +23,7 @@ func (n *Node) registerLogMetrics() error {
 	if n.cfg.LogMetrics == 0 {
 		return nil
 	}
-	return n.register(&logmetrics.Collector{Logs: n.usersLogs, Limit: n.cfg.LogMetrics, HideNames: n.cfg.hidesLogNames()})
+	return n.register(&logmetrics.LogCollector{Logs: n.usersLogs, Limit: n.cfg.LogMetrics, HideNames: n.cfg.hidesLogNames()})
 }
 
 // usersLogs yields the logs that this node writes, but no internal ones. The service may still hold

@@ -49,7 +49,7 @@ type measurements struct {
 // measuring is a server.Measuring.
 type measuring struct {
 	all     *measurements
-	limit   *rawlimit.Limit
+	limit   *rawlimit.RawLimit
 	kept    uint64 // bytes
 	objects uint64 // that have them
 	once    sync.Once
@@ -91,13 +91,13 @@ func (all *measurements) begin() (*measuring, error) {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	// The background view does not hedge, so the figures are the store's own.
-	all.now = &measuring{all: all, limit: rawlimit.New(all.store.Background(), all.scratch+hex.EncodeToString(id[:])+"-", 1)}
+	all.now = &measuring{all: all, limit: rawlimit.NewRawLimit(all.store.Background(), all.scratch+hex.EncodeToString(id[:])+"-", 1)}
 	return all.now, nil
 }
 
 // sweep removes what measurements have left.
 func (all *measurements) sweep(ctx context.Context) {
-	count, err := rawlimit.Sweep(ctx, all.store, all.scratch, measureConcurrencyMax)
+	count, err := rawlimit.SweepScratch(ctx, all.store, all.scratch, measureConcurrencyMax)
 	switch {
 	case err != nil && ctx.Err() == nil:
 		all.cfg.Logger.Warn("remove what an earlier measurement of the bucket left", "prefix", all.scratch, "err", err)
@@ -137,7 +137,7 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 	}
 	m.kept, m.objects = m.kept+bytes, m.objects+objects
 	cpu := process.CPU()
-	x, err := m.limit.Run(ctx, rawlimit.Run{ObjectBytes: int(r.GetObjectBytes()), Concurrency: int(r.GetConcurrency()), Objects: int(r.GetObjects())})
+	x, err := m.limit.Run(ctx, rawlimit.RawRun{ObjectBytes: int(r.GetObjectBytes()), Concurrency: int(r.GetConcurrency()), Objects: int(r.GetObjects())})
 	if err != nil {
 		return nil, unavailable(ctx, err)
 	}
@@ -190,7 +190,7 @@ func checkMeasure(r *adminv1.MeasureRawRequest) error {
 		what         string
 		value, limit uint64
 	}{
-		{"bytes of an object to measure with", uint64(r.GetObjectBytes()), rawlimit.ObjectBytesMax},
+		{"bytes of an object to measure with", uint64(r.GetObjectBytes()), rawlimit.RawObjectBytesMax},
 		{"creates at once", uint64(r.GetConcurrency()), measureConcurrencyMax},
 		{"objects to measure with", uint64(r.GetObjects()), measureObjectsMax},
 		{"bytes to measure with", uint64(r.GetObjectBytes()) * uint64(r.GetObjects()), measureBytesMax},

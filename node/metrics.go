@@ -17,9 +17,9 @@ import (
 
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
-	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
+	set := metricset.Metrics{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
 	if j := n.journals.buckets; j.used {
-		set.All = append(set.All, &bucketmeter.Collector{Meters: j.meters, Problems: j.problems})
+		set.All = append(set.All, &bucketmeter.MeterCollector{Meters: j.meters, Problems: j.problems})
 	}
 	if n.auth != nil {
 		set.All = append(set.All, n.auth.Collectors()...)

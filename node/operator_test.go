@@ -153,7 +153,7 @@ func TestDrainTwoOfThree(t *testing.T) {
 		c.Start(1, 2)
 		c.Await("three healthy voters", func() bool {
 			nodes, err := a.Nodes(t.Context())
-			_, healthy := voters.Count(nodes, time.Second, "")
+			_, healthy := voters.CountVoters(nodes, time.Second, "")
 			return err == nil && healthy == 3
 		})
 

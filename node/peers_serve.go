@@ -20,7 +20,7 @@ type handlers struct {
 	// here returns this node's logs, once they are open.
 	here func(ctx context.Context) (*wal.Service, error)
 
-	subscriptions feedslices.Registry
+	subscriptions feedslices.FeedRegistry
 }
 
 var _ peer.Handlers = (*handlers)(nil)

@@ -12,7 +12,7 @@ import (
 // checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
 type checkedBucket struct{ *blobcore.Bucket }
 
-func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(ctx, b.Bucket) }
+func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Check(ctx, b.Bucket) }
 
 // needsProbe is a variable so that a test can measure a whole start on a Store.
 var needsProbe = func(c *Config) bool { return c.Store == nil }
@@ -49,7 +49,7 @@ func (b afterCheck) Create(ctx context.Context, key string, parts ...[]byte) err
 
 // probe checks a bucket before anything rests on it.
 func (c *Config) probe(ctx context.Context, b *blobcore.Bucket) error {
-	err := storecheck.Run(ctx, b)
+	err := storecheck.Check(ctx, b)
 	broken, ok := errors.AsType[*blobcore.ProbeError](err)
 	switch {
 	case ok && !c.UnsafeBucket:

@@ -240,7 +240,7 @@ func (n *Node) readOnlyNode() *adminv1.Node {
 }
 
 func (f *follower) collectors() []prometheus.Collector {
-	var set metricset.Set
+	var set metricset.Metrics
 	set.GaugeFunc("wpd_node_read_only_lag_seconds", "Time since a read-only instance began its last successful look at the metadata in the bucket. Normally below 2; other nodes lack it.",
 		func() float64 { return time.Since(f.member.Following().Looked).Seconds() })
 	return set.All

@@ -39,7 +39,7 @@ type requestHistory struct {
 type requestSample struct {
 	at time.Time
 	blobcore.Requests
-	journals []bucketmeter.Counts
+	journals []bucketmeter.MeterCounts
 }
 
 // sampleRequests keeps the history until the node closes. The requests of the start are left out.
@@ -67,15 +67,15 @@ func (n *Node) sampleRequests() {
 }
 
 func (n *Node) requestBudget() *requestbudget.Budget {
-	prices, _ := price.OrS3(n.store.URL())
+	prices, _ := price.PricesOrS3(n.store.URL())
 	return requestbudget.NewBudget(n.cfg.RequestBudget, prices)
 }
 
 // warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
 func (h *requestHistory) warnOfCost(ctx context.Context, store *blobcore.Bucket, url string, c *Config) {
-	prices, assumed := price.OrS3(url)
+	prices, assumed := price.PricesOrS3(url)
 	if assumed {
-		prices = &price.List{}
+		prices = &price.Prices{}
 	}
 	mode := requestbudget.ModeOf(c.Stateless, c.ReadOnly, len(h.journals) > 0)
 	mayCost := !assumed || len(h.journals) > 0
@@ -154,7 +154,7 @@ func (h *requestHistory) journalRates() (all []journalRate) {
 	for i, m := range h.journals {
 		then, now := h.samples[0].journals[i], m.Counts()
 		r := perHour(then.Requests, now.Requests, hours)
-		p, assumed := price.OrExpress(m.URL)
+		p, assumed := price.PricesOrExpress(m.URL)
 		dollars := p.Requests(r.Create, r.Read, r.List, r.Delete) + p.Written(float64(now.CreatedBytes-then.CreatedBytes)/hours)
 		rate := journalRate{requests: r.Create + r.Read + r.List + r.Delete, dollars: dollars * price.HoursPerMonth}
 		if !assumed {

@@ -15,7 +15,7 @@ type confirmFunc func(context.Context) error
 // journals can acknowledge.
 func confirmRevocations(c *Config, m *cluster.Member, j *journalBuckets) confirmFunc {
 	if c.Stateless && c.hasJournalBuckets() {
-		return successor.NewCheck(m, j.set).Confirm
+		return successor.NewSuccessorCheck(m, j.set).Confirm
 	}
 	return m.Confirm
 }

@@ -51,7 +51,7 @@ func TestNewStreamsStayNearTheRequestBudget(t *testing.T) {
 		}
 		chats.Wait()
 		after := in.store.Requests()
-		prices, _ := price.OrS3("s3://bucket")
+		prices, _ := price.PricesOrS3("s3://bucket")
 		dollars := prices.Requests(float64(after.Create-before.Create), float64(after.Read-before.Read), 0, 0)
 		require.Less(t, dollars/time.Since(began).Hours()*price.HoursPerMonth, 75.0)
 

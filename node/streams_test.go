@@ -355,7 +355,7 @@ func TestStreamIdleReaders(t *testing.T) {
 			readers.Go(func() { bodies[i] = c.do(other, "GET", "s?live=sse&offset=-1", "").Body.String() })
 		}
 		time.Sleep(5 * time.Second)
-		var requests idletest.Requests
+		var requests idletest.RequestCounter
 		for _, i := range c.All() {
 			c.Node(i).Faults.Hook(requests.Hook)
 		}

@@ -25,7 +25,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if x := c.Cluster; x.on() {
-		if _, err := membership.Voters(x.Voters, x.Expect, x.Bootstrap); err != nil {
+		if _, err := membership.VoterCount(x.Voters, x.Expect, x.Bootstrap); err != nil {
 			return err
 		}
 	}

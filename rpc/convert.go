@@ -149,7 +149,7 @@ func levelFrom(m *logv1.Level, follow bool) api.Level {
 	if follow || m.GetAllowStale() {
 		return l
 	}
-	return readopts.OrDefault(l)
+	return readopts.OrDefaultLevel(l)
 }
 
 // termFrom returns the term of an answer. A node of an earlier release sends it only within the generation.

@@ -15,7 +15,7 @@ import (
 
 // tenASecond returns a budget that buys ten creates a second, with 7 % for their hedges, and saves 20.
 func tenASecond() *requestbudget.Budget {
-	return requestbudget.NewBudget(10*3600*price.HoursPerMonth*107/100, &price.List{Create: 1000})
+	return requestbudget.NewBudget(10*3600*price.HoursPerMonth*107/100, &price.Prices{Create: 1000})
 }
 
 func TestBudget(t *testing.T) {

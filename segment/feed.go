@@ -34,7 +34,7 @@ type feed struct {
 	slow   bool          // it overflowed, and gets no more frames
 	news   chan struct{} // signals that frames are queued
 
-	subscription *feedslices.Subscription // nil: the feed carries no slices
+	subscription *feedslices.FeedSubscription // nil: the feed carries no slices
 }
 
 // Feed streams this chain to a Follower, as frames for Follower.Take. It first sends the index of everything that is
@@ -44,7 +44,7 @@ type feed struct {
 // subscription chooses, which may be nil.
 //
 // Errors: that of send or ctx; ErrSlow if send is too slow; ErrFeeds; that of Append once the chain has ended.
-func (w *Writer) Feed(ctx context.Context, subscription *feedslices.Subscription, send func(frame []byte) error) error {
+func (w *Writer) Feed(ctx context.Context, subscription *feedslices.FeedSubscription, send func(frame []byte) error) error {
 	if err := w.Err(); err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (s *feedStart) send(c Chain, send func([]byte) error) error {
 }
 
 // watch registers a feed. It receives every change after the returned start state.
-func (s *openSegment) watch(subscription *feedslices.Subscription) (*feed, *feedStart, error) {
+func (s *openSegment) watch(subscription *feedslices.FeedSubscription) (*feed, *feedStart, error) {
 	f := &feed{news: make(chan struct{}, 1), subscription: subscription}
 	s.mu.Lock()
 	if len(s.feeds) >= feedsMax {

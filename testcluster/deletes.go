@@ -13,7 +13,7 @@ import (
 // object that is still needed.
 func (c *Cluster) checkDeletes() blobcore.Raw {
 	var needed atomic.Int64
-	return deletecheck.New(keepOpen{c.Store}, deletecheck.Config{
+	return deletecheck.NewDeleteCheck(keepOpen{c.Store}, deletecheck.DeleteCheckConfig{
 		States: c.states,
 		Needed: func(err error) {
 			if needed.Add(1) <= violationsMax {

@@ -46,7 +46,7 @@ func TestDeleteCheck(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, mem, _ := collected(t)
 		objection := func(bucket *blobtest.Mem, key string) (why string) {
-			require.NoError(t, deletecheck.New(bucket, deletecheck.Config{
+			require.NoError(t, deletecheck.NewDeleteCheck(bucket, deletecheck.DeleteCheckConfig{
 				States:    c.states,
 				Needed:    func(err error) { why = err.Error() },
 				Unchecked: func(err error) { t.Error(err) },

@@ -105,7 +105,7 @@ func TestOperatorSeesSickNode(t *testing.T) {
 				sick := nodes[0].GetSick()
 				require.Equal(x, c.cause, sick.GetCause())
 				require.WithinRange(x, time.UnixMicro(sick.GetSinceMicros()), began, time.Now())
-				require.Contains(x, voters.Problem(nodes[0], time.Hour), "is sick")
+				require.Contains(x, voters.VoterProblem(nodes[0], time.Hour), "is sick")
 				status, err := a.Status(x.soon())
 				require.NoError(x, err)
 				require.Len(x, status.GetSickNodes(), 1)

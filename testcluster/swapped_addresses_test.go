@@ -96,7 +96,7 @@ func healthyVoters(t *testing.T, c *Cluster) int {
 	if err != nil {
 		return 0
 	}
-	_, healthy := voters.Count(nodes, time.Second, "")
+	_, healthy := voters.CountVoters(nodes, time.Second, "")
 	return healthy
 }
 

@@ -62,7 +62,7 @@ func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	if err := logsettings.Check(c, s.cfg.refusesJournals()); err != nil {
 		return fsm.LogConfig{}, err
 	}
-	return storedconfig.Config(c), nil
+	return storedconfig.StoredConfig(c), nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo { return loginfo.Of(m) }
@@ -119,7 +119,7 @@ func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Ti
 		return err
 	})
 	if err == nil {
-		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.Describe(m, id) })
+		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.DescribeLosses(m, id) })
 	}
 	return info, err
 }
@@ -246,7 +246,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), trashops.Options{Routine: !keep})
+	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), trashops.TrashOptions{Routine: !keep})
 	err = metadata.Refusal(err)
 	if keep {
 		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), old.TrimPoint(before), err)

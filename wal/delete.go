@@ -18,11 +18,11 @@ import (
 // Delete implements logservice.Catalog. It runs on the log's writer, so that no later append is acknowledged. Any node can
 // delete a log that has no writer.
 func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
-	return deleteLog(ctx, s, r.Log, trashops.Options{Owner: r.Owner})
+	return deleteLog(ctx, s, r.Log, trashops.TrashOptions{Owner: r.Owner})
 }
 
 // deleteLog is Delete with options for the trash.
-func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Options) error {
+func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.TrashOptions) error {
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Op
 }
 
 // proposeDelete deletes a log, and returns its last metadata.
-func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o trashops.Options) (*fsm.Log, error) {
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o trashops.TrashOptions) (*fsm.Log, error) {
 	r, err := s.undo.ProposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err

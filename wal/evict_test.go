@@ -23,9 +23,9 @@ const untilEvicted = 3 * time.Second
 
 // evicting is inGroup with nodes that keep no unused log, and replace a chain for perChain idle ones.
 func evicting(t *testing.T, perChain int, f func(g *group), names ...string) {
-	old := idlelogs.Limits
-	idlelogs.Limits = idlelogs.Policy{Sweep: time.Second, Idle: time.Hour, PerChain: perChain}
-	t.Cleanup(func() { idlelogs.Limits = old })
+	old := idlelogs.IdleLimits
+	idlelogs.IdleLimits = idlelogs.IdlePolicy{Sweep: time.Second, Idle: time.Hour, PerChain: perChain}
+	t.Cleanup(func() { idlelogs.IdleLimits = old })
 	inGroup(t, f, names...)
 }
 
@@ -131,12 +131,12 @@ func TestChainLeavesIdleLogsBehind(t *testing.T) {
 			for _, w := range writers {
 				w.puts(1)
 			}
-			time.Sleep(idlelogs.Limits.Idle / 2)
+			time.Sleep(idlelogs.IdleLimits.Idle / 2)
 		}
 		require.EqualValues(g, 2*logs, g.attachments(), "logs that keep returning stay attached")
 		require.Equal(g, fsm.ChainOpen, g.chain(2).State)
 
-		time.Sleep(idlelogs.Limits.Idle)
+		time.Sleep(idlelogs.IdleLimits.Idle)
 		require.Equal(g, fsm.ChainSealed, g.chain(2).State)
 		for _, w := range writers {
 			require.Equal(g, w.all, a.all(w.id, api.Level{Linearizable: true}))

@@ -161,6 +161,6 @@ func listedInfo(ctx context.Context, s *Service, id fragment.LogID, called time.
 	if !idle {
 		return infoAsOf(ctx, s, id, called)
 	}
-	s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.Describe(m, id) })
+	s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.DescribeLosses(m, id) })
 	return info, nil
 }

@@ -55,7 +55,7 @@ type log struct {
 	// from the bucket alone then knows every log that may have lost entries.
 	entering    bool
 	producers   producers.Table
-	protocols   protocols.State // of streams, Kafka producers and transactions
+	protocols   protocols.ProtocolState // of streams, Kafka producers and transactions
 	tickets     txn.Tickets
 	recordTimes fragment.TimeSteps // the next attachment begins with them
 	ttl         ttlState

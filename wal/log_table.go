@@ -126,7 +126,7 @@ func (t *logTable) add(id fragment.LogID) (_ *log, resumed bool, _ error) {
 	l := t.newLog(m)
 	resumed = l.resume(m, t.chains, t.anonymousMax)
 	t.byID[id] = l
-	if len(t.byID) > idlelogs.Limits.Resident {
+	if len(t.byID) > idlelogs.IdleLimits.Resident {
 		select {
 		case t.grown <- struct{}{}:
 		default:

@@ -13,7 +13,7 @@ import (
 
 // metrics counts what a Service does. Stats and the exported metrics read the same counters.
 type metrics struct {
-	*metricset.Set
+	*metricset.Metrics
 	start time.Time
 
 	batches, entries, bytes atomic.Uint64 // acknowledged, each once
@@ -30,9 +30,9 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	set := &metricset.Set{Prefix: "wpd_wal_"}
+	set := &metricset.Metrics{Prefix: "wpd_wal_"}
 	m := &metrics{
-		Set: set, start: time.Now(),
+		Metrics: set, start: time.Now(),
 		ackSeconds: set.Histogram("ack_seconds", "Time from the arrival of a batch until it was acknowledged, including the wait for buffer space. A rise means a slower store, or more bytes than it takes.", prometheus.ExponentialBuckets(0.0005, 2, 16)), // 0.5 ms to 16 s
 		refused:    set.CounterVec("refused_batches_total", "Batches that were not acknowledged, by reason. Clients resend unavailable, moved and uncertain ones, and a rise of those means trouble in this node or the store. A rise of the others means invalid, outdated or competing clients.", "reason"),
 	}

@@ -64,22 +64,22 @@ func (r *readModel) clone() *readModel {
 // prefixReader applies one stream to a readModel, and checks that the stream itself repeats nothing.
 type prefixReader struct {
 	*readModel
-	prefixread.Stream
+	prefixread.PrefixStream
 	g     *group
 	given map[fragment.LogID]fragment.LSN
 }
 
 func (m *member) readPrefix(model *readModel) *prefixReader {
 	m.g.Helper()
-	st, err := m.Service.Reads().ReadPrefix(m.g.Context(), prefixread.Request{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
+	st, err := m.Service.Reads().ReadPrefix(m.g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
 	require.NoError(m.g, err)
 	m.g.Cleanup(func() { require.NoError(m.g, st.Close()) })
 	model.position = st.Position()
-	return &prefixReader{readModel: model, Stream: st, g: m.g, given: map[fragment.LogID]fragment.LSN{}}
+	return &prefixReader{readModel: model, PrefixStream: st, g: m.g, given: map[fragment.LogID]fragment.LSN{}}
 }
 
 // page applies the next page. It returns context.DeadlineExceeded if none comes within a second.
-func (r *prefixReader) page() (prefixread.Page, error) {
+func (r *prefixReader) page() (prefixread.PrefixPage, error) {
 	r.g.Helper()
 	ctx, cancel := context.WithTimeout(r.g.Context(), time.Second)
 	defer cancel()
@@ -196,7 +196,7 @@ func TestPrefixReadRepeatsNothingWhenCompactionPassesIt(t *testing.T) {
 		x.puts(5)
 		y.puts(5)
 		all := c.readPrefix(newReadModel("")).drain()
-		fromTail := c.readPrefix(newReadModel(prefixread.Tail)).drain()
+		fromTail := c.readPrefix(newReadModel(prefixread.PrefixTail)).drain()
 		away := all.clone()
 		x.puts(20)
 		g.collect()
@@ -229,7 +229,7 @@ func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
 				}
 				return nil
 			})
-			st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: prefixread.Tail, Follow: follow}, 1, c.Service.Read)
+			st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: prefixread.PrefixTail, Follow: follow}, 1, c.Service.Read)
 			require.NoError(g, err)
 			require.Equal(g, follow, grown.Swap(true), "only a follower looks up the ends")
 			busy.puts(20)
@@ -262,7 +262,7 @@ func TestPrefixReadReturnsHeldEntriesWithTheirMarker(t *testing.T) {
 		live := c.readPrefix(newReadModel("")).drain()
 		live.has(w.id, "before")
 		early, late := live.clone(), live.clone()
-		fromTail := c.readPrefix(newReadModel(prefixread.Tail))
+		fromTail := c.readPrefix(newReadModel(prefixread.PrefixTail))
 
 		w.put("after the position")
 		resumed := b.readPrefix(early).drain()
@@ -321,7 +321,7 @@ func TestPrefixReadReportsALossAndGoesOn(t *testing.T) {
 		for err == nil {
 			_, err = r.page()
 		}
-		loss, ok := errors.AsType[*prefixread.LossError](err)
+		loss, ok := errors.AsType[*prefixread.PrefixLossError](err)
 		require.True(g, ok, "%v", err)
 		require.Equal(g, "p/x", loss.Name)
 		require.Equal(g, []fragment.LSN{3, 4}, []fragment.LSN{loss.Loss.From, loss.Loss.To})
@@ -371,7 +371,7 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 		c.readPrefix(newReadModel("")).drain()
 		g.wires.hold("c", "a")
 		w.puts(1)
-		st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/"}, 1, c.Service.Read)
+		st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/"}, 1, c.Service.Read)
 		require.NoError(g, err)
 		page, err := st.Next(g.Context())
 		require.NoError(g, err)
@@ -386,12 +386,12 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 
 func TestPrefixReadRefusesAPositionFromTheFuture(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
-		scope := prefixread.Scope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
+		scope := prefixread.PrefixScope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
 		open := g.chains("a")[0].Epoch
-		for _, point := range []prefixread.Point{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []prefixread.ChainEnd{{Epoch: open, N: 3}}}} {
+		for _, point := range []prefixread.PrefixPoint{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []prefixread.ChainEnd{{Epoch: open, N: 3}}}} {
 			for _, m := range g.alive() {
-				from := scope.Encode(prefixread.Position{From: point})
-				_, err := m.Service.Reads().ReadPrefix(g.Context(), prefixread.Request{Prefix: "p/", From: from}, 1, m.Service.Read)
+				from := scope.Encode(prefixread.PrefixPosition{From: point})
+				_, err := m.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: from}, 1, m.Service.Read)
 				require.ErrorIs(g, err, api.ErrInvalid)
 				require.ErrorContains(g, err, "beyond what the cluster holds")
 			}

@@ -32,7 +32,7 @@ type Service struct {
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
-	values   values.Service
+	values   values.ValueSpans
 	saving   snapshots.Unfinished
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
@@ -40,7 +40,7 @@ type Service struct {
 	metrics  *metrics
 	topics   *localTopics
 	forks    *forkPlanner
-	undo     *trashops.Service
+	undo     *trashops.Trash
 	draining atomic.Bool
 	reports  reports
 	attaches attaches
@@ -88,7 +88,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.meta.Abandoned = s.chains.Abandoned()
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
-	s.values = values.Service{Meta: s.meta, Logs: s, Pending: values.SelectPending()}
+	s.values = values.ValueSpans{Meta: s.meta, Logs: s, Pending: values.SelectPending()}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,

@@ -29,7 +29,7 @@ type borrower struct {
 
 func (r *replay) borrow(log int, request api.ReadRequest) *borrower {
 	request.Log = r.logs[log].ID()
-	request.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true, CopiedBytes: borrowedBytes}
+	request.Memory = &readmem.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: borrowedBytes}
 	stream, err := r.Node.Logs().Read(r.Context(), request)
 	require.NoError(r, err)
 	r.Cleanup(func() { require.NoError(r, stream.Close()) })

@@ -19,7 +19,7 @@ import (
 // are stored together or not at all. Every front end's append becomes one.
 type write struct {
 	batches []fragment.Batch
-	change  protocols.Change
+	change  protocols.ProtocolChange
 	ready   int // see api.AppendRequest.ReadyBytes
 	times   timestamps
 	done    func(api.Ack, error)

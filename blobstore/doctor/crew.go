@@ -26,7 +26,7 @@ type round struct {
 }
 
 // run takes part in the races.
-func (h round) run(ctx context.Context, raw blobcore.Raw) [][]race.Claim {
+func (h round) run(ctx context.Context, raw blobcore.Raw) [][]race.RaceClaim {
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	create := func(ctx context.Context, key string, parts [][]byte) error {
@@ -36,10 +36,10 @@ func (h round) run(ctx context.Context, raw blobcore.Raw) [][]race.Claim {
 		}
 		return err
 	}
-	claims := make([][]race.Claim, len(h.Keys))
+	claims := make([][]race.RaceClaim, len(h.Keys))
 	var wg sync.WaitGroup
 	for i, key := range h.Keys {
-		wg.Go(func() { claims[i] = race.Run(ctx, create, key, h.Name, h.Each, h.Bytes) })
+		wg.Go(func() { claims[i] = race.Race(ctx, create, key, h.Name, h.Each, h.Bytes) })
 	}
 	wg.Wait()
 	return claims
@@ -56,7 +56,7 @@ func NewCrew(in io.Writer, out io.Reader) *Crew { return &Crew{in, bufio.NewRead
 
 // race runs a round in the process. It has no timeout: the code that started the process must end it, and thereby its
 // output, when its context ends.
-func (c *Crew) race(h round) ([][]race.Claim, error) {
+func (c *Crew) race(h round) ([][]race.RaceClaim, error) {
 	if err := json.NewEncoder(c.in).Encode(h); err != nil {
 		return nil, fmt.Errorf("another process of the race: %w", err)
 	}
@@ -64,7 +64,7 @@ func (c *Crew) race(h round) ([][]race.Claim, error) {
 	if err != nil {
 		return nil, fmt.Errorf("another process of the race has ended: %w", err)
 	}
-	var claims [][]race.Claim
+	var claims [][]race.RaceClaim
 	if err := json.Unmarshal(line, &claims); err != nil {
 		return nil, fmt.Errorf("another process of the race says %.200q: %w", line, err)
 	}

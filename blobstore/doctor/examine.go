@@ -25,7 +25,7 @@ const (
 	manyAtOnce = 16
 	// largeBytes is the size of a full fragment, smallBytes that of one with an
 	// entry of 1 KiB.
-	largeBytes = rawlimit.ObjectBytesMax
+	largeBytes = rawlimit.RawObjectBytesMax
 	smallBytes = 1344
 )
 
@@ -236,7 +236,7 @@ func (x *exam) remove(ctx context.Context) string {
 		keys = append(keys, key)
 	}
 	err := each(ctx, keys, func(ctx context.Context, key string) error { return x.bucket.Delete(ctx, key) })
-	if _, lerr := rawlimit.Sweep(ctx, x.bucket, x.prefix, manyAtOnce); err == nil {
+	if _, lerr := rawlimit.SweepScratch(ctx, x.bucket, x.prefix, manyAtOnce); err == nil {
 		err = lerr
 	}
 	if err != nil {

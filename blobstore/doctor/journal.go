@@ -107,8 +107,8 @@ func (x *exam) journalSpeed(ctx context.Context) {
 	}
 	x.progress("measure small creates", 0, 0)
 	r := run{smallBytes, 1, 1000}
-	limit := rawlimit.New(x.bucket, x.prefix+"speed/", 0) // the final cleanup removes its objects
-	put, err := limit.Run(ctx, rawlimit.Run{ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2, For: x.opts.SpeedTime})
+	limit := rawlimit.NewRawLimit(x.bucket, x.prefix+"speed/", 0) // the final cleanup removes its objects
+	put, err := limit.Run(ctx, rawlimit.RawRun{ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2, For: x.opts.SpeedTime})
 	if err == nil {
 		x.report.SmallCreates = slices.Clone(put.Creates)
 		x.report.Speeds = []Speed{speedOf("put", r, put.Creates, put.Took)}

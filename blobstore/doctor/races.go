@@ -30,7 +30,7 @@ type tally struct {
 }
 
 func (x *exam) oneWinner(ctx context.Context) (string, error) {
-	return x.raceAll(ctx, "race", x.opts.Rounds, together, x.opts.Each, race.HeadBytes)
+	return x.raceAll(ctx, "race", x.opts.Rounds, together, x.opts.Each, race.RaceHeadBytes)
 }
 
 func (x *exam) oneWinnerLarge(ctx context.Context) (string, error) {
@@ -83,7 +83,7 @@ func (t *tally) text(processes int) string {
 
 // race runs the races of a round in all processes, and judges them.
 func (x *exam) race(ctx context.Context, t *tally, h round) error {
-	all := make([][][]race.Claim, 1+len(x.opts.Crew)) // by process, key
+	all := make([][][]race.RaceClaim, 1+len(x.opts.Crew)) // by process, key
 	var g errgroup.Group
 	for i, c := range x.opts.Crew {
 		h := h
@@ -99,7 +99,7 @@ func (x *exam) race(ctx context.Context, t *tally, h round) error {
 		return err
 	}
 	for k, key := range h.Keys {
-		var claims []race.Claim
+		var claims []race.RaceClaim
 		for _, process := range all {
 			claims = append(claims, process[k]...)
 		}
@@ -114,18 +114,18 @@ func (x *exam) race(ctx context.Context, t *tally, h round) error {
 }
 
 // add judges one race.
-func (t *tally) add(claims []race.Claim, there string) {
+func (t *tally) add(claims []race.RaceClaim, there string) {
 	t.races++
-	if race.Decided(claims, there) {
+	if race.RaceDecided(claims, there) {
 		t.decided++
 	}
-	if wrong := race.Judge(claims, there); wrong != "" {
+	if wrong := race.JudgeRace(claims, there); wrong != "" {
 		if t.wrong++; t.wrong == 1 {
 			t.first = wrong
 		}
 	}
 	for _, c := range claims {
-		if c.Outcome == race.Unknown {
+		if c.Outcome == race.RaceUnknown {
 			t.unanswered++
 			t.lastErr = c.Err
 		}
@@ -134,11 +134,11 @@ func (t *tally) add(claims []race.Claim, there string) {
 
 // owner returns the racer whose object has the key, or "" if there is no object.
 func (x *exam) owner(ctx context.Context, key string) (string, error) {
-	head, _, err := x.bucket.ReadRange(ctx, key, 0, race.HeadBytes)
+	head, _, err := x.bucket.ReadRange(ctx, key, 0, race.RaceHeadBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return race.Owner(head), err
+	return race.RaceOwner(head), err
 }
 
 // refuses creates existing keys again with other bytes, for a small and a large object.

@@ -53,8 +53,8 @@ func (x *exam) speeds(ctx context.Context) {
 	for i, r := range []run{{smallBytes, 1, 2000}, {smallBytes, parallel, 4000}, {x.opts.large, 1, 16}, {x.opts.large, parallel, 48}} {
 		x.progress("measure requests of "+fmt.Sprint(r.bytes)+" bytes", i, 4)
 		prefix := fmt.Sprintf("%sspeed-%d/", x.prefix, i)
-		limit := rawlimit.New(x.bucket, prefix, uint64(i))
-		put, err := limit.Run(ctx, rawlimit.Run{
+		limit := rawlimit.NewRawLimit(x.bucket, prefix, uint64(i))
+		put, err := limit.Run(ctx, rawlimit.RawRun{
 			ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2 * r.concurrency, For: x.opts.SpeedTime,
 		})
 		if err == nil && r.bytes == smallBytes && r.concurrency == parallel {

@@ -91,7 +91,7 @@ func TestOpenLeavesNothing(t *testing.T) {
 }
 
 func TestOpenReadOnly(t *testing.T) {
-	nobody.Run(t, func(t *testing.T) {
+	nobody.RunAsNobody(t, func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.Chmod(dir, 0o500); err != nil {
 			t.Fatal(err)

@@ -21,16 +21,16 @@ import (
 // wpd has such a key, and anything that a crashed server left there may be deleted.
 const ScratchPrefix = "scratch/"
 
-// ObjectBytesMax is the size of the largest object that is made: that of a
+// RawObjectBytesMax is the size of the largest object that is made: that of a
 // full fragment.
-const ObjectBytesMax = 8 << 20
+const RawObjectBytesMax = 8 << 20
 
 // headBytes is the size of the head that makes each object unique. A store, or a layer in front of it, may compare
 // objects.
 const headBytes = 64
 
-// Limit creates objects under a prefix, no key twice. Safe for concurrent use.
-type Limit struct {
+// RawLimit creates objects under a prefix, no key twice. Safe for concurrent use.
+type RawLimit struct {
 	bucket *blobstore.Bucket
 	prefix string
 	body   []byte       // random bytes that follow the head of every object
@@ -38,26 +38,26 @@ type Limit struct {
 	gone   atomic.Int64 // objects 1..gone were removed; <= made
 }
 
-// New prepares to create objects under prefix, which nothing else may use. seed determines their bytes.
-func New(bucket *blobstore.Bucket, prefix string, seed uint64) *Limit {
+// NewRawLimit prepares to create objects under prefix, which nothing else may use. seed determines their bytes.
+func NewRawLimit(bucket *blobstore.Bucket, prefix string, seed uint64) *RawLimit {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
-	l := &Limit{bucket: bucket, prefix: prefix, body: make([]byte, ObjectBytesMax)}
+	l := &RawLimit{bucket: bucket, prefix: prefix, body: make([]byte, RawObjectBytesMax)}
 	_, _ = rand.NewChaCha8(key).Read(l.body) // never fails
 	return l
 }
 
-// Run describes a measurement. It ends once Objects are created, or once For has passed and at least ObjectsMin are.
-type Run struct {
-	ObjectBytes int // of each, 1 to ObjectBytesMax
+// RawRun describes a measurement. It ends once Objects are created, or once For has passed and at least ObjectsMin are.
+type RawRun struct {
+	ObjectBytes int // of each, 1 to RawObjectBytesMax
 	Concurrency int // creates at once, at least 1
 	Objects     int
 	ObjectsMin  int
 	For         time.Duration // 0: no bound
 }
 
-// Result is what was measured.
-type Result struct {
+// RawResult is what was measured.
+type RawResult struct {
 	Took    time.Duration
 	Bytes   int64
 	Creates []time.Duration // of single creates, in any order
@@ -65,11 +65,11 @@ type Result struct {
 
 // Run creates objects and measures that. Errors are those of Bucket.Create. The objects stay until Remove, even after
 // an error.
-func (l *Limit) Run(ctx context.Context, r Run) (Result, error) {
+func (l *RawLimit) Run(ctx context.Context, r RawRun) (RawResult, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	var begun atomic.Int64
 	var mu sync.Mutex
-	result := Result{Creates: make([]time.Duration, 0, min(r.Objects, 4096))}
+	result := RawResult{Creates: make([]time.Duration, 0, min(r.Objects, 4096))}
 	start := time.Now()
 	for range min(r.Concurrency, r.Objects) {
 		g.Go(func() error {
@@ -95,7 +95,7 @@ func (l *Limit) Run(ctx context.Context, r Run) (Result, error) {
 	return result, err
 }
 
-func (l *Limit) create(ctx context.Context, bytes int) error {
+func (l *RawLimit) create(ctx context.Context, bytes int) error {
 	n := l.made.Add(1)
 	head := make([]byte, headBytes)
 	binary.LittleEndian.PutUint64(head, uint64(n))
@@ -108,31 +108,31 @@ func (l *Limit) create(ctx context.Context, bytes int) error {
 }
 
 // Read reads all objects that were made and not removed, each whole, concurrency at
-// once, and drops their bytes. It must not run while Run does. Errors are those of
+// once, and drops their bytes. It must not run while RawRun does. Errors are those of
 // Bucket.ReadRange.
-func (l *Limit) Read(ctx context.Context, concurrency int) (Result, error) {
+func (l *RawLimit) Read(ctx context.Context, concurrency int) (RawResult, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(concurrency)
 	var bytes atomic.Int64
 	start := time.Now()
 	for n := l.gone.Load() + 1; n <= l.made.Load(); n++ {
 		g.Go(func() error {
-			data, _, err := l.bucket.ReadRange(ctx, l.key(n), 0, ObjectBytesMax)
+			data, _, err := l.bucket.ReadRange(ctx, l.key(n), 0, RawObjectBytesMax)
 			bytes.Add(int64(len(data)))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return Result{}, fmt.Errorf("raw limit: %w", err)
+		return RawResult{}, fmt.Errorf("raw limit: %w", err)
 	}
-	return Result{Took: time.Since(start), Bytes: bytes.Load()}, nil
+	return RawResult{Took: time.Since(start), Bytes: bytes.Load()}, nil
 }
 
-func (l *Limit) key(n int64) string { return fmt.Sprintf("%s%08d", l.prefix, n) }
+func (l *RawLimit) key(n int64) string { return fmt.Sprintf("%s%08d", l.prefix, n) }
 
-// Remove removes all objects made, concurrency at once. It must not run while Run
+// Remove removes all objects made, concurrency at once. It must not run while RawRun
 // does.
-func (l *Limit) Remove(ctx context.Context, concurrency int) error {
+func (l *RawLimit) Remove(ctx context.Context, concurrency int) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(concurrency)
 	made := l.made.Load()
@@ -146,9 +146,9 @@ func (l *Limit) Remove(ctx context.Context, concurrency int) error {
 	return err
 }
 
-// Sweep removes all objects whose keys start with prefix, concurrency at once,
+// SweepScratch removes all objects whose keys start with prefix, concurrency at once,
 // and says how many there were.
-func Sweep(ctx context.Context, bucket *blobstore.Bucket, prefix string, concurrency int) (int, error) {
+func SweepScratch(ctx context.Context, bucket *blobstore.Bucket, prefix string, concurrency int) (int, error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(concurrency)
 	n := 0

@@ -18,16 +18,16 @@ func TestRun(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobcore.New(mem, blobcore.Options{})
 	mem.Put("x/other", []byte("somebody else's"))
-	l := rawlimit.New(bucket, "x/1/", 7)
+	l := rawlimit.NewRawLimit(bucket, "x/1/", 7)
 	for _, c := range []struct {
-		run  rawlimit.Run
+		run  rawlimit.RawRun
 		want int
 	}{
-		{rawlimit.Run{ObjectBytes: 1, Concurrency: 1, Objects: 3}, 3},
-		{rawlimit.Run{ObjectBytes: 63, Concurrency: 8, Objects: 5}, 5},
-		{rawlimit.Run{ObjectBytes: 1000, Concurrency: 4, Objects: 20}, 20},
-		{rawlimit.Run{ObjectBytes: 64, Concurrency: 1, Objects: 1000, ObjectsMin: 4, For: time.Nanosecond}, 4},
-		{rawlimit.Run{ObjectBytes: rawlimit.ObjectBytesMax, Concurrency: 2, Objects: 2}, 2},
+		{rawlimit.RawRun{ObjectBytes: 1, Concurrency: 1, Objects: 3}, 3},
+		{rawlimit.RawRun{ObjectBytes: 63, Concurrency: 8, Objects: 5}, 5},
+		{rawlimit.RawRun{ObjectBytes: 1000, Concurrency: 4, Objects: 20}, 20},
+		{rawlimit.RawRun{ObjectBytes: 64, Concurrency: 1, Objects: 1000, ObjectsMin: 4, For: time.Nanosecond}, 4},
+		{rawlimit.RawRun{ObjectBytes: rawlimit.RawObjectBytesMax, Concurrency: 2, Objects: 2}, 2},
 	} {
 		before := len(mem.Keys("x/1/"))
 		r, err := l.Run(t.Context(), c.run)
@@ -44,7 +44,7 @@ func TestRun(t *testing.T) {
 
 	require.NoError(t, l.Remove(t.Context(), 4))
 	require.Equal(t, []string{"x/other"}, mem.Keys(""))
-	_, err := l.Run(t.Context(), rawlimit.Run{ObjectBytes: 1, Concurrency: 1, Objects: 1})
+	_, err := l.Run(t.Context(), rawlimit.RawRun{ObjectBytes: 1, Concurrency: 1, Objects: 1})
 	require.NoError(t, err)
 	require.Equal(t, []string{"x/1/00000035", "x/other"}, mem.Keys(""), "no key is used again")
 	require.NoError(t, l.Remove(t.Context(), 4))
@@ -55,14 +55,14 @@ func TestRun(t *testing.T) {
 func TestRead(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobcore.New(mem, blobcore.Options{})
-	l := rawlimit.New(bucket, "x/", 7)
+	l := rawlimit.NewRawLimit(bucket, "x/", 7)
 	for range 2 {
 		require.NoError(t, l.Remove(t.Context(), 2))
-		_, err := l.Run(t.Context(), rawlimit.Run{ObjectBytes: rawlimit.ObjectBytesMax, Concurrency: 2, Objects: 3})
+		_, err := l.Run(t.Context(), rawlimit.RawRun{ObjectBytes: rawlimit.RawObjectBytesMax, Concurrency: 2, Objects: 3})
 		require.NoError(t, err)
 		r, err := l.Read(t.Context(), 2)
 		require.NoError(t, err)
-		require.EqualValues(t, 3*rawlimit.ObjectBytesMax, r.Bytes)
+		require.EqualValues(t, 3*rawlimit.RawObjectBytesMax, r.Bytes)
 		require.Positive(t, r.Took)
 	}
 	require.NoError(t, bucket.Delete(t.Context(), "x/00000006"))
@@ -82,19 +82,19 @@ func TestSweep(t *testing.T) {
 	mem.Put("scratch/b-00", []byte("another's"))
 	mem.Put("scratch", []byte("another's"))
 	rule := faults.Add(blobtest.Fault{Kind: blobtest.Delete, Skip: 10, Before: blobtest.ErrFault})
-	_, err := rawlimit.Sweep(t.Context(), bucket, "scratch/a-", 1)
+	_, err := rawlimit.SweepScratch(t.Context(), bucket, "scratch/a-", 1)
 	require.ErrorIs(t, err, blobtest.ErrFault)
 	require.Len(t, mem.Keys("scratch/a-"), 20)
 	rule.Remove()
-	n, err := rawlimit.Sweep(t.Context(), bucket, "scratch/a-", 4)
+	n, err := rawlimit.SweepScratch(t.Context(), bucket, "scratch/a-", 4)
 	require.NoError(t, err)
 	require.Equal(t, 20, n)
-	n, err = rawlimit.Sweep(t.Context(), bucket, "scratch/a-", 4)
+	n, err = rawlimit.SweepScratch(t.Context(), bucket, "scratch/a-", 4)
 	require.NoError(t, err)
 	require.Zero(t, n)
 	require.Equal(t, []string{"scratch", "scratch/b-00"}, mem.Keys(""))
 	rule = faults.Add(blobtest.Fault{Kind: blobtest.List, Before: blobtest.ErrFault})
-	_, err = rawlimit.Sweep(t.Context(), bucket, "scratch/", 4)
+	_, err = rawlimit.SweepScratch(t.Context(), bucket, "scratch/", 4)
 	require.ErrorIs(t, err, blobtest.ErrFault)
 	rule.Remove()
 }
@@ -104,8 +104,8 @@ func TestRunFails(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobcore.New(mem, blobcore.Options{})
 	mem.Put("x/00000003", []byte("in the way"))
-	l := rawlimit.New(bucket, "x/", 7)
-	_, err := l.Run(t.Context(), rawlimit.Run{ObjectBytes: 100, Concurrency: 1, Objects: 5})
+	l := rawlimit.NewRawLimit(bucket, "x/", 7)
+	_, err := l.Run(t.Context(), rawlimit.RawRun{ObjectBytes: 100, Concurrency: 1, Objects: 5})
 	there, ok := errors.AsType[*blobcore.ExistsError](err)
 	require.True(t, ok, "%v", err)
 	require.Equal(t, "x/00000003", there.Key)

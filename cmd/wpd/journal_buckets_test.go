@@ -60,8 +60,8 @@ func TestOperatorSeesJournalBuckets(t *testing.T) {
 }
 
 func TestDoctorForecastsDirectoryBucket(t *testing.T) {
-	fakeexpress.Setenv(t)
-	express := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 30})
+	fakeexpress.SetExpressEnv(t)
+	express := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PageKeys: 30})
 	code, stdout, stderr := clitest.Run(append(doctorArgs("mem://", express.URL()), "-o", "json")...)
 	require.Zero(t, code, "%s%s", stdout, stderr)
 	var report struct {

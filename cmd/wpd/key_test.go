@@ -72,7 +72,7 @@ func (w *keyWorld) with(base *clitest.World, store, master string) *clitest.Worl
 }
 
 func (w *keyWorld) keyOf(log string) string {
-	var s keycmd.Status
+	var s keycmd.KeyStatus
 	require.NoError(w.T, json.Unmarshal([]byte(w.with(w.server, "keys", "old.key").OK("key", "status", "-o", "json")), &s))
 	return s.Keys[slices.IndexFunc(s.Keys, func(k keycmd.KeyUse) bool { return k.Log == log })].ID.String()
 }

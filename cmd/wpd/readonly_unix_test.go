@@ -17,7 +17,7 @@ import (
 
 func TestWriteProtectedBucket(t *testing.T) {
 	t.Setenv(clitest.RunEnv, "") // the child process runs this test, not a command
-	nobody.Run(t, func(t *testing.T) {
+	nobody.RunAsNobody(t, func(t *testing.T) {
 		w := clitest.EmbeddedWorld(t, t.TempDir())
 		w.AppendNumbers("a", 1, 3)
 		objects := strings.TrimPrefix(w.Bucket, "file://")

@@ -9,10 +9,10 @@ import (
 // ExpectMax is how many nodes can create a cluster together.
 const ExpectMax = 5
 
-// Voters returns the number of voters, which follows from expect if voters is 0. It returns
+// VoterCount returns the number of voters, which follows from expect if voters is 0. It returns
 // an *fsm.InvalidError if the settings contradict each other. Package cluster applies them, and package
 // node checks them before it opens anything.
-func Voters(voters, expect int, bootstrap bool) (int, error) {
+func VoterCount(voters, expect int, bootstrap bool) (int, error) {
 	if voters == 0 {
 		voters = 3
 		if expect > 3 {

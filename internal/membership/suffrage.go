@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// ReplaceAfter is how long a voter must be silent until a spare takes its vote. A spare must
+// ReplaceVoterAfter is how long a voter must be silent until a spare takes its vote. A spare must
 // have been healthy for as long, so that a flapping node causes no stream of changes.
-const ReplaceAfter = time.Minute
+const ReplaceVoterAfter = time.Minute
 
-// Member is a member of the Raft group, as the leader sees it.
-type Member struct {
+// VoteMember is a member of the Raft group, as the leader sees it.
+type VoteMember struct {
 	ID      string
 	Zone    string // members without one count as one zone
 	Voter   bool
@@ -23,8 +23,8 @@ type Member struct {
 	For time.Duration
 }
 
-// Policy is what the group should look like.
-type Policy struct {
+// VotePolicy is what the group should look like.
+type VotePolicy struct {
 	Voters int
 	// Stable is how long a member must have been healthy to get a vacant vote.
 	Stable time.Duration
@@ -33,8 +33,8 @@ type Policy struct {
 	Staying func(id string) bool
 }
 
-// Change is the next step. A demotion comes before the promotions.
-type Change struct {
+// VoteChange is the next step. A demotion comes before the promotions.
+type VoteChange struct {
 	Demote  string // empty: none
 	Promote []string
 }
@@ -45,43 +45,43 @@ type Change struct {
 //   - A dead voter is demoted before its replacement is promoted. The other order would raise
 //     the majority, and stop the group if the spare died in between.
 //   - A healthy voter is demoted after its replacement was promoted, in a later step.
-func (p Policy) Next(members []Member) Change {
+func (p VotePolicy) Next(members []VoteMember) VoteChange {
 	g := newGroup(members)
 	if dead := g.dead(); dead != nil && len(g.voters)%2 == 1 {
 		g.zones[dead.Zone]--
-		if spare := g.spare(p, ReplaceAfter, len(g.voters)); spare != nil {
-			return Change{Demote: dead.ID, Promote: []string{spare.ID}}
+		if spare := g.spare(p, ReplaceVoterAfter, len(g.voters)); spare != nil {
+			return VoteChange{Demote: dead.ID, Promote: []string{spare.ID}}
 		}
 		g.zones[dead.Zone]++
 	}
 	switch voters := len(g.voters); {
 	case voters < p.Voters:
-		return Change{Promote: g.fill(p)}
+		return VoteChange{Promote: g.fill(p)}
 	case voters%2 == 0:
 		// An odd surplus stays: the other nodes may be configured for more voters.
-		return Change{Demote: g.surplus(p)}
-	case slices.ContainsFunc(g.voters, func(m Member) bool { return !m.Healthy }):
-		return Change{}
+		return VoteChange{Demote: g.surplus(p)}
+	case slices.ContainsFunc(g.voters, func(m VoteMember) bool { return !m.Healthy }):
+		return VoteChange{}
 	}
 	// A vote moves only to a zone that then has no more voters than the fullest is left with.
 	fullest := 0
 	for _, n := range g.zones {
 		fullest = max(fullest, n)
 	}
-	if spare := g.spare(p, ReplaceAfter, fullest-2); spare != nil {
-		return Change{Promote: []string{spare.ID}}
+	if spare := g.spare(p, ReplaceVoterAfter, fullest-2); spare != nil {
+		return VoteChange{Promote: []string{spare.ID}}
 	}
-	return Change{}
+	return VoteChange{}
 }
 
 type group struct {
-	voters, spares []Member       // by ID
+	voters, spares []VoteMember   // by ID
 	zones          map[string]int // voters in each
 }
 
-func newGroup(members []Member) *group {
+func newGroup(members []VoteMember) *group {
 	g := &group{zones: make(map[string]int)}
-	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b Member) int { return cmp.Compare(a.ID, b.ID) }) {
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b VoteMember) int { return cmp.Compare(a.ID, b.ID) }) {
 		if m.Voter {
 			g.voters = append(g.voters, m)
 			g.zones[m.Zone]++
@@ -92,9 +92,9 @@ func newGroup(members []Member) *group {
 	return g
 }
 
-func (g *group) dead() *Member {
+func (g *group) dead() *VoteMember {
 	for _, m := range g.voters {
-		if !m.Healthy && !m.Leader && m.For >= ReplaceAfter {
+		if !m.Healthy && !m.Leader && m.For >= ReplaceVoterAfter {
 			return &m
 		}
 	}
@@ -103,9 +103,9 @@ func (g *group) dead() *Member {
 
 // spare returns the best member that has been healthy for long enough, in a zone with at most
 // zoneMax voters; nil if there is none.
-func (g *group) spare(p Policy, healthy time.Duration, zoneMax int) *Member {
+func (g *group) spare(p VotePolicy, healthy time.Duration, zoneMax int) *VoteMember {
 	spares := slices.Clone(g.spares)
-	slices.SortStableFunc(spares, func(a, b Member) int {
+	slices.SortStableFunc(spares, func(a, b VoteMember) int {
 		return cmp.Or(cmp.Compare(g.zones[a.Zone], g.zones[b.Zone]), first(a.For >= p.Stable, b.For >= p.Stable))
 	})
 	for _, m := range spares {
@@ -118,7 +118,7 @@ func (g *group) spare(p Policy, healthy time.Duration, zoneMax int) *Member {
 
 // fill gives out the vacant votes. While the number of voters is even, a member need not be
 // stable: one more voter leaves the majority as large as it is, so it can only help.
-func (g *group) fill(p Policy) (promote []string) {
+func (g *group) fill(p VotePolicy) (promote []string) {
 	for voters := len(g.voters); voters < p.Voters; voters++ {
 		m := g.spare(p, p.Stable*time.Duration(voters%2), voters)
 		if m == nil {
@@ -126,15 +126,15 @@ func (g *group) fill(p Policy) (promote []string) {
 		}
 		promote = append(promote, m.ID)
 		g.zones[m.Zone]++
-		g.spares = slices.DeleteFunc(g.spares, func(x Member) bool { return x.ID == m.ID })
+		g.spares = slices.DeleteFunc(g.spares, func(x VoteMember) bool { return x.ID == m.ID })
 	}
 	return promote
 }
 
 // surplus returns the voter that is needed least. It is never the leader.
-func (g *group) surplus(p Policy) string {
-	others := slices.DeleteFunc(slices.Clone(g.voters), func(m Member) bool { return m.Leader })
-	return slices.MinFunc(others, func(a, b Member) int {
+func (g *group) surplus(p VotePolicy) string {
+	others := slices.DeleteFunc(slices.Clone(g.voters), func(m VoteMember) bool { return m.Leader })
+	return slices.MinFunc(others, func(a, b VoteMember) int {
 		return cmp.Or(first(!a.Healthy, !b.Healthy), cmp.Compare(g.zones[b.Zone], g.zones[a.Zone]), first(!p.Staying(a.ID), !p.Staying(b.ID)))
 	}).ID
 }

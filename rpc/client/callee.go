@@ -12,7 +12,7 @@ func (c *conn) guard() []grpc.DialOption {
 	if callee == nil {
 		return nil
 	}
-	return wrongnode.Guard{Callee: func() string { return callee(c.node.addr) }, Drop: c.drop}.DialOptions()
+	return wrongnode.CalleeGuard{Callee: func() string { return callee(c.node.addr) }, Drop: c.drop}.DialOptions()
 }
 
 // drop retires a connection that leads to the wrong node. The caller has a call on it, whose release closes it.

@@ -201,7 +201,7 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 	var b []byte
 	size := int(m.GetBytes())
 	if f.r.Memory.Frees() {
-		c.Buffer = readmem.NewBufferWith(size, uncleared.Bytes)
+		c.Buffer = readmem.NewReadBufferWith(size, uncleared.Bytes)
 		b = c.Buffer.Bytes()
 	} else {
 		b = uncleared.Bytes(size)

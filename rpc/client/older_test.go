@@ -35,7 +35,7 @@ func TestDialRefusesANodeThatWouldIgnoreSettings(t *testing.T) {
 func TestCallThatTheNodeLacks(t *testing.T) {
 	s := (&fake{}).serve(t).client(t)
 	_, filter := s.Filter(t.Context(), api.FilterRequest{ReadRequest: api.ReadRequest{Log: 1}, Where: "size > 1"})
-	_, prefix := s.ReadPrefix(t.Context(), prefixread.Request{Prefix: "a/"})
+	_, prefix := s.ReadPrefix(t.Context(), prefixread.PrefixRequest{Prefix: "a/"})
 	for _, err := range []error{filter, prefix} {
 		require.ErrorIs(t, err, api.ErrInvalid)
 		require.NotErrorIs(t, err, api.ErrUnavailable)

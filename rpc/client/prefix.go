@@ -18,11 +18,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// prefixStream reads the logs under a prefix, from one call to the next. It implements prefixread.Stream.
+// prefixStream reads the logs under a prefix, from one call to the next. It implements prefixread.PrefixStream.
 type prefixStream struct {
 	pool     *pool
-	r        prefixread.Request // From is a position once a node has answered, so a resumption never takes a new tail
-	call     *prefixCall        // nil: it has ended
+	r        prefixread.PrefixRequest // From is a position once a node has answered, so a resumption never takes a new tail
+	call     *prefixCall              // nil: it has ended
 	outage   outage
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
@@ -37,14 +37,14 @@ type prefixCall struct {
 	err       error // why responses is closed
 }
 
-// ReadPrefix implements prefixread.Reader.
-func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
+// ReadPrefix implements prefixread.PrefixReader.
+func (s *Service) ReadPrefix(ctx context.Context, r prefixread.PrefixRequest) (prefixread.PrefixStream, error) {
 	if err := prefixread.CheckPrefix(r.Prefix); err != nil {
 		return nil, err
 	}
 	if !utf8.ValidString(r.From) || len(r.From) > rpc.MessageBytesMax/2 { // it could not be sent
 		return nil, fmt.Errorf("%w: the position %.40q is malformed; want %s, %s or the position of a page",
-			api.ErrInvalid, r.From, prefixread.Earliest, prefixread.Tail)
+			api.ErrInvalid, r.From, prefixread.PrefixEarliest, prefixread.PrefixTail)
 	}
 	st := &prefixStream{pool: s.pool, r: r}
 	if err := s.pool.attempt(ctx, anyNode, callTries, func(n *node) error { return st.open(ctx, n) }); err != nil {
@@ -113,21 +113,21 @@ func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService
 	return in, first.GetPosition(), err
 }
 
-// Position implements prefixread.Stream.
+// Position implements prefixread.PrefixStream.
 func (st *prefixStream) Position() string { return st.r.From }
 
-// Next implements prefixread.Stream.
-func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
+// Next implements prefixread.PrefixStream.
+func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error) {
 	st.outage.renewDeadline()
 	for {
 		switch {
 		case st.closed:
-			return prefixread.Page{}, api.ErrClosed
+			return prefixread.PrefixPage{}, api.ErrClosed
 		case st.caughtUp && !st.r.Follow:
-			return prefixread.Page{}, io.EOF
+			return prefixread.PrefixPage{}, io.EOF
 		case st.call == nil:
 			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
-				return prefixread.Page{}, err
+				return prefixread.PrefixPage{}, err
 			}
 		}
 		select {
@@ -136,29 +136,29 @@ func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
 				return st.take(m)
 			}
 			if again, err := st.callEnded(); !again {
-				return prefixread.Page{}, err
+				return prefixread.PrefixPage{}, err
 			}
 		case <-st.call.back:
 			st.Release()
 		case <-ctx.Done():
-			return prefixread.Page{}, ctx.Err()
+			return prefixread.PrefixPage{}, ctx.Err()
 		}
 	}
 }
 
 // take converts a response, and advances the position.
-func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.Page, error) {
+func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.PrefixPage, error) {
 	if m.GetPosition() == "" { // it would mean the earliest entries
 		st.Release()
-		return prefixread.Page{}, protocolErrorf("a page of a prefix has no position")
+		return prefixread.PrefixPage{}, protocolErrorf("a page of a prefix has no position")
 	}
 	if missed := m.GetMissedDeletions(); len(missed) > 0 && !st.r.AllowIncomplete { // a node of 0.8.0 is never strict
 		st.Release()
-		return prefixread.Page{}, &readopts.MissedDeletionsError{Log: missed[0]}
+		return prefixread.PrefixPage{}, &readopts.MissedDeletionsError{Log: missed[0]}
 	}
-	page := prefixread.Page{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
+	page := prefixread.PrefixPage{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
 	for _, log := range m.GetLogs() {
-		run := prefixread.Run{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
+		run := prefixread.PrefixRun{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
 		for i, e := range log.GetEntries() {
 			run.Entries[i] = matchFrom(e)
 		}
@@ -180,7 +180,7 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 	again, err = st.pool.streamEnded(call.used, call.err)
 	loss, lost := errors.AsType[*api.DataLossError](err)
 	details := detailsOf(call.err)
-	if details.GetWhat() == prefixread.LossIsNext {
+	if details.GetWhat() == prefixread.PrefixLossIsNext {
 		return true, nil
 	}
 	if !lost || details.GetResume() == "" {
@@ -188,10 +188,10 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 	}
 	st.r.From = details.GetResume()
 	st.outage = outage{}
-	return false, &prefixread.LossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
+	return false, &prefixread.PrefixLossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
 }
 
-// Release implements prefixread.Stream. It ends the call, so entries may repeat afterwards.
+// Release implements prefixread.PrefixStream. It ends the call, so entries may repeat afterwards.
 func (st *prefixStream) Release() {
 	if st.call != nil {
 		st.call.cancel()
@@ -199,7 +199,7 @@ func (st *prefixStream) Release() {
 	}
 }
 
-// Close implements prefixread.Stream.
+// Close implements prefixread.PrefixStream.
 func (st *prefixStream) Close() error {
 	st.closed = true
 	st.Release()

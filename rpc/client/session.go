@@ -284,7 +284,7 @@ func (s *session) outcome(err error, b *batch) error {
 // foreign is pool.foreign for the error that broke the stream.
 func (s *session) foreign(err error) error {
 	why := rpc.FromStatus(err, false)
-	if !isWrongCluster(why) && !wrongnode.Is(err) {
+	if !isWrongCluster(why) && !wrongnode.IsWrongNode(err) {
 		return err
 	}
 	s.refused = !s.answered

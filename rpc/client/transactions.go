@@ -55,7 +55,7 @@ func streamAtomic(c logv1.TransactionServiceClient, ctx context.Context, q *logv
 	if err != nil {
 		return nil, err
 	}
-	for _, piece := range upload.Split(q) {
+	for _, piece := range upload.SplitUpload(q) {
 		err := stream.Send(piece)
 		if errors.Is(err, io.EOF) {
 			break // CloseAndRecv says why

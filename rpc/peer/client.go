@@ -161,7 +161,7 @@ func (c *Client) forgetLocked() {
 
 func (c *Client) connectLocked(to health.Callee) (*conn, error) {
 	x := &conn{to: to, slots: make(chan struct{}, callsMax)}
-	cc, err := c.cfg.connect(to.Addr, wrongnode.Guard{Callee: func() string { return to.Identity }, Drop: func() { c.drop(x) }})
+	cc, err := c.cfg.connect(to.Addr, wrongnode.CalleeGuard{Callee: func() string { return to.Identity }, Drop: func() { c.drop(x) }})
 	if err != nil {
 		return nil, err
 	}

@@ -79,7 +79,7 @@ func reasonOf(e *Error) peerv1.ErrorReason {
 // fromStatus returns the error that the other node sent, or nil if the status has none. A refusal by the wrong node
 // is no answer of the node that was meant.
 func fromStatus(err error) error {
-	if wrongnode.Is(err) {
+	if wrongnode.IsWrongNode(err) {
 		return nil
 	}
 	for _, d := range status.Convert(err).Details() {

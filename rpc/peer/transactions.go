@@ -44,7 +44,7 @@ func RegisterTransactions(cluster string, serve TransactFunc) func(grpc.ServiceR
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterTransactionServiceServer(r, &transactionService{
 			peers: service{cluster: cluster}, serve: serve,
-			appends: upload.NewReceiver(CallTimeout), stages: upload.NewReceiver(CallTimeout),
+			appends: upload.NewUploadReceiver(CallTimeout), stages: upload.NewUploadReceiver(CallTimeout),
 		})
 	}
 }
@@ -54,7 +54,7 @@ type transactionService struct {
 	peers service // checks the caller
 	serve TransactFunc
 	// An append waits for its stages, so they must not share their memory.
-	appends, stages *upload.Receiver
+	appends, stages *upload.UploadReceiver
 }
 
 func (s *transactionService) Transact(ctx context.Context, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {

@@ -59,8 +59,8 @@ func (b *backlog) add(c *call, n int) (w readPause, late []*call) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	buffer := n
-	if n > frames.Bytes/4 {
-		buffer = frames.Bytes // see frames.Pool
+	if n > frames.FrameBytes/4 {
+		buffer = frames.FrameBytes // see frames.FramePool
 	}
 	b.setLocked(c, c.buffered.bytes+n, c.buffered.cost+frameCost+buffer)
 	p := b.accountLocked(c)

@@ -101,7 +101,7 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, tim
 		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
 	}
 	if isStrict(ctx, strict) {
-		r = readopts.Whole(r, m.GetLog())
+		r = readopts.WholeRead(r, m.GetLog())
 	}
 	r.Log, err = logcall.Resolve(ctx, s.logs, targetOf(m))
 	return r, err

@@ -20,9 +20,9 @@ import (
 
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
-func newAppendStreams(s *Server) *appendstream.Streams {
+func newAppendStreams(s *Server) *appendstream.StreamSet {
 	receive := int(s.cfg.Limits.ReceiveBytes)
-	return appendstream.New(appendstream.Config{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
+	return appendstream.NewStreamSet(appendstream.StreamSetConfig{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
 }
 
 func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer) error {
@@ -57,7 +57,7 @@ func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer
 	return opened.WithLastStored(err)
 }
 
-func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.Stream, error) {
+func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.AppendStream, error) {
 	if m.GetLog() != "" {
 		if err := auth.From(ctx).Allow(auth.Append, m.GetLog()); err != nil {
 			return nil, err
@@ -77,7 +77,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 }
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.
-func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.Stream, error) {
+func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.AppendStream, error) {
 	if x.s.cfg.ReadOnly { // to resume changes nothing, so the logs would not refuse it
 		return nil, api.ErrReadOnly
 	}
@@ -109,7 +109,7 @@ func (s *Server) mayAppendEntries(ctx context.Context, log fragment.LogID) error
 	return s.visibleForEntries(ctx, log)
 }
 
-// streamClient implements appendstream.Client.
+// streamClient implements appendstream.AppendClient.
 type streamClient struct {
 	s      *Server
 	stream logv1.EntryService_AppendStreamServer
@@ -148,27 +148,27 @@ func (c *streamClient) malformed(text string) error {
 	return err
 }
 
-func (c *streamClient) sendOpened(o appendstream.Opened) error {
+func (c *streamClient) sendOpened(o appendstream.StreamOpened) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Opened{Opened: &logv1.StreamOpened{
 		LogId: uint64(o.Log), LastSequence: o.Last, LastLsn: uint64(o.LastLSN), TailLsn: uint64(o.Tail),
 		Generation: uint64(o.Generation), Resume: o.Resume,
 	}}})
 }
 
-func (c *streamClient) Receive(ctx context.Context) (appendstream.Batch, error) {
+func (c *streamClient) Receive(ctx context.Context) (appendstream.StreamBatch, error) {
 	m, err := c.stream.Recv()
 	if err != nil {
-		return appendstream.Batch{}, err
+		return appendstream.StreamBatch{}, err
 	}
 	b := m.GetBatch()
 	if b == nil {
-		return appendstream.Batch{}, c.malformed("each message after the first must be a batch")
+		return appendstream.StreamBatch{}, c.malformed("each message after the first must be a batch")
 	}
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.log); err != nil {
-		return appendstream.Batch{}, err
+		return appendstream.StreamBatch{}, err
 	}
 	entries, refusal := entriesFrom(b.GetEntries())
-	return appendstream.Batch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
+	return appendstream.StreamBatch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
 }
 
 func (c *streamClient) Charge(ctx context.Context, bytes int) error {
@@ -179,7 +179,7 @@ func (c *streamClient) Trace() *tracing.Span {
 	return c.s.traceCall(c.stream.Context(), "EntryService")
 }
 
-func (c *streamClient) Send(a appendstream.Answer) error {
+func (c *streamClient) Send(a appendstream.StreamAnswer) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Appended{Appended: &logv1.StreamAppended{
 		Sequence: a.Sequence, FromLsn: uint64(a.Ack.From), ToLsn: uint64(a.Ack.To), TimeMicros: int64(a.Ack.Time),
 		Durability: logv1.Durability(a.Ack.Durability),

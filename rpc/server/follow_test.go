@@ -89,7 +89,7 @@ func TestIdleFollowers(t *testing.T) {
 		_, reads := w.Stats()
 		require.Equal(t, logs*(each+1), reads)
 
-		var asked idletest.Requests
+		var asked idletest.RequestCounter
 		w.engine.faults.Hook(asked.Hook)
 		bytes := func() float64 { return w.metric("wpd_rpc_received_bytes_total") + w.metric("wpd_rpc_sent_bytes_total") }
 		quiet := bytes()

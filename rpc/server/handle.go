@@ -112,7 +112,7 @@ func (c *call) mayBegin(ctx context.Context) error {
 		return err
 	}
 	// This comes first, because the caller takes an error about the cluster for an answer of the node that it meant.
-	if err := wrongnode.Check(md, c.s.cfg.Identity); err != nil {
+	if err := wrongnode.CheckCallee(md, c.s.cfg.Identity); err != nil {
 		return err
 	}
 	for _, cluster := range md.Get(rpc.MetadataCluster) {

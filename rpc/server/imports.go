@@ -114,7 +114,7 @@ func (r *receiver) open(b *incoming) (fragment.Batch, error) {
 	if err != nil || header.Importer() == 0 {
 		return b.openOfProducer()
 	}
-	var turn largebatch.Turn
+	var turn largebatch.LargeBatchTurn
 	defer turn.Release()
 	if err := turn.TakeFor(r.a.ctx, header); err != nil {
 		return fragment.Batch{}, fmt.Errorf("%w: wait for memory to verify a large batch: %v", api.ErrUnavailable, err)

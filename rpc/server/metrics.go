@@ -8,7 +8,7 @@ import (
 
 // metrics are those of one server.
 type metrics struct {
-	metricset.Set
+	metricset.Metrics
 	calls          *prometheus.CounterVec // by method and code
 	running        prometheus.Gauge
 	appends        prometheus.Gauge
@@ -26,7 +26,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{Set: metricset.Set{Prefix: "wpd_rpc_"}}
+	m := &metrics{Metrics: metricset.Metrics{Prefix: "wpd_rpc_"}}
 	m.calls = m.CounterVec("calls_total", "Calls that ended, by method and gRPC code. Internal ones are bugs, or a disk that fails.", "method", "code")
 	m.running = m.Gauge("calls", "Calls in progress, streams included; at its limit, calls are refused.")
 	m.appends = m.Gauge("append_streams", "Append streams: about one for each client.")

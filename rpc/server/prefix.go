@@ -25,14 +25,14 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		convert = entriesTo
 	}
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
-		request := prefixread.Request{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
+		request := prefixread.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
 		request.AllowStale = m.GetAllowStale()
 		source, err := x.s.logs.ReadPrefix(ctx, request)
 		if err != nil {
 			return err
 		}
 		defer source.Close() //nolint:errcheck // it only frees memory
-		page := prefixread.Page{Position: source.Position()}
+		page := prefixread.PrefixPage{Position: source.Position()}
 		sentEntries := false
 		for {
 			sentEntries = sentEntries || len(page.Runs) > 0 || len(page.MissedDeletions) > 0
@@ -44,7 +44,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 				return err
 			}
 			page, err = source.Next(ctx)
-			switch loss, lost := errors.AsType[*prefixread.LossError](err); {
+			switch loss, lost := errors.AsType[*prefixread.PrefixLossError](err); {
 			case lost && sentEntries:
 				return errLossIsNext
 			case lost:
@@ -58,15 +58,15 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 
 // errLossIsNext takes the place of a loss in a call that has sent entries. Some gRPC libraries drop unread responses when
 // an error arrives, and a client that went on behind the loss would skip their entries.
-var errLossIsNext = &api.BusyError{What: prefixread.LossIsNext}
+var errLossIsNext = &api.BusyError{What: prefixread.PrefixLossIsNext}
 
 // prefixLoss gives rpc.ToError the details of a loss.
-type prefixLoss struct{ *prefixread.LossError }
+type prefixLoss struct{ *prefixread.PrefixLossError }
 
 func (e prefixLoss) LogName() string { return e.Name }
 func (e prefixLoss) Resume() string  { return e.Position }
 
-func prefixPageTo(page prefixread.Page, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
+func prefixPageTo(page prefixread.PrefixPage, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
 	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}
 	for _, run := range page.Runs {
 		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})

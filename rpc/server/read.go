@@ -43,11 +43,11 @@ type reading struct {
 	src     api.Stream // nil: to be opened again
 	rest    api.Chunk  // fetched from src, not sent yet
 	now     outgoingChunk
-	buffer  *readmem.Buffer // of the last chunk of src; may be nil
+	buffer  *readmem.ReadBuffer // of the last chunk of src; may be nil
 }
 
 func newReading(s *Server, asked *logv1.ReadRequest, r api.ReadRequest, stream grpc.ServerStream) *reading {
-	r.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
+	r.Memory = &readmem.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
 	x := &reading{s: s, asked: asked, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
@@ -127,7 +127,7 @@ func (x *reading) chunk() error {
 	x.mu.Lock()
 	c := x.nextChunk()
 	var whole *rpc.ReadFrame
-	if x.now.bytes <= rpc.ReadFrameBytes { // see readmem.Options.CopiedBytes
+	if x.now.bytes <= rpc.ReadFrameBytes { // see readmem.ReadMemory.CopiedBytes
 		whole = x.nextFrame()
 		x.now.end()
 	}

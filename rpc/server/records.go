@@ -121,7 +121,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
 	o.AppendTime = o.AppendTime || records.HasAppendTime(sent.Bytes)
 	if o.NeedsCoder(sent.Bytes) {
-		var turn largebatch.Turn
+		var turn largebatch.LargeBatchTurn
 		if err := turn.Take(ctx); err != nil {
 			return topics.Batch{}, err
 		}

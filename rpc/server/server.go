@@ -64,7 +64,7 @@ type Server struct {
 	receivers        sync.WaitGroup // of Append streams
 	closed           sync.Once
 
-	logConns, logResets, logRefused, logErrors, logTLS loglimit.Limiter
+	logConns, logResets, logRefused, logErrors, logTLS loglimit.LogLimiter
 }
 
 // The HTTP/2 flow-control windows. They are fixed, because gRPC would grow them to 16 MiB per stream. The stream window
@@ -110,7 +110,7 @@ func New(c Config) (*Server, error) {
 		grpc.InTapHandle(s.tap),
 		grpc.ReadBufferSize(0), // see conn
 		grpc.WriteBufferSize(writeBufferBytes),
-		experimental.BufferPool(&frames.Pool{BufferPool: mem.DefaultBufferPool()}),
+		experimental.BufferPool(&frames.FramePool{BufferPool: mem.DefaultBufferPool()}),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(l.Streams+spareStreams(l))),
 		grpc.MaxHeaderListSize(rpc.HeaderBytesMax),

@@ -17,11 +17,11 @@ import (
 // id is the user and the group that own nothing.
 const id = 65534
 
-// Run runs a test as a user without privileges: right here if we are one, else
+// RunAsNobody runs a test as a user without privileges: right here if we are one, else
 // in a process of its own, which must say that it has passed. t.TempDir is that
 // user's own then; what t holds already stays behind. t is a whole test, not
 // a part of one.
-func Run(t *testing.T, test func(t *testing.T)) {
+func RunAsNobody(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		test(t)

@@ -15,7 +15,7 @@ import (
 
 // TestRun: file permissions apply to the test, even if root starts it.
 func TestRun(t *testing.T) {
-	nobody.Run(t, func(t *testing.T) {
+	nobody.RunAsNobody(t, func(t *testing.T) {
 		require.NotZero(t, os.Geteuid())
 		path := filepath.Join(t.TempDir(), "secret")
 		require.NoError(t, os.WriteFile(path, nil, 0))

@@ -56,10 +56,10 @@ type copier struct {
 }
 
 type takenCopy struct {
-	recoveries.Copy
+	recoveries.CopyBucket
 	kind   string
 	at     time.Duration
-	checks []recoveries.Check
+	checks []recoveries.CheckRecovery
 }
 
 func newCopier(w *world, journalCopies int) *copier {
@@ -92,10 +92,10 @@ func (c *copier) backUpAtRandom(ctx context.Context, rnd *rand.Rand) {
 }
 
 // begin notes what was promised so far.
-func (c *copier) begin(kind string, checks ...recoveries.Check) takenCopy {
+func (c *copier) begin(kind string, checks ...recoveries.CheckRecovery) takenCopy {
 	return takenCopy{
-		Copy: recoveries.Copy{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
-		kind: kind, at: time.Since(c.w.start), checks: append(slices.Clone(checks), c.w.relay.promise()),
+		CopyBucket: recoveries.CopyBucket{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
+		kind:       kind, at: time.Since(c.w.start), checks: append(slices.Clone(checks), c.w.relay.promise()),
 	}
 }
 
@@ -115,7 +115,7 @@ func (c *copier) keep(taken takenCopy, bucket *blobtest.Mem) {
 
 // copyCluster keeps what a kill of all nodes would leave now: once with the journals, and once without.
 // Some of the former also get the metadata of a running node, however far behind it is.
-func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.Check) {
+func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.CheckRecovery) {
 	synctest.Wait() // no other goroutine runs until this one sleeps, so all copies are of one moment
 	c.w.logf("the bucket and the journals are copied")
 	whole := c.begin(withJournals, checks...)
@@ -197,7 +197,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 }
 
 // recoverAll ends the cluster, and recovers and checks each copy.
-func (c *copier) recoverAll(checks ...recoveries.Check) {
+func (c *copier) recoverAll(checks ...recoveries.CheckRecovery) {
 	// A recovery takes no journals of a node that holds its data directory.
 	for _, i := range c.w.All() {
 		c.w.Node(i).Kill()
@@ -213,8 +213,8 @@ func (c *copier) recoverAll(checks ...recoveries.Check) {
 	}
 }
 
-func (c *copier) recover(taken takenCopy, checks []recoveries.Check) error {
-	ctx, cancel := context.WithTimeout(c.w.Context(), recovery)
+func (c *copier) recover(taken takenCopy, checks []recoveries.CheckRecovery) error {
+	ctx, cancel := context.WithTimeout(c.w.Context(), recoveryTime)
 	defer cancel()
 	report, err := taken.Recover(ctx, slices.Concat(taken.checks, checks)...)
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 	switchPause = time.Minute // at most, between two changes of a log's durability
 	// repairSpan is how long it may take to replace the chains that have lost a journal. A node
 	// whose journal has failed often is avoided for ten minutes.
-	repairSpan = 10*time.Minute + recovery
+	repairSpan = 10*time.Minute + recoveryTime
 )
 
 // switched are the logs whose durability changes. The first begins with journals.

@@ -70,11 +70,11 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 		load.Stop()
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, recovery)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTime)
 	defer cancel()
 	counts, err := load.Finish(ctx)
 	if n := counts[kafkaload.Produced]; err != nil {
-		w.Errorf("%v after all faults have ended: %v", recovery, err)
+		w.Errorf("%v after all faults have ended: %v", recoveryTime, err)
 	} else if n < kafkaRecordsMin {
 		w.Errorf("only %d Kafka records were acknowledged", n)
 	} else if asSent, converted := counts[kafkaload.AsSent], counts[kafkaload.Converted]; converted > 0 || asSent == 0 {
@@ -92,7 +92,7 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 }
 
 // checkTransactions checks a recovered cluster. Only missing journals may tear a transaction.
-func (w *world) checkTransactions(ctx context.Context, r *recoveries.Recovered) error {
+func (w *world) checkTransactions(ctx context.Context, r *recoveries.RecoveredCluster) error {
 	incomplete := r.Backup != nil && len(r.Backup.Incomplete) > 0
 	if incomplete || len(r.Report.Lost) > 0 {
 		return nil

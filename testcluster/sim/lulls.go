@@ -140,7 +140,7 @@ func passEntries(ctx context.Context, r *wpd.Reader, to chan<- wpd.Entry) error 
 // reachFollowers appends an entry, which must be the next one of every follower.
 func (l *lulls) reachFollowers(ctx context.Context, log *idleLog, data string) error {
 	l.logf("append to %s", log.Name())
-	ctx, cancel := context.WithTimeout(ctx, recovery)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTime)
 	defer cancel()
 	lsn, err := log.writer.Append(ctx, []byte(data))
 	if err != nil {
@@ -153,7 +153,7 @@ func (l *lulls) reachFollowers(ctx context.Context, log *idleLog, data string) e
 				return fmt.Errorf("the %s follower got %q at LSN %d, want %q at %d", kind, e.Data, e.LSN, data, lsn)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("the %s follower has not got LSN %d after %v", kind, lsn, recovery)
+			return fmt.Errorf("the %s follower has not got LSN %d after %v", kind, lsn, recoveryTime)
 		}
 	}
 	return nil

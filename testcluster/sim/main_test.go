@@ -17,6 +17,6 @@ func TestMain(m *testing.M) {
 	indexstore.Limits = indexstore.Sizes{Whole: 400, Block: 200, RowPart: 1200, StatePart: 1200}
 	repack.Limits = repack.Tiers{LooseFragments: 3 * cutFragments, Growth: 3, Runs: 3, MergeRows: 400, WindowBytes: 2000}
 	shardlog.PartBytes = 200
-	idlelogs.Limits = idlelogs.Policy{Resident: 1, Sweep: 300 * time.Millisecond, Idle: 5 * time.Second, PerChain: 2}
+	idlelogs.IdleLimits = idlelogs.IdlePolicy{Resident: 1, Sweep: 300 * time.Millisecond, Idle: 5 * time.Second, PerChain: 2}
 	m.Run()
 }

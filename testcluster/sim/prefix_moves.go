@@ -65,7 +65,7 @@ func runMoves(t testcluster.TB, seed uint64, result *Result) {
 	if result.Faults[slowLink] == 0 {
 		t.Errorf("no slow link has delayed anything")
 	}
-	last, stop := context.WithTimeout(t.Context(), recovery)
+	last, stop := context.WithTimeout(t.Context(), recoveryTime)
 	defer stop()
 	if err := clients.end(last); err != nil {
 		t.Errorf("the followers of a prefix, at the end: %v", err)

@@ -49,7 +49,7 @@ func runQuiet(t testcluster.TB, seed uint64, result *Result) {
 		c.Encryption.NewLogs = q.encryptsAll()
 	})
 	q.copier = newCopier(q.world, shape.journalCopies)
-	ctx, cancel := context.WithTimeout(t.Context(), quietRounds*recovery)
+	ctx, cancel := context.WithTimeout(t.Context(), quietRounds*recoveryTime)
 	defer cancel()
 	defer q.closing.Wait()
 	if err := q.takeSteps(ctx); err != nil {
@@ -217,7 +217,7 @@ func (q *quiet) holdAndStop(ctx context.Context) error {
 	}
 	q.closing.Wait()
 	q.stopAll()
-	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *recoveries.Recovered) error {
+	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *recoveries.RecoveredCluster) error {
 		recovered, err := r.Client().Log(ctx, log.Name())
 		if err != nil {
 			return fmt.Errorf("the log that was held before the stop: %w", err)

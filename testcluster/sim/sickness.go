@@ -25,7 +25,7 @@ const (
 )
 
 // probationSpan is how long a verdict may outlast its fault, after many relapses.
-const probationSpan = 10*time.Minute + recovery
+const probationSpan = 10*time.Minute + recoveryTime
 
 // bucketLog is the one of logs that never has journals, so that it needs its writer's bucket.
 const bucketLog = "b"

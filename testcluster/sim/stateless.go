@@ -61,7 +61,7 @@ func (w *world) deploy(live func(*deployment)) {
 	d := &deployment{world: w}
 	d.stateless = true
 	d.records = newRecords(d.bucket)
-	d.seals = recoveries.Watch(d.records)
+	d.seals = recoveries.RecoveryWatch(d.records)
 	if d.zones != nil {
 		d.zones.deployment = d
 	}
@@ -160,7 +160,7 @@ func (d *deployment) live() {
 		return
 	}
 	// An instance may end before its first cleaning, so the background need not have done any.
-	ctx, cancel := context.WithTimeout(d.Context(), recovery)
+	ctx, cancel := context.WithTimeout(d.Context(), recoveryTime)
 	defer cancel()
 	up := d.current().up
 	if err := errors.Join(resume(ctx, up), wholeCycle(ctx, up)); err != nil {
@@ -216,7 +216,7 @@ func (d *deployment) openLasting() error {
 
 // checkService checks that clients which have dialled earlier instances reach the one that is left.
 func (d *deployment) checkService() {
-	ctx, cancel := context.WithTimeout(d.working, recovery)
+	ctx, cancel := context.WithTimeout(d.working, recoveryTime)
 	defer cancel()
 	lsn, err := d.appendEntry(ctx, d.lastingWriter, lasting, fmt.Sprint("lasting-", d.ledger.Now()))
 	for e := (wpd.Entry{}); err == nil && e.LSN < lsn; {
@@ -251,7 +251,7 @@ func (d *deployment) tally() {
 // audit reads everything back: through a new instance after a kill, through the read-only ones, and
 // from the bucket alone.
 func (d *deployment) audit() error {
-	ctx, cancel := context.WithTimeout(d.Context(), 4*recovery)
+	ctx, cancel := context.WithTimeout(d.Context(), 4*recoveryTime)
 	defer cancel()
 	expect := testcluster.Expect{AcknowledgedMin: ackedMin/storms + d.result.Space[kafkaload.Produced]}
 	d.kill(d.current())

@@ -428,7 +428,7 @@ func (d *deployment) settle() *instance {
 				return left[0]
 			}
 		}
-		if len(left) == 0 || time.Since(began) > recovery {
+		if len(left) == 0 || time.Since(began) > recoveryTime {
 			d.Errorf("one instance should serve, but these are left: %v", left)
 		}
 	}

@@ -82,7 +82,7 @@ func (d *deployment) drawBriefStorm(rnd *rand.Rand) (all []event) {
 
 // appendEnough appends until the audit has as many entries as it demands. A storm may have allowed only few.
 func (d *deployment) appendEnough(rnd *rand.Rand) {
-	for began := time.Now(); d.ledger.Entries(testcluster.Acknowledged) < ackedMin/storms && time.Since(began) < recovery; {
+	for began := time.Now(); d.ledger.Entries(testcluster.Acknowledged) < ackedMin/storms && time.Since(began) < recoveryTime; {
 		d.whileWriting(d.working, rnd, func(*instance) bool { return true })
 		time.Sleep(busySpan)
 	}

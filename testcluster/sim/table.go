@@ -79,7 +79,7 @@ func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 }
 
 // checkCopy replays the log in a recovered cluster, which may be older than the log.
-func (t *table) checkCopy(ctx context.Context, r *recoveries.Recovered) error {
+func (t *table) checkCopy(ctx context.Context, r *recoveries.RecoveredCluster) error {
 	if r.HasLost(t.Name) {
 		return t.giveUp(ctx, r.Client())
 	}
@@ -96,7 +96,7 @@ func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
 	if err != nil {
 		return err
 	}
-	if err := recoveries.Resume(ctx, log); err != nil {
+	if err := recoveries.ResumeRecovered(ctx, log); err != nil {
 		return err
 	}
 	tail, err := log.Tail(ctx, wpd.Linearizable())

@@ -95,7 +95,7 @@ type world struct {
 	relay      *relay
 	copier     *copier
 	bucket     *blobtest.Mem
-	seals      *recoveries.Store
+	seals      *recoveries.RecoveryStore
 	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
 	zones      *zones            // nil unless the nodes have journal buckets
 	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
@@ -115,7 +115,7 @@ func newWorld(t testcluster.TB, seed uint64, result *Result) *world {
 	bucket := blobtest.NewMem()
 	return &world{
 		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
-		bucket: bucket, seals: recoveries.Watch(bucket),
+		bucket: bucket, seals: recoveries.RecoveryWatch(bucket),
 	}
 }
 
@@ -224,9 +224,9 @@ var (
 	store = testcluster.Link{Delay: 10 * time.Millisecond, Jitter: 20 * time.Millisecond}
 )
 
-// recovery is how long it may take a cluster to work again once nothing is wrong: some
+// recoveryTime is how long it may take a cluster to work again once nothing is wrong: some
 // elections, and leases that lapse.
-const recovery = 5 * time.Minute
+const recoveryTime = 5 * time.Minute
 
 // backoff is how long a node waits at most before it asks the store again. Most of
 // what an outage costs are requests.
@@ -351,7 +351,7 @@ func (w *world) finishClients() {
 	if w.Failed() {
 		return
 	}
-	last, stop := context.WithTimeout(w.Context(), recovery)
+	last, stop := context.WithTimeout(w.Context(), recoveryTime)
 	defer stop()
 	if err := w.retention.end(last); err != nil {
 		w.Errorf("log %s: %v", expiring, err)
@@ -466,8 +466,8 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 // recover waits until all nodes run, and every log takes entries again.
 func (w *world) recover(ctx context.Context) {
 	for began := time.Now(); len(w.Up()) < len(w.keepers) && !w.Failed(); _ = retry.Sleep(ctx, time.Second) {
-		if time.Since(began) > recovery {
-			w.Errorf("%v after all faults have ended, only nodes %v run", recovery, w.Up())
+		if time.Since(began) > recoveryTime {
+			w.Errorf("%v after all faults have ended, only nodes %v run", recoveryTime, w.Up())
 		}
 	}
 	if !w.awaitNoVerdicts(ctx) { // a sick node is not ready
@@ -475,9 +475,9 @@ func (w *world) recover(ctx context.Context) {
 	}
 	w.AwaitReady()
 	for _, name := range logs {
-		limited, cancel := context.WithTimeout(ctx, recovery)
+		limited, cancel := context.WithTimeout(ctx, recoveryTime)
 		if err := w.appendOne(limited, name); err != nil {
-			w.Errorf("log %s does not go on, %v after all faults have ended: %v", name, recovery, err)
+			w.Errorf("log %s does not go on, %v after all faults have ended: %v", name, recoveryTime, err)
 		}
 		cancel()
 	}

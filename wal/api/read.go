@@ -63,7 +63,7 @@ type ReadRequest struct {
 	// notices the growth.
 	WholeTopic bool
 	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
-	Memory *readmem.Options
+	Memory *readmem.ReadMemory
 }
 
 // Stream gives a log's batches in order. Not safe for concurrent use.
@@ -98,7 +98,7 @@ type Chunk struct {
 	// because the log's writer did not answer.
 	TailUnconfirmed bool
 	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.
-	Buffer *readmem.Buffer
+	Buffer *readmem.ReadBuffer
 	// Private is false unless ReadRequest.Memory asks for it. It says that the caller may change the entries of Batches.
 	Private bool
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // keys returns what decrypts the bucket's batches.
-func (b *Bucket) keys() bucketread.Keys {
-	return bucketread.Keys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
+func (b *Bucket) keys() bucketread.ReaderKeys {
+	return bucketread.ReaderKeys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
 }
 
 func (b *Bucket) keyError(log fragment.LogID, key fragment.KeyID, cause error) error {

@@ -118,9 +118,9 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 	}
 	if r.next < r.to {
 		err := r.bucket.reader(l).Read(ctx, bucketread.Read{
-			Range: bucketread.Range{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
+			ReadRange: bucketread.ReadRange{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
 			Take:     r.take,
-			TakeOpen: func(p bucketread.Part) error { return r.takeOpen(ctx, p, o.Unmarked) },
+			TakeOpen: func(p bucketread.ReaderPart) error { return r.takeOpen(ctx, p, o.Unmarked) },
 		})
 		if err != nil {
 			return err
@@ -134,9 +134,9 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 }
 
 // take yields the entries or the loss of the next part.
-func (r *reading) take(p bucketread.Part) error {
+func (r *reading) take(p bucketread.ReaderPart) error {
 	r.next = p.To
-	return p.Yield(r.log.ID, func(e bucketread.Entry, err error) bool {
+	return p.Yield(r.log.ID, func(e bucketread.ReaderEntry, err error) bool {
 		if err != nil {
 			return r.yield(Entry{}, err)
 		}
@@ -146,7 +146,7 @@ func (r *reading) take(p bucketread.Part) error {
 }
 
 // takeOpen ends the read at an open transaction, or skips that in a backup, unless its marker may have been in a lost object.
-func (r *reading) takeOpen(ctx context.Context, p bucketread.Part, unmarked *[]Extent) error {
+func (r *reading) takeOpen(ctx context.Context, p bucketread.ReaderPart, unmarked *[]Extent) error {
 	if end, isLost := r.log.lostEnd(); isLost {
 		return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
 	}
@@ -165,7 +165,7 @@ func (r *reading) lose(ctx context.Context, lost visibility.Part) error {
 	if err := r.bucket.checkFresh(ctx); err != nil {
 		return err
 	}
-	return r.take(bucketread.Part{Part: lost})
+	return r.take(bucketread.ReaderPart{Part: lost})
 }
 
 // reload goes on with a newer view of the bucket b. maySkip says that the read has not begun,

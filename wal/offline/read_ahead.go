@@ -10,7 +10,7 @@ import (
 
 // readAhead makes b read these objects ahead, until stop is called. No other goroutine may use b at either call.
 func (b *Bucket) readAhead(ctx context.Context, keys iter.Seq[string]) (stop func()) {
-	ahead := readahead.New(ctx, b.store, keys)
+	ahead := readahead.NewReadAhead(ctx, b.store, keys)
 	b.store = ahead
 	return func() {
 		b.store = ahead.Store

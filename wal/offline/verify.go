@@ -381,7 +381,7 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 	switch {
 	case !errors.Is(err, errOtherNonce):
 		return err
-	case bootnonce.OfTwoBoots(have, nonce.String()):
+	case bootnonce.NoncesOfTwoBoots(have, nonce.String()):
 		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf(
 			"has nonce %s, its boot %s has %s: a clone wrote one of them, or the node's disk was rolled back", nonce, key, have)})
 	default:

@@ -101,7 +101,7 @@ func (v *verifier) noteCleanedLosses(context.Context) error {
 			continue
 		}
 		stored := v.meta.logs[l.Base.Log]
-		for _, r := range lost.InBase(stored, l) {
+		for _, r := range lost.LossesInBase(stored, l) {
 			v.r.accepted(Problem{
 				Kind: KindHole, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, From: r.From, To: r.To,
 				Detail: "compaction by key has gone past lost entries among these LSNs, so readers get no error there",

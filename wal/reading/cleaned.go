@@ -40,7 +40,7 @@ func (s *Service) keepBase(l *Log, m *fsm.Log) *keptBase {
 }
 
 // baseOf returns the base of a log that has one, for a read with the given options.
-func (s *Service) baseOf(l *Log, m *fsm.Log, memory *readmem.Options) *base.Base {
+func (s *Service) baseOf(l *Log, m *fsm.Log, memory *readmem.ReadMemory) *base.Base {
 	kept := s.keepBase(l, m)
 	b := base.OnNode(kept.Base, func(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 		r.Memory = memory.Holding()

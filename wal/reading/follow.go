@@ -53,7 +53,7 @@ type follow struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	interest *feedslices.Interest // the logs whose small slices the feed should carry
+	interest *feedslices.FeedInterest // the logs whose small slices the feed should carry
 
 	mu      sync.Mutex
 	logs    map[fragment.LogID]*Log // the logs whose tails it updates
@@ -77,7 +77,7 @@ func (s *Service) follow(c *fsm.Chain) (*follow, error) {
 	f := s.follows.chains[c.Epoch]
 	if f == nil {
 		f = &follow{
-			s: s, epoch: c.Epoch, node: c.Node, interest: feedslices.NewInterest(),
+			s: s, epoch: c.Epoch, node: c.Node, interest: feedslices.NewFeedInterest(),
 			filled: make(chan struct{}), changed: make(chan struct{}), logs: make(map[fragment.LogID]*Log),
 		}
 		f.chain = segment.NewFollower(chainmeta.Chain(s.meta.Self.Cluster, c), chainmeta.Cuts(c.Cuts), segment.FollowerOptions{

@@ -48,9 +48,9 @@ type prefetcher struct {
 	s      *Service
 	l      *Log
 	sweep  *sweep
-	memory *readmem.Options // of the read
-	flow   uint64           // its requests share the link as one
-	wake   chan struct{}    // signals that the sweep has started to load the first slice of queue
+	memory *readmem.ReadMemory // of the read
+	flow   uint64              // its requests share the link as one
+	wake   chan struct{}       // signals that the sweep has started to load the first slice of queue
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
@@ -124,7 +124,7 @@ type fetch struct {
 	shared  bool // the batches may lie in a buffer of the sweep
 }
 
-func newPrefetcher(s *Service, l *Log, memory *readmem.Options) *prefetcher {
+func newPrefetcher(s *Service, l *Log, memory *readmem.ReadMemory) *prefetcher {
 	return &prefetcher{s: s, l: l, sweep: s.sweep, memory: memory, flow: s.sweep.link.NewFlow(), wake: make(chan struct{}, 1)}
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// A read of a prefix goes in rounds from one prefixread.Point to the next. A round finds the rows that the chains have
+// A read of a prefix goes in rounds from one prefixread.PrefixPoint to the next. A round finds the rows that the chains have
 // gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go,
 // prefix_start.go). It puts no log into the node's table.
 //
@@ -41,10 +41,10 @@ const (
 	statesAtOnce = 32
 )
 
-// prefixStream implements prefixread.Stream.
+// prefixStream implements prefixread.PrefixStream.
 type prefixStream struct {
 	s      *Service
-	scope  prefixread.Scope
+	scope  prefixread.PrefixScope
 	follow bool
 	waits  bool         // for open transactions, before it has caught up
 	routed txn.ReadFunc // for that wait
@@ -54,11 +54,11 @@ type prefixStream struct {
 	idle   *time.Timer
 	closed bool
 
-	at      prefixread.Position // of the entries that are in pages, with the one being filled
-	inRound bool                // at.To is set
-	text    string              // of the position that the caller has
-	toldAt  time.Time           // when the caller got it
-	pending error               // comes after the last page
+	at      prefixread.PrefixPosition // of the entries that are in pages, with the one being filled
+	inRound bool                      // at.To is set
+	text    string                    // of the position that the caller has
+	toldAt  time.Time                 // when the caller got it
+	pending error                     // comes after the last page
 
 	// next has the next LSN of each log that the stream has seen, without most deleted ones.
 	next    map[fragment.LogID]fragment.LSN
@@ -91,23 +91,23 @@ const (
 	caughtUp
 )
 
-// ReadPrefix is prefixread.Reader's. incarnation is the router's, which positions must have. routed reads a
+// ReadPrefix is prefixread.PrefixReader's. incarnation is the router's, which positions must have. routed reads a
 // journal log at its writer node, which has a transaction's marker long before the bucket does.
-func (s *Service) ReadPrefix(ctx context.Context, r prefixread.Request, incarnation uint64, routed txn.ReadFunc) (prefixread.Stream, error) {
+func (s *Service) ReadPrefix(ctx context.Context, r prefixread.PrefixRequest, incarnation uint64, routed txn.ReadFunc) (prefixread.PrefixStream, error) {
 	if err := cmp.Or(prefixread.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
 		return nil, err
 	}
 	st := &prefixStream{
-		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: prefixread.Scope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
+		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: prefixread.PrefixScope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
 		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]fsm.Range), catchingUp: firstRound, loader: newLoader(s),
 	}
 	st.waits = !r.Follow && !r.AllowStale
 	st.routed = routed
 	var err error
 	switch r.From {
-	case "", prefixread.Earliest:
+	case "", prefixread.PrefixEarliest:
 		err = st.sync(ctx)
-	case prefixread.Tail:
+	case prefixread.PrefixTail:
 		err = st.startAtTail(ctx)
 	default:
 		err = st.startAt(ctx, r.From)
@@ -129,7 +129,7 @@ func unlessDeleted(err error) error {
 	return err
 }
 
-// Position implements prefixread.Stream.
+// Position implements prefixread.PrefixStream.
 func (st *prefixStream) Position() string { return st.text }
 
 // tell makes the stream's position that of the caller.
@@ -138,7 +138,7 @@ func (st *prefixStream) tell() {
 	st.toldAt = time.Now()
 }
 
-// Release implements prefixread.Stream.
+// Release implements prefixread.PrefixStream.
 func (st *prefixStream) Release() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -162,7 +162,7 @@ func (st *prefixStream) dropScan() {
 	}
 }
 
-// Close implements prefixread.Stream.
+// Close implements prefixread.PrefixStream.
 func (st *prefixStream) Close() error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -175,18 +175,18 @@ func (st *prefixStream) Close() error {
 
 // pageBuilder is a page that is being filled.
 type pageBuilder struct {
-	prefixread.Page
+	prefixread.PrefixPage
 	bytes int
 }
 
 func (p *pageBuilder) hasNews() bool { return len(p.Runs) > 0 || len(p.MissedDeletions) > 0 }
 
-// Next implements prefixread.Stream.
-func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
+// Next implements prefixread.PrefixStream.
+func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.closed {
-		return prefixread.Page{}, api.ErrClosed
+		return prefixread.PrefixPage{}, api.ErrClosed
 	}
 	var page pageBuilder
 	err := st.pending
@@ -201,14 +201,14 @@ func (st *prefixStream) Next(ctx context.Context) (prefixread.Page, error) {
 		}
 		st.tell()
 		page.Position = st.text
-		return page.Page, nil
+		return page.PrefixPage, nil
 	}
-	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+	if loss, ok := errors.AsType[*prefixread.PrefixLossError](err); ok {
 		st.advance(loss.Loss.Log, loss.Loss.To)
 		st.tell()
 		loss.Position = st.text
 	}
-	return prefixread.Page{}, err
+	return prefixread.PrefixPage{}, err
 }
 
 func (st *prefixStream) startIdleTimer() {
@@ -291,7 +291,7 @@ func (st *prefixStream) continueRound(ctx context.Context, page *pageBuilder) (e
 	return ended, err
 }
 
-func isLoss(err error) bool { return errs.Has[*prefixread.LossError](err) }
+func isLoss(err error) bool { return errs.Has[*prefixread.PrefixLossError](err) }
 
 func (st *prefixStream) readParts(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
 	if st.scan == nil {
@@ -339,7 +339,7 @@ func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
 // endRound reports whether the stream has caught up with this round.
 func (st *prefixStream) endRound() bool {
 	st.dropScan()
-	st.at = prefixread.Position{From: st.at.To, Passed: st.at.Passed}
+	st.at = prefixread.PrefixPosition{From: st.at.To, Passed: st.at.Passed}
 	st.inRound = false
 	st.forgetPassed()
 	st.forgetDeleted()

@@ -266,7 +266,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			st.notePassed(r.m, lastTombstone(r.m, found))
 		case lost:
 			loss.Log = id
-			return false, &prefixread.LossError{Name: r.m.Name, Loss: loss}
+			return false, &prefixread.PrefixLossError{Name: r.m.Name, Loss: loss}
 		case isTrimmed:
 			r.closeEntries()
 			st.advance(id, trimmed.First)
@@ -305,7 +305,7 @@ func (p *pageBuilder) add(m *fsm.Log, entries []api.Match) bool {
 	if last := len(p.Runs) - 1; last >= 0 && p.Runs[last].Log == m.ID {
 		p.Runs[last].Entries = append(p.Runs[last].Entries, entries...)
 	} else {
-		p.Runs = append(p.Runs, prefixread.Run{Name: m.Name, Log: m.ID, Entries: slices.Clone(entries)})
+		p.Runs = append(p.Runs, prefixread.PrefixRun{Name: m.Name, Log: m.ID, Entries: slices.Clone(entries)})
 	}
 	return true
 }

@@ -63,7 +63,7 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 func (st *prefixStream) noteEnds(ctx context.Context) error {
 	var logs []*fsm.Log
 	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
-		if st.follow || compactedByKey(m) && len(logs) < prefixread.PassedMax {
+		if st.follow || compactedByKey(m) && len(logs) < prefixread.PrefixPassedMax {
 			logs = append(logs, m)
 		}
 	})
@@ -91,7 +91,7 @@ func (st *prefixStream) noteEnds(ctx context.Context) error {
 
 // checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
 // The caller has read the chains to their ends.
-func (s *Service) checkPoint(ctx context.Context, p prefixread.Point) error {
+func (s *Service) checkPoint(ctx context.Context, p prefixread.PrefixPoint) error {
 	beyond := s.metadataShow(func(m *fsm.State) bool { return p.Epoch > m.HighestEpoch() || p.Log > m.HighestLog() })
 	for _, end := range p.Open {
 		if beyond {
@@ -105,7 +105,7 @@ func (s *Service) checkPoint(ctx context.Context, p prefixread.Point) error {
 	}
 	if beyond {
 		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
-			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.Earliest)
+			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.PrefixEarliest)
 	}
 	return nil
 }

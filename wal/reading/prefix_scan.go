@@ -39,7 +39,7 @@ var lastKey = rowKey{Log: math.MaxUint64}
 // prefixScan returns the rows that the chains have after a point, in the order of their keys. It sees the chains as they
 // were when it was made.
 type prefixScan struct {
-	end    prefixread.Point
+	end    prefixread.PrefixPoint
 	chains map[fragment.Epoch]*scannedChain // those that may have such rows
 	// lacksRows says that compaction may have dropped some, whose entries are then trimmed or in a base.
 	lacksRows bool
@@ -90,7 +90,7 @@ func (s *Service) eachLogUnder(prefix string, f func(*fsm.Log)) {
 
 // chainsAfter returns the chains that may have objects after the stream's point, and the highest epoch and log.
 // It leaves out those that are dedicated to other logs.
-func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest prefixread.Point) {
+func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest prefixread.PrefixPoint) {
 	from := st.at.From
 	st.s.meta.View(func(m *fsm.State) {
 		add := func(e fragment.Epoch) {
@@ -108,7 +108,7 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 		for e := from.Epoch + 1; e <= m.HighestEpoch(); e++ {
 			add(e)
 		}
-		highest = prefixread.Point{Epoch: m.HighestEpoch(), Log: m.HighestLog()}
+		highest = prefixread.PrefixPoint{Epoch: m.HighestEpoch(), Log: m.HighestLog()}
 	})
 	return all, highest
 }

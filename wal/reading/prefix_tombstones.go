@@ -21,7 +21,7 @@ func (st *prefixStream) neededFrom(id fragment.LogID) fragment.LSN {
 
 // cleanedBefore returns how far a log was cleaned before a point. A reader at that point has passed all tombstones
 // below the result, even if it gets a newer base from its start.
-func (s *Service) cleanedBefore(id fragment.LogID, point prefixread.Point) (lsn fragment.LSN) {
+func (s *Service) cleanedBefore(id fragment.LogID, point prefixread.PrefixPoint) (lsn fragment.LSN) {
 	s.meta.View(func(state *fsm.State) {
 		m, ok := state.Log(id)
 		if !ok {
@@ -60,11 +60,11 @@ func lastTombstone(m *fsm.Log, page api.FilterPage) (lsn fragment.LSN) {
 // notePassed records that the reader needs no tombstone of a log up to an LSN.
 func (st *prefixStream) notePassed(m *fsm.Log, lsn fragment.LSN) {
 	before, listed := st.at.Passed[m.ID]
-	full := !listed && len(st.at.Passed) >= prefixread.PassedMax
+	full := !listed && len(st.at.Passed) >= prefixread.PrefixPassedMax
 	if lsn <= before || full {
 		return
 	}
-	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(prefixread.LevelPassed) == nil }) {
+	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(prefixread.LevelPrefixPassed) == nil }) {
 		return
 	}
 	if st.at.Passed == nil {
@@ -79,7 +79,7 @@ func (st *prefixStream) forgetPassed() {
 	if len(st.at.Passed) == 0 {
 		return
 	}
-	full := len(st.at.Passed) >= prefixread.PassedMax
+	full := len(st.at.Passed) >= prefixread.PrefixPassedMax
 	st.s.meta.View(func(state *fsm.State) {
 		maps.DeleteFunc(st.at.Passed, func(id fragment.LogID, lsn fragment.LSN) bool {
 			m, exists := state.Log(id)

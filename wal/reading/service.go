@@ -98,7 +98,7 @@ type Peers interface {
 	Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error)
 	// UploadChain returns once the bucket has all that a chain had accepted at the call. node is its writer's identity.
 	UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error
-	feedslices.Subscriber
+	feedslices.FeedSubscriber
 }
 
 // FeedStream gives the messages of a feed.

@@ -53,7 +53,7 @@ type stream struct {
 	freshAtEnd bool      // the stream was at the end when it set freshUntil
 
 	decrypter fragment.Decrypter
-	lent      *readmem.Buffer // see takeBack
+	lent      *readmem.ReadBuffer // see takeBack
 
 	redirects    bool // see Service.Read
 	redirectedTo fragment.Epoch

@@ -26,7 +26,7 @@ func (st *stream) fill(ctx context.Context, c *api.Chunk, stored []fragment.Batc
 		return nil
 	}
 	if copies && (memory.Frees() || memory.Borrows()) {
-		c.Buffer = readmem.NewBuffer(size)
+		c.Buffer = readmem.NewReadBuffer(size)
 	}
 	if memory.Borrows() {
 		st.lent = c.Buffer

@@ -73,8 +73,8 @@ type Gossip struct {
 	at       string // the advertised address, as memberlist has resolved it
 	net      *transport
 	list     memberList
-	limit    loglimit.Limiter // limits warnings about ignored and unresolved nodes
-	updating sync.Mutex       // serializes Update
+	limit    loglimit.LogLimiter // limits warnings about ignored and unresolved nodes
+	updating sync.Mutex          // serializes Update
 
 	mu      sync.Mutex // may be taken while memberlist's lock is held
 	mine    Meta
@@ -128,7 +128,7 @@ func (g *Gossip) Start(identity string, mine Meta) (err error) {
 // AwaitName waits until the advertised name resolves, which Start needs. The name of a new
 // pod or machine often appears in DNS only after its process has started.
 func (g *Gossip) AwaitName(ctx context.Context) error {
-	var limit loglimit.Limiter
+	var limit loglimit.LogLimiter
 	for {
 		try, cancel := context.WithTimeout(ctx, lookupTimeout)
 		_, _, err := lookup(try, g.config.Network, g.net.advertise)

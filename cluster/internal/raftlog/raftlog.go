@@ -163,7 +163,7 @@ func Memberlist(out *slog.Logger) *log.Logger {
 // because any remote host can cause them.
 type memberlistWriter struct {
 	l     *Logger
-	limit loglimit.Limiter
+	limit loglimit.LogLimiter
 }
 
 var memberlistLevels = map[string]hclog.Level{

@@ -111,7 +111,7 @@ func describe(dir string) (string, error) {
 
 // WriteSynced writes a file and syncs it, but not its directory.
 func WriteSynced(name string, b []byte) error {
-	f, err := dirowner.File(os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
+	f, err := dirowner.GiveFile(os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ type Layer struct {
 	onRefuse func()
 	reach    func(context.Context) []string
 	onBreak  atomic.Pointer[func(identity string)]
-	limit    loglimit.Limiter
+	limit    loglimit.LogLimiter
 
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc

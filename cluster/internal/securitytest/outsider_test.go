@@ -1,4 +1,4 @@
-package securitytest
+package securitytest_test
 
 import (
 	"context"

@@ -7,8 +7,8 @@ package idlelogs
 
 import "time"
 
-// Policy has the thresholds.
-type Policy struct {
+// IdlePolicy has the thresholds.
+type IdlePolicy struct {
 	// Resident is how many logs a node keeps in its table, however long they are unused.
 	Resident int
 	// Sweep is the interval at which a node with more logs evicts those that were not used since the last sweep.
@@ -21,5 +21,5 @@ type Policy struct {
 	PerChain int
 }
 
-// Limits is the policy in use. Tests lower it before they start a node.
-var Limits = Policy{Resident: 10_000, Sweep: 2 * time.Second, Idle: 24 * time.Hour, PerChain: 1 << 14}
+// IdleLimits is the policy in use. Tests lower it before they start a node.
+var IdleLimits = IdlePolicy{Resident: 10_000, Sweep: 2 * time.Second, Idle: 24 * time.Hour, PerChain: 1 << 14}

@@ -19,21 +19,21 @@ const turnMax = 5 * time.Second
 
 var turn = semaphore.NewWeighted(1)
 
-// Is reports whether reading a batch's entries needs a turn.
-func Is(b fragment.Batch) bool {
+// IsLargeBatch reports whether reading a batch's entries needs a turn.
+func IsLargeBatch(b fragment.Batch) bool {
 	compressed := b.Codec() == fragment.CodecKafka && b.KafkaCodec() != 0 || b.Sparse() && b.Codec() != fragment.CodecNone
 	return compressed && b.RawLen() > fragment.EntryBytesMax
 }
 
-// Turn is the right to hold one large batch decompressed. The zero value holds nothing. Not safe
+// LargeBatchTurn is the right to hold one large batch decompressed. The zero value holds nothing. Not safe
 // for concurrent use.
-type Turn struct {
+type LargeBatchTurn struct {
 	release func()
 	expiry  *time.Timer
 }
 
 // Take releases what t holds, and waits for the turn.
-func (t *Turn) Take(ctx context.Context) error {
+func (t *LargeBatchTurn) Take(ctx context.Context) error {
 	t.Release()
 	if turn.Acquire(ctx, 1) != nil {
 		return context.Cause(ctx)
@@ -44,8 +44,8 @@ func (t *Turn) Take(ctx context.Context) error {
 }
 
 // TakeFor is Take if the batch is large, and otherwise Release.
-func (t *Turn) TakeFor(ctx context.Context, b fragment.Batch) error {
-	if Is(b) {
+func (t *LargeBatchTurn) TakeFor(ctx context.Context, b fragment.Batch) error {
+	if IsLargeBatch(b) {
 		return t.Take(ctx)
 	}
 	t.Release()
@@ -53,10 +53,10 @@ func (t *Turn) TakeFor(ctx context.Context, b fragment.Batch) error {
 }
 
 // Release ends the turn, if t holds it.
-func (t *Turn) Release() {
+func (t *LargeBatchTurn) Release() {
 	if t.release != nil {
 		t.expiry.Stop()
 		t.release()
-		*t = Turn{}
+		*t = LargeBatchTurn{}
 	}
 }

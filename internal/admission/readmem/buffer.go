@@ -7,9 +7,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Buffer is memory for the batches of one chunk, which is used again after Free. A Buffer that is
+// ReadBuffer is memory for the batches of one chunk, which is used again after Free. A ReadBuffer that is
 // never freed is ordinary garbage, so its holder may also keep the bytes. Not safe for concurrent use.
-type Buffer struct{ memory *memory }
+type ReadBuffer struct{ memory *memory }
 
 type memory struct {
 	bytes   []byte
@@ -29,32 +29,32 @@ func poolFor(size int) *sync.Pool {
 	return &pools[shift<<classBits+size>>shift]
 }
 
-// NewBuffer returns a buffer of size bytes, which may hold anything.
-func NewBuffer(size int) *Buffer {
-	return NewBufferWith(size, func(size int) []byte { return make([]byte, size) })
+// NewReadBuffer returns a buffer of size bytes, which may hold anything.
+func NewReadBuffer(size int) *ReadBuffer {
+	return NewReadBufferWith(size, func(size int) []byte { return make([]byte, size) })
 }
 
-// NewBufferWith is NewBuffer with the function that allocates if no freed buffer fits.
-func NewBufferWith(size int, allocate func(size int) []byte) *Buffer {
+// NewReadBufferWith is NewReadBuffer with the function that allocates if no freed buffer fits.
+func NewReadBufferWith(size int, allocate func(size int) []byte) *ReadBuffer {
 	m, _ := poolFor(size).Get().(*memory)
 	if m == nil || cap(m.bytes) < size {
 		m = &memory{bytes: allocate(size)}
 	}
 	m.bytes = m.bytes[:size]
-	return &Buffer{memory: m}
+	return &ReadBuffer{memory: m}
 }
 
-// Bytes returns the buffer's bytes, or nil for a Buffer that is nil or freed.
-func (b *Buffer) Bytes() []byte {
+// Bytes returns the buffer's bytes, or nil for a ReadBuffer that is nil or freed.
+func (b *ReadBuffer) Bytes() []byte {
 	if b == nil || b.memory == nil {
 		return nil
 	}
 	return b.memory.bytes
 }
 
-// Batches returns an empty list with room for n batches, which is valid until Free. A nil Buffer
+// Batches returns an empty list with room for n batches, which is valid until Free. A nil ReadBuffer
 // allocates it.
-func (b *Buffer) Batches(n int) []fragment.Batch {
+func (b *ReadBuffer) Batches(n int) []fragment.Batch {
 	if b == nil {
 		return make([]fragment.Batch, 0, n)
 	}
@@ -64,8 +64,8 @@ func (b *Buffer) Batches(n int) []fragment.Batch {
 	return b.memory.batches[:0]
 }
 
-// Free gives the memory to later buffers. It does nothing to a Buffer that is nil or freed.
-func (b *Buffer) Free() {
+// Free gives the memory to later buffers. It does nothing to a ReadBuffer that is nil or freed.
+func (b *ReadBuffer) Free() {
 	if b == nil || b.memory == nil {
 		return
 	}

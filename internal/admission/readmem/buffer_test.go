@@ -10,7 +10,7 @@ import (
 
 func TestBufferIsLittleLargerThanAskedFor(t *testing.T) {
 	for size := 1 << 18; size > 0; size -= size/20 + 1 {
-		b := readmem.NewBuffer(size)
+		b := readmem.NewReadBuffer(size)
 		require.Len(t, b.Bytes(), size)
 		require.LessOrEqual(t, cap(b.Bytes()), size+size/8)
 		b.Free()
@@ -19,11 +19,11 @@ func TestBufferIsLittleLargerThanAskedFor(t *testing.T) {
 
 // A stream and its caller may both free a borrowed chunk.
 func TestSecondFreeGivesNothingAway(t *testing.T) {
-	first := readmem.NewBuffer(1000)
+	first := readmem.NewReadBuffer(1000)
 	first.Free()
-	second := readmem.NewBuffer(1000)
+	second := readmem.NewReadBuffer(1000)
 	first.Free()
-	third := readmem.NewBuffer(1000)
+	third := readmem.NewReadBuffer(1000)
 	require.NotSame(t, &second.Bytes()[0], &third.Bytes()[0])
 	require.Nil(t, first.Bytes())
 }

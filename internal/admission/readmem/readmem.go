@@ -4,16 +4,16 @@ package readmem
 
 import "context"
 
-// Options apply to a stream and to the reads that it makes for itself, such as those of a
-// log's base. A nil *Options has the defaults. The stream keeps the pointer, so the caller may
+// ReadMemory apply to a stream and to the reads that it makes for itself, such as those of a
+// log's base. A nil *ReadMemory has the defaults. The stream keeps the pointer, so the caller may
 // change the options between two calls of the stream.
-type Options struct {
+type ReadMemory struct {
 	// FetchGate may be nil.
-	FetchGate Gate
+	FetchGate ReadGate
 	// BorrowChunks says that the caller is done with a chunk when it calls Next again. The stream
 	// may then reuse the chunk's memory. Close gives up no chunk.
 	BorrowChunks bool
-	// FreesChunks says that the caller changes no chunk's list of batches, and frees the chunk's Buffer when it is
+	// FreesChunks says that the caller changes no chunk's list of batches, and frees the chunk's ReadBuffer when it is
 	// done with it. The stream then allocates almost nothing for a chunk.
 	FreesChunks bool
 	// PrivateChunks says that the caller has to copy the batches of a chunk unless that is api.Chunk.Private. It needs FreesChunks.
@@ -23,13 +23,13 @@ type Options struct {
 	CopiedBytes int
 }
 
-// Gate is called before a read fetches a slice of so many bytes that it needs at once. No budget
+// ReadGate is called before a read fetches a slice of so many bytes that it needs at once. No budget
 // of the log service covers those, so a front end with thousands of readers must bound them.
 // The gate's error becomes that of the read.
-type Gate func(ctx context.Context, bytes int) error
+type ReadGate func(ctx context.Context, bytes int) error
 
 // AwaitFetch calls the fetch gate, if there is one.
-func (o *Options) AwaitFetch(ctx context.Context, bytes int) error {
+func (o *ReadMemory) AwaitFetch(ctx context.Context, bytes int) error {
 	if o == nil || o.FetchGate == nil {
 		return nil
 	}
@@ -37,16 +37,16 @@ func (o *Options) AwaitFetch(ctx context.Context, bytes int) error {
 }
 
 // Borrows reports whether BorrowChunks is set.
-func (o *Options) Borrows() bool { return o != nil && o.BorrowChunks }
+func (o *ReadMemory) Borrows() bool { return o != nil && o.BorrowChunks }
 
 // TakesPrivate reports whether PrivateChunks is set.
-func (o *Options) TakesPrivate() bool { return o != nil && o.PrivateChunks }
+func (o *ReadMemory) TakesPrivate() bool { return o != nil && o.PrivateChunks }
 
 // Frees reports whether FreesChunks is set.
-func (o *Options) Frees() bool { return o != nil && o.FreesChunks }
+func (o *ReadMemory) Frees() bool { return o != nil && o.FreesChunks }
 
 // Copied returns CopiedBytes.
-func (o *Options) Copied() int {
+func (o *ReadMemory) Copied() int {
 	if o == nil {
 		return 0
 	}
@@ -54,7 +54,7 @@ func (o *Options) Copied() int {
 }
 
 // Holding returns the options for a stream whose chunks are held on their way to the caller.
-func (o *Options) Holding() *Options {
+func (o *ReadMemory) Holding() *ReadMemory {
 	if o.Copied() == 0 {
 		return o
 	}

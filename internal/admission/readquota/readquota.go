@@ -62,8 +62,8 @@ func (c *Core) Take(ctx context.Context) error {
 
 // TakeFor is turn.TakeFor and then Take. It holds no core while it waits for the turn, whose
 // holder may be waiting for a core.
-func (c *Core) TakeFor(ctx context.Context, turn *largebatch.Turn, b fragment.Batch) error {
-	if largebatch.Is(b) {
+func (c *Core) TakeFor(ctx context.Context, turn *largebatch.LargeBatchTurn, b fragment.Batch) error {
+	if largebatch.IsLargeBatch(b) {
 		c.Release()
 	}
 	if err := turn.TakeFor(ctx, b); err != nil {

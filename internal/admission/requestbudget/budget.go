@@ -41,7 +41,7 @@ type Budget struct {
 }
 
 // NewBudget returns a budget of so many dollars a month, or nil for 0.
-func NewBudget(dollars int, p *price.List) *Budget {
+func NewBudget(dollars int, p *price.Prices) *Budget {
 	if dollars == 0 {
 		return nil
 	}
@@ -52,7 +52,7 @@ func NewBudget(dollars int, p *price.List) *Budget {
 }
 
 // tokenEvery returns the time between two creates that so many dollars a month buy, with their hedges.
-func tokenEvery(dollars int, p *price.List) time.Duration {
+func tokenEvery(dollars int, p *price.Prices) time.Duration {
 	creates := float64(dollars) / p.Requests(1+hedgedShare, readsPerCreate, 0, 0)
 	return time.Duration(float64(price.HoursPerMonth*time.Hour) / creates)
 }

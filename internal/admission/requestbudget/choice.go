@@ -39,14 +39,14 @@ type Choice struct {
 // Choices forecasts the ready settings on a bucket. creates are the times that small creates took there without
 // hedging, in the order in which they were measured; without any there is no forecast.
 // prices may be nil.
-func Choices(bucket string, creates []time.Duration, prices *price.List) []Choice {
+func Choices(bucket string, creates []time.Duration, prices *price.Prices) []Choice {
 	if len(creates) == 0 {
 		return nil
 	}
 	if isDirectory := strings.HasPrefix(bucket, "file:"); !isDirectory {
 		creates = hedged(creates)
 	}
-	budgetPrices, _ := price.OrS3(bucket) // as a node does
+	budgetPrices, _ := price.PricesOrS3(bucket) // as a node does
 	var choices []Choice
 	for _, budget := range budgets {
 		every := flushEvery(creates)

@@ -26,13 +26,13 @@ const (
 type JournalBucket struct {
 	URL     string
 	Creates []time.Duration // the times of small creates, one at a time and without hedging
-	Prices  *price.List     // may be nil
+	Prices  *price.Prices   // may be nil
 }
 
 // JournalChoices is Choices for the logs with durability journal, of which quorum buckets must store an append. The
 // creates of a Choice are those in all journal buckets, and its cost includes the uploads to the main bucket.
 // There is no forecast unless all were measured.
-func JournalChoices(bucket string, prices *price.List, journals []JournalBucket, quorum int) []Choice {
+func JournalChoices(bucket string, prices *price.Prices, journals []JournalBucket, quorum int) []Choice {
 	if len(journals) == 0 || slices.ContainsFunc(journals, func(j JournalBucket) bool { return len(j.Creates) == 0 }) {
 		return nil
 	}
@@ -79,10 +79,10 @@ func journalEvery(budget int, bucket string, journals []JournalBucket) time.Dura
 	}
 	var commit float64
 	for _, j := range journals {
-		p, _ := price.OrExpress(j.URL) // as a node does
+		p, _ := price.PricesOrExpress(j.URL) // as a node does
 		commit += p.Requests(1+hedgedShare, 0, 0, 0)
 	}
-	main, _ := price.OrS3(bucket)
+	main, _ := price.PricesOrS3(bucket)
 	perSecond := float64(budget) / secondsPerMonth
 	left := max(perSecond-uploadsPerSecond*main.Requests(1+hedgedShare, readsPerCreate, 0, 0), perSecond/2)
 	return min(time.Duration(commit/left*float64(time.Second)), journalWaitMax)

@@ -15,8 +15,8 @@ import (
 // The forecast must say what a Budget does to three writers that always have records.
 func TestJournalForecastFollowsBudget(t *testing.T) {
 	const url, span = "s3://a--use1-az4--x-s3", 2 * time.Minute
-	s3, _ := price.OrS3("s3://main")
-	express, _ := price.OrExpress(url)
+	s3, _ := price.PricesOrS3("s3://main")
+	express, _ := price.PricesOrExpress(url)
 	var journals []JournalBucket
 	for _, ms := range []time.Duration{6, 8, 9} {
 		journals = append(journals, JournalBucket{URL: url, Creates: []time.Duration{ms * time.Millisecond}, Prices: express})

@@ -18,8 +18,8 @@ import (
 // spending runs journals that always have records, and a chain that wants a fragment so often. It
 // returns the shares of the budget that they spend.
 func spending(t *testing.T, dollars, journals int, fragmentEvery time.Duration) (onJournals, onFragments float64) {
-	main, _ := price.OrS3("s3://main")
-	zonal, _ := price.OrExpress("s3://a--x-s3")
+	main, _ := price.PricesOrS3("s3://main")
+	zonal, _ := price.PricesOrExpress("s3://a--x-s3")
 	slotPrice := zonal.Requests(1, 0, 0, 0)
 	b := NewBudget(dollars, main)
 	const tokens = 2000
@@ -75,7 +75,7 @@ func TestJournalsWaitOnlyForAnEmptyBudget(t *testing.T) {
 	none.ChargeJournal(1)
 	require.Zero(t, none.JournalWait())
 	bubble.Test(t, func(t *testing.T) {
-		prices, _ := price.OrS3("s3://main")
+		prices, _ := price.PricesOrS3("s3://main")
 		b := NewBudget(BudgetMin, prices)
 		b.ChargeJournal(b.tokenPrice)
 		require.Zero(t, b.JournalWait())

@@ -3,9 +3,9 @@ package bootnonce
 
 import "encoding/hex"
 
-// OfTwoBoots reports whether two nonces in hex are intact and differ. Nonces are random, so two that differ in a
+// NoncesOfTwoBoots reports whether two nonces in hex are intact and differ. Nonces are random, so two that differ in a
 // single digit are one nonce with a flipped byte.
-func OfTwoBoots(a, b string) bool {
+func NoncesOfTwoBoots(a, b string) bool {
 	if _, err := hex.DecodeString(a + b); err != nil || len(a) != len(b) {
 		return false
 	}

@@ -40,9 +40,9 @@ func GiveAll(dir string) {
 	warn(dir, err)
 }
 
-// File takes and returns the results of a call that may create a file, such as os.OpenFile. It calls Give
+// GiveFile takes and returns the results of a call that may create a file, such as os.OpenFile. It calls Give
 // if the file is empty. A file with content is not new, and keeps its owner.
-func File(f *os.File, openErr error) (*os.File, error) {
+func GiveFile(f *os.File, openErr error) (*os.File, error) {
 	if openErr != nil || !active() {
 		return f, openErr
 	}
@@ -56,11 +56,11 @@ func File(f *os.File, openErr error) (*os.File, error) {
 
 // MkdirAll is os.MkdirAll, with Give for each directory that it creates.
 func MkdirAll(path string, perm fs.FileMode) error {
-	return Dirs(path, func() error { return os.MkdirAll(path, perm) })
+	return GiveDirs(path, func() error { return os.MkdirAll(path, perm) })
 }
 
-// Dirs runs create, which makes a directory and its parents. It calls Give for those that were missing.
-func Dirs(path string, create func() error) error {
+// GiveDirs runs create, which makes a directory and its parents. It calls Give for those that were missing.
+func GiveDirs(path string, create func() error) error {
 	if !active() {
 		return create()
 	}

@@ -28,7 +28,7 @@ func requireOwner(t *testing.T, uid, gid int, paths ...string) {
 }
 
 func touch(t *testing.T, path string) {
-	f, err := File(os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600))
+	f, err := GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600))
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 }

@@ -101,7 +101,7 @@ func NewCommand() *cobra.Command {
   wpd append --multi --id transfer-17 < transfer.ndjson
   wpd read old --format json | wpd append new --format json --create`,
 		Args:              c.multi.args,
-		ValidArgsFunction: complete.LogThenFile,
+		ValidArgsFunction: complete.CompleteLogThenFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c.multi.on {
 				return c.runMulti(cmd)
@@ -162,10 +162,10 @@ func (c *appendCommand) check(cmd *cobra.Command, formats []string) error {
 }
 
 // options turns the flags into the options of the run.
-func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appendrun.Options, error) {
+func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appendrun.RunOptions, error) {
 	codec, err := wpd.ParseCodec(c.compress)
 	if err != nil {
-		return appendrun.Options{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
+		return appendrun.RunOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
@@ -174,13 +174,13 @@ func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appen
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))
 	}
-	return appendrun.Options{
+	return appendrun.RunOptions{
 		Name:          c.log,
 		File:          c.file,
 		Typed:         c.file == "-" && output.IsTerminalInput(cmd.InOrStdin()),
 		Format:        c.format,
 		Headers:       headers,
-		Keys:          c.keys.Keys,
+		Keys:          c.keys.KeySource,
 		WriterOptions: opts,
 		Patience:      c.patience,
 		Streams:       output.StreamsOf(cmd),
@@ -222,9 +222,9 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	}
 	o.GCStatus = client.GCStatus
 	if c.format == valueFormat {
-		return appendrun.ValueToLog(ctx, log, in, done, o)
+		return appendrun.AppendValueToLog(ctx, log, in, done, o)
 	}
-	return appendrun.ToLog(ctx, log, in, done, o)
+	return appendrun.AppendToLog(ctx, log, in, done, o)
 }
 
 // open opens the input. At a terminal, it first tells the user that it waits for input.

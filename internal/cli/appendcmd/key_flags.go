@@ -17,7 +17,7 @@ reads no input, --tombstone alone takes a key from each line, and JSON has
 `
 
 // entryKeyFlags are the flags that give entries keys.
-type entryKeyFlags struct{ appendrun.Keys }
+type entryKeyFlags struct{ appendrun.KeySource }
 
 func (k *entryKeyFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()

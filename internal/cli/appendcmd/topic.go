@@ -76,9 +76,9 @@ may be.`,
 		Args: cobra.RangeArgs(1, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 0 {
-				return complete.Topics(cmd, args, prefix)
+				return complete.CompleteTopics(cmd, args, prefix)
 			}
-			return complete.LogThenFile(cmd, args, prefix)
+			return complete.CompleteLogThenFile(cmd, args, prefix)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.takeArgs(args)
@@ -144,8 +144,8 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	o.GCStatus = client.GCStatus
-	return appendrun.ToTopic(ctx, topic, admin, in, done, appendrun.TopicOptions{
-		Options:        o,
+	return appendrun.AppendToTopic(ctx, topic, admin, in, done, appendrun.TopicOptions{
+		RunOptions:     o,
 		Config:         config,
 		Partition:      c.partition,
 		KeepPartitions: c.keepPartitions,

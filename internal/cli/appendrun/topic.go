@@ -69,9 +69,9 @@ type itemOutcome struct {
 	effect bool // a record is stored, or may be
 }
 
-// TopicOptions are the Options for a topic.
+// TopicOptions are the RunOptions for a topic.
 type TopicOptions struct {
-	Options
+	RunOptions
 	Config         topics.Config // the topic's
 	Partition      int           // for all records; -1: any
 	KeepPartitions bool          // each record names its partition
@@ -81,10 +81,10 @@ type TopicOptions struct {
 	Compress       string        // none, s2 or zstd: the same as in the writer's options
 }
 
-// ToTopic is ToLog for the records of a topic. Those that are too large for an entry go through admin.
-func ToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in io.Reader, disconnect func() error, o TopicOptions) (err error) {
+// AppendToTopic is AppendToLog for the records of a topic. Those that are too large for an entry go through admin.
+func AppendToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in io.Reader, disconnect func() error, o TopicOptions) (err error) {
 	a := &topicAppending{
-		appending:   newAppending(o.Options),
+		appending:   newAppending(o.RunOptions),
 		outage:      notice.Outage{Streams: o.Streams},
 		options:     &o,
 		sent:        make(chan []sentRecord, chunksInFlight),
@@ -99,7 +99,7 @@ func ToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in 
 	a.ofTopic = true
 	defer func() { err = a.disconnect(disconnect, err) }()
 	// The decoder adds the headers and keys itself, because it checks the size of the whole record.
-	f := startFeeder(in, nil, Keys{}, func(r io.Reader) decoder { return newRecordDecoder(r, &o, a.warnOnce) })
+	f := startFeeder(in, nil, KeySource{}, func(r io.Reader) decoder { return newRecordDecoder(r, &o, a.warnOnce) })
 	defer f.close()
 	return a.run(ctx, f)
 }

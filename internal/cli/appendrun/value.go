@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/largevalue"
 )
 
-// ValueToLog is ToLog for an input that is one value of any size.
-func ValueToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o Options) (err error) {
+// AppendValueToLog is AppendToLog for an input that is one value of any size.
+func AppendValueToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o RunOptions) (err error) {
 	a := newAppending(o)
 	defer func() { err = a.disconnect(disconnect, err) }()
 	if in, err = largevalue.Limit(in, wpd.ValueBytesMax); err != nil {
@@ -43,7 +43,7 @@ func (a *appending) appendValue(ctx context.Context, in io.Reader) (lsn wpd.LSN,
 	if a.Keys.Fixed {
 		headers = wpd.Keyed([]byte(a.Keys.Key), nil, headers...).Headers // AppendValue says why it refuses that
 	}
-	transfer := patience.Transfer{Limit: a.Patience, Notices: a.Streams.Err, Progress: a.progress()}
+	transfer := patience.PatientTransfer{Limit: a.Patience, Notices: a.Streams.Err, Progress: a.progress()}
 	size, gaveUp, err := transfer.Upload(ctx, in, func(ctx context.Context, in io.Reader) (err error) {
 		lsn, err = a.writer.AppendValue(ctx, in, headers, opts...)
 		return err

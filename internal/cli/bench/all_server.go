@@ -45,7 +45,7 @@ func newBenchServerCommand() *cobra.Command {
 // serveQuietly serves on the loopback until ctx ends.
 func serveQuietly(ctx context.Context, w io.Writer, cfg node.Config) (err error) {
 	memory.Prepare(&cfg.Log)
-	v := buildinfo.Read()
+	v := buildinfo.ReadBuild()
 	cfg.Listen, cfg.HTTPListen, cfg.AllowBench, cfg.Version, cfg.Commit = "127.0.0.1:0", "127.0.0.1:0", true, v.Version, v.Commit
 	n, err := node.Open(ctx, cfg)
 	if err != nil {
@@ -84,7 +84,7 @@ func serveForBench(ctx context.Context, dir string) (addr string, stop func() er
 // startServer starts a server in a process of its own. stop must be called, and
 // ends it.
 func startServer(ctx context.Context, bucket, dataDir string) (addr string, stop func() error, err error) {
-	c, err := child.Start(context.WithoutCancel(ctx), "bench", "server", "--bucket", bucket, "--data-dir", dataDir)
+	c, err := child.StartChild(context.WithoutCancel(ctx), "bench", "server", "--bucket", bucket, "--data-dir", dataDir)
 	if err != nil {
 		return "", nil, err
 	}
@@ -98,7 +98,7 @@ func startServer(ctx context.Context, bucket, dataDir string) (addr string, stop
 }
 
 // endServer lets a server end, and kills it if it takes too long.
-func endServer(c *child.Process) error {
+func endServer(c *child.Child) error {
 	c.End()
 	late := time.AfterFunc(serverStopWait, c.Kill)
 	defer late.Stop()

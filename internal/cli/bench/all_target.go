@@ -52,7 +52,7 @@ func onBucket(bucket, dir string) casePlace {
 		remove := func() error {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sweepMost) // also after an interrupt
 			defer cancel()
-			_, err := rawlimit.Sweep(ctx, objects, "", 8)
+			_, err := rawlimit.SweepScratch(ctx, objects, "", 8)
 			return errors.Join(err, objects.Close(), os.RemoveAll(temp))
 		}
 		flags, stop, err := nodeOn(ctx, place, filepath.Join(temp, "node"), c)

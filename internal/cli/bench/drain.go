@@ -154,7 +154,7 @@ func fillAll(ctx context.Context, c *devcluster.Cluster) error {
 	defer cancel()
 	for {
 		nodes, err := c.Admin.Nodes(ctx)
-		voters, healthy := voters.Count(nodes, devcluster.StartWait, "")
+		voters, healthy := voters.CountVoters(nodes, devcluster.StartWait, "")
 		if err == nil && healthy-1 > voters/2 {
 			return nil
 		}

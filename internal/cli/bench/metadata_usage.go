@@ -229,9 +229,9 @@ func (r *metadataRun) measureCheckpoint() error {
 		w := all.sum(strings.TrimPrefix(newest, checkpoint.Prefix))
 		x.CheckpointBytes = w.Bytes
 		x.CheckpointObjects = w.Objects
-		prices, _ := price.OrS3("")
+		prices, _ := price.PricesOrS3("")
 		cycles := price.HoursPerMonth / node.GCConfig{}.WithDefaults().Interval.Hours()
-		x.CheckpointDollars = price.Round(prices.Requests(cycles*float64(w.Objects), 0, 0, 0))
+		x.CheckpointDollars = price.RoundDollars(prices.Requests(cycles*float64(w.Objects), 0, 0, 0))
 	}
 	r.report(x.checkpointField())
 	return nil

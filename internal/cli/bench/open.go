@@ -129,7 +129,7 @@ type filled struct {
 
 // crash fills a chain in a process of its own, which it kills.
 func (b *openBenchmark) crash(ctx context.Context) (*filled, error) {
-	c, err := child.Start(ctx, "bench", "fill", "--bucket", b.bucket, "--data-dir", b.dataDir,
+	c, err := child.StartChild(ctx, "bench", "fill", "--bucket", b.bucket, "--data-dir", b.dataDir,
 		"--size", b.size.String(), "--bytes", b.bytes.String(), "--entries", strconv.FormatInt(b.entries, 10),
 		"--sync="+strconv.FormatBool(b.sync), "--cut-fragments", strconv.FormatUint(b.log.CutFragments, 10),
 		"--window", strconv.FormatUint(uint64(b.log.Window), 10))

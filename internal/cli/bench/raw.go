@@ -18,13 +18,13 @@ import (
 
 // rawLimit is the object store without wpd: the same driver, new objects.
 type rawLimit struct {
-	limit *rawlimit.Limit
+	limit *rawlimit.RawLimit
 	small int // bytes of a small object
 
 	prefix string // of all its objects
 
 	bucket      *blobcore.Bucket
-	stock       *rawlimit.Limit // large objects, to be read
+	stock       *rawlimit.RawLimit // large objects, to be read
 	stockPrefix string
 	stocked     bool
 }
@@ -60,7 +60,7 @@ type rawPart struct {
 
 func newRawLimit(bucket *blobcore.Bucket, prefix string, small int, seed uint64) *rawLimit {
 	stock := prefix + "read-"
-	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small, prefix: prefix, bucket: bucket, stock: rawlimit.New(bucket, stock, seed), stockPrefix: stock}
+	return &rawLimit{limit: rawlimit.NewRawLimit(bucket, prefix, seed), small: small, prefix: prefix, bucket: bucket, stock: rawlimit.NewRawLimit(bucket, stock, seed), stockPrefix: stock}
 }
 
 // measure creates large objects of about so many bytes, window at once, then small
@@ -114,23 +114,23 @@ func (r *rawLimit) measureReads(ctx context.Context, atOnce int, bytes int64, sm
 
 // largeRun creates objects as large as a full fragment: about so many bytes, and
 // at least so many objects.
-func largeRun(atOnce, least int, bytes int64) rawlimit.Run {
-	const size = rawlimit.ObjectBytesMax
-	return rawlimit.Run{ObjectBytes: size, Concurrency: atOnce, Objects: max(least, int((bytes+size-1)/size))}
+func largeRun(atOnce, least int, bytes int64) rawlimit.RawRun {
+	const size = rawlimit.RawObjectBytesMax
+	return rawlimit.RawRun{ObjectBytes: size, Concurrency: atOnce, Objects: max(least, int((bytes+size-1)/size))}
 }
 
 // measureSmall creates small objects one at a time for a while.
 func (r *rawLimit) measureSmall(ctx context.Context, d time.Duration) (*hdrhistogram.Histogram, error) {
-	return r.latencies(ctx, rawlimit.Run{ObjectBytes: r.small, Concurrency: 1, Objects: smallMax, ObjectsMin: smallMin, For: max(d, 1)})
+	return r.latencies(ctx, rawlimit.RawRun{ObjectBytes: r.small, Concurrency: 1, Objects: smallMax, ObjectsMin: smallMin, For: max(d, 1)})
 }
 
 // sampleSmall creates about n small objects on a store profile.
 func (r *rawLimit) sampleSmall(ctx context.Context, n int64) (*hdrhistogram.Histogram, error) {
-	return r.latencies(ctx, rawlimit.Run{ObjectBytes: r.small, Concurrency: sampleAtOnce, Objects: int(min(max(n, smallMin), sampleMax))})
+	return r.latencies(ctx, rawlimit.RawRun{ObjectBytes: r.small, Concurrency: sampleAtOnce, Objects: int(min(max(n, smallMin), sampleMax))})
 }
 
 // latencies returns the times of a run's creates.
-func (r *rawLimit) latencies(ctx context.Context, run rawlimit.Run) (*hdrhistogram.Histogram, error) {
+func (r *rawLimit) latencies(ctx context.Context, run rawlimit.RawRun) (*hdrhistogram.Histogram, error) {
 	small, err := r.limit.Run(ctx, run)
 	if err != nil {
 		return nil, err

@@ -69,7 +69,7 @@ func checksumLoop(ctx context.Context, bucket *blobcore.Bucket, keys []string, a
 					sums = append(sums, checksum(piece))
 				}
 			}
-			data, _, err := bucket.Read(ctx, storecall.Read{Key: key, Length: rawlimit.ObjectBytesMax, Seen: func(data []byte) {
+			data, _, err := bucket.Read(ctx, storecall.Read{Key: key, Length: rawlimit.RawObjectBytesMax, Seen: func(data []byte) {
 				sumNewPieces(data[:len(data)-len(data)%checksumPiece])
 			}})
 			if err != nil {

@@ -50,11 +50,11 @@ func newBenchAttackCommand() *cobra.Command {
 
 // attacker is an attack under way, in a process of its own. It has the lowest
 // priority: real attackers have processors of their own.
-type attacker struct{ c *child.Process }
+type attacker struct{ c *child.Child }
 
 // startAttack returns once the attack has begun; end must follow.
 func startAttack(ctx context.Context, cfg siege.Config) (*attacker, error) {
-	c, err := child.StartLowPriority(context.WithoutCancel(ctx), "bench", "attack", "--addr", cfg.Addr, "--name", cfg.Attack,
+	c, err := child.StartLowPriorityChild(context.WithoutCancel(ctx), "bench", "attack", "--addr", cfg.Addr, "--name", cfg.Attack,
 		"--duration", cfg.Time.String(), "--log", fmt.Sprint(uint64(cfg.Log)))
 	if err != nil {
 		return nil, err

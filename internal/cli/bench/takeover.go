@@ -340,7 +340,7 @@ func newBenchNodeCommand() *cobra.Command {
 				s.Node.Store = newSlowStore(bucket, lateness{creates: delay, others: delay})
 			}
 			defer func() { err = errors.Join(err, s.Node.Store.Close()) }()
-			return (&daemon.Service{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
+			return (&daemon.Daemon{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
 		},
 	}
 	s.AddFlags(cmd)

@@ -115,6 +115,6 @@ func (e *embedded) removeRaw(ctx context.Context) error {
 	if !e.cfg.store.given() {
 		return e.raw.remove(ctx)
 	}
-	_, err := rawlimit.Sweep(ctx, e.direct, e.raw.prefix, 8)
+	_, err := rawlimit.SweepScratch(ctx, e.direct, e.raw.prefix, 8)
 	return err
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/release"
 )
 
-// Info is what this binary was built from.
-type Info struct {
+// Build is what this binary was built from.
+type Build struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
 	Modified bool   `json:"modified,omitempty"` // there were changes beyond the commit
@@ -21,9 +21,9 @@ type Info struct {
 // version replaces the source's version. "make dist VERSION=..." sets it with -ldflags -X.
 var version string
 
-// Read returns the version of this binary, and what the Go toolchain recorded in it.
-func Read() Info {
-	v := Info{Version: cmp.Or(version, release.Version), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+// ReadBuild returns the version of this binary, and what the Go toolchain recorded in it.
+func ReadBuild() Build {
+	v := Build{Version: cmp.Or(version, release.Version), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if build, ok := debug.ReadBuildInfo(); ok {
 		v.Commit, v.Modified = commitOf(build)
 	}

@@ -11,7 +11,7 @@ import (
 
 // Go records no version in a test's binary, as in a build without git.
 func TestVersionNeedsNoGit(t *testing.T) {
-	require.Equal(t, "v"+release.Number, Read().Version)
+	require.Equal(t, "v"+release.Number, ReadBuild().Version)
 }
 
 func TestCommitOfBuild(t *testing.T) {

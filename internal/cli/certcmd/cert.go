@@ -26,8 +26,8 @@ type madeFiles struct {
 	Expires time.Time `json:"expires,omitzero"`
 }
 
-// NewCommand returns wpd cert.
-func NewCommand() *cobra.Command {
+// NewCertCommand returns wpd cert.
+func NewCertCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
 		Short: "Make certificates and gossip keys",

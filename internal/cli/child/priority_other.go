@@ -4,7 +4,7 @@ package child
 
 import "context"
 
-// StartLowPriority is Start: priorities are set on Linux only.
-func StartLowPriority(ctx context.Context, args ...string) (*Process, error) {
-	return Start(ctx, args...)
+// StartLowPriorityChild is StartChild: priorities are set on Linux only.
+func StartLowPriorityChild(ctx context.Context, args ...string) (*Child, error) {
+	return StartChild(ctx, args...)
 }

@@ -27,7 +27,7 @@ func newClusterMoveCommand() *cobra.Command {
 appends in flight are answered first, or retried at the new node.`,
 		Example:           "  wpd cluster move orders n2",
 		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: complete.Logs,
+		ValidArgsFunction: complete.CompleteLogs,
 	}
 	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
 		from, err := a.MoveLog(ctx, args[0], args[1])
@@ -128,7 +128,7 @@ func problemsOfOthers(ctx context.Context, server clusterView, name string) stri
 	nodes, _ := server.Nodes(ctx) // the caller has a better error
 	var problems []string
 	for _, n := range nodes {
-		if problem := voters.Problem(n, math.MaxInt64); problem != "" && n.GetNodeId() != name {
+		if problem := voters.VoterProblem(n, math.MaxInt64); problem != "" && n.GetNodeId() != name {
 			problems = append(problems, n.GetNodeId()+" "+problem)
 		}
 	}

@@ -131,7 +131,7 @@ func awaitTolerance(ctx context.Context, waiting func(why string), list func(con
 		cancel()
 		switch {
 		case err == nil:
-			voters, healthy := voters.Count(nodes, waited, "")
+			voters, healthy := voters.CountVoters(nodes, waited, "")
 			if spare := healthy - (voters/2 + 1); spare > 0 {
 				return toleranceOf(nodes, voters, healthy, spare), nil
 			}
@@ -157,7 +157,7 @@ func shortfall(nodes []*adminv1.Node, within time.Duration) string {
 		all = append(all, "it has "+output.Plural(len(nodes), "node")+", and needs 3")
 	}
 	for _, n := range nodes {
-		if problem := voters.Problem(n, within); problem != "" {
+		if problem := voters.VoterProblem(n, within); problem != "" {
 			all = append(all, n.GetNodeId()+" "+problem)
 		} else if !voters.Votes(n) {
 			all = append(all, n.GetNodeId()+" is not a voter")

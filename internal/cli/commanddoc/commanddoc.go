@@ -24,8 +24,8 @@ type SharedFlags struct {
 	Page string
 }
 
-// Pages returns the text of each page by its file name.
-func Pages(root *cobra.Command, shared []SharedFlags) map[string]string {
+// CommandPages returns the text of each page by its file name.
+func CommandPages(root *cobra.Command, shared []SharedFlags) map[string]string {
 	common := commonFlags(root, shared)
 	pages := map[string]string{indexPage: index(root, shared, common)}
 	for _, cmd := range documented(root) {

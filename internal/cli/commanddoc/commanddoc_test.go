@@ -33,7 +33,7 @@ func TestPages(t *testing.T) {
 	connection := pflag.NewFlagSet("", pflag.ContinueOnError)
 	connection.String("addr", "", "the address")
 
-	pages := Pages(root, []SharedFlags{{Title: "connection flags", Flags: connection}})
+	pages := CommandPages(root, []SharedFlags{{Title: "connection flags", Flags: connection}})
 	require.Equal(t, []string{"README.md", "log.md"}, slices.Sorted(maps.Keys(pages)))
 	require.Contains(t, pages["README.md"], "| [`wpd log`](log.md) | Do it | [list](log.md#wpd-log-list) |")
 	require.Contains(t, pages["README.md"], "## Connection flags\n\n| flag | meaning |\n|---|---|\n| `--addr string` | the address |")
@@ -62,7 +62,7 @@ func TestRepeatedFlagsAreDescribedOnce(t *testing.T) {
 		root.AddCommand(command(fmt.Sprint("a", i), "yes", "do not ask"), command(fmt.Sprint("b", i), "yes", "agree"))
 	}
 
-	pages := Pages(root, nil)
+	pages := CommandPages(root, nil)
 	require.Equal(t, 1, strings.Count(pages["log.md"], "clean by key"))
 	require.Contains(t, pages["log.md"], "For `--compact` and `--zone`, see [`wpd log create`](#wpd-log-create).")
 	require.Contains(t, pages["log.md"], "| `--compact` | print less |", "the same name with another meaning is described")

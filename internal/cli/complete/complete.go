@@ -21,27 +21,27 @@ const (
 	completeMax = 200
 )
 
-// Logs completes the one argument LOG by what a server has.
-func Logs(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+// CompleteLogs completes the one argument LOG by what a server has.
+func CompleteLogs(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return logNames(cmd, prefix), cobra.ShellCompDirectiveNoFileComp
 }
 
-// LogThenFile completes the arguments LOG [FILE].
-func LogThenFile(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+// CompleteLogThenFile completes the arguments LOG [FILE].
+func CompleteLogThenFile(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	switch len(args) {
 	case 0:
-		return Logs(cmd, args, prefix)
+		return CompleteLogs(cmd, args, prefix)
 	case 1:
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	return nil, cobra.ShellCompDirectiveNoFileComp
 }
 
-// Trash completes the one argument NAME by what a server's trash has.
-func Trash(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+// CompleteTrash completes the one argument NAME by what a server's trash has.
+func CompleteTrash(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -93,9 +93,9 @@ func askServer(cmd *cobra.Command, ask func(context.Context, *wpd.Client) []stri
 	return ask(ctx, c)
 }
 
-// Topics completes the one argument TOPIC by what a server has.
-func Topics(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
-	logs, directive := Logs(cmd, args, prefix)
+// CompleteTopics completes the one argument TOPIC by what a server has.
+func CompleteTopics(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
+	logs, directive := CompleteLogs(cmd, args, prefix)
 	for _, log := range logs {
 		if topic, partition := fsm.SplitPartition(log); partition == 0 {
 			names = append(names, topic)

@@ -118,7 +118,7 @@ func (s *Settings) listenGroup() group {
 		{key: "http_api", value: boolValue{&n.HTTPAPI.Enabled}, help: "Serve the logs at the HTTP listener, below `/v1/`. See [http.md](../use/http.md). `wpd dev` has it on."},
 		{key: "http_cors_origin", value: text(&n.HTTPAPI.CORSOrigins, "origins", "origins such as https://app.example.com, separated by commas"), unset: "none", help: "Origins whose web pages may call the HTTP API. Requests from any other page are refused. `*` allows all, and needs tokens."},
 		{key: "http_requests", value: count(&n.HTTPAPI.Requests, 1, 1_000_000), help: "Maximum number of requests in progress at the HTTP API, open event streams included. Further ones get status 503. It is lowered to fit `memory_limit` and the limit of open files."},
-		{key: "log_metrics", value: count(&n.LogMetrics, 0, logmetrics.LimitMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](../operations/monitor.md#metrics-of-single-logs). 0: none."},
+		{key: "log_metrics", value: count(&n.LogMetrics, 0, logmetrics.LogMetricsMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](../operations/monitor.md#metrics-of-single-logs). 0: none."},
 		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback although TLS is not required. Without this setting the node refuses them; with it, every start logs a warning."},
 	}}
 }

@@ -60,7 +60,7 @@ func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, 
 	case err != nil:
 		return nil, nil, &openerr.BucketError{URL: store.URL(), Err: err}
 	}
-	n, closeNode, err := sandbox.Open(ctx, store, cfg)
+	n, closeNode, err := sandbox.StartInSandbox(ctx, store, cfg)
 	return n, func() error { return errors.Join(closeNode(), store.Close()) }, err
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// NewCommand returns wpd context.
-func NewCommand() *cobra.Command {
+// NewContextCommand returns wpd context.
+func NewContextCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "context",
 		Short: "Save addresses and credentials under a name",

@@ -24,8 +24,8 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 )
 
-// NewCommand returns wpd cursor.
-func NewCommand() *cobra.Command {
+// NewCursorCommand returns wpd cursor.
+func NewCursorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cursor",
 		Aliases: []string{"cursors"},
@@ -70,16 +70,16 @@ If some logs are unavailable, it lists the others, names those, and exits with 6
 		Example: `  wpd cursor list
   wpd cursor list orders -o json`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Logs,
+		ValidArgsFunction: complete.CompleteLogs,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return Show(ctx, cmd, c, args) })
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return ShowCursors(ctx, cmd, c, args) })
 	}
 	connect.AddFlags(cmd)
 	return cmd
 }
 
-func Show(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string) error {
+func ShowCursors(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string) error {
 	all, missing, err := listCursors(ctx, c, logs)
 	if err != nil {
 		return err
@@ -260,7 +260,7 @@ func newCursorDeleteCommand() *cobra.Command {
 
 // cursorCommand is a command whose first arguments name a log and a cursor.
 func cursorCommand(cmd *cobra.Command, run func(ctx context.Context, log *wpd.Log, name string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(2), complete.Logs
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(2), complete.CompleteLogs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
 			log, err := lookup.Partition(ctx, cmd, c, args[0])

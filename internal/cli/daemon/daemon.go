@@ -49,15 +49,15 @@ func BindServe(cmd *cobra.Command) {
 			defer cancel()
 		}
 		reread := func() (*config.Settings, error) { return s.Reread(cmd, os.Environ()) }
-		return (&Service{Settings: s, Out: cmd.ErrOrStderr(), hangups: hangups, reread: reread}).Run(ctx)
+		return (&Daemon{Settings: s, Out: cmd.ErrOrStderr(), hangups: hangups, reread: reread}).Run(ctx)
 	}
 	s.AddFlags(cmd)
 	cmd.Flags().BoolVar(&endWithStdin, "end-with-stdin", false, "shut down gracefully when standard input closes, for example because the parent process died")
 	_ = cmd.Flags().MarkHidden("end-with-stdin") // it is there
 }
 
-// Service is a node that this process runs until it is told to stop.
-type Service struct {
+// Daemon is a node that this process runs until it is told to stop.
+type Daemon struct {
 	*config.Settings
 	Out    io.Writer        // for the log, and for people
 	Opened func(*node.Node) // called before it is ready; may be nil
@@ -67,9 +67,9 @@ type Service struct {
 }
 
 // Run opens the node and serves until ctx ends or the node fails.
-func (s *Service) Run(ctx context.Context) error {
+func (s *Daemon) Run(ctx context.Context) error {
 	c := s.Config()
-	v := buildinfo.Read()
+	v := buildinfo.ReadBuild()
 	c.Version, c.Commit = v.Version, v.Commit
 	c.Level = s.Level()
 	c.Logger = slog.New(s.handler(c.Level))
@@ -137,7 +137,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // handler writes the log as log_format says.
-func (s *Service) handler(level slog.Leveler) slog.Handler {
+func (s *Daemon) handler(level slog.Leveler) slog.Handler {
 	options := &slog.HandlerOptions{Level: level}
 	if s.LogFormat == "json" {
 		return slog.NewJSONHandler(s.Out, options)
@@ -147,7 +147,7 @@ func (s *Service) handler(level slog.Leveler) slog.Handler {
 
 // sayReady says, whatever the log level is, that the node serves and where: a
 // line that starts with "ready", or a record with that message.
-func (s *Service) sayReady(n *node.Node) {
+func (s *Daemon) sayReady(n *node.Node) {
 	grpc, http := AddrText(n.Addr()), AddrText(n.HTTPAddr())
 	if s.LogFormat == "json" {
 		slog.New(s.handler(slog.LevelInfo)).Info("ready", "grpc", grpc, "http", http, "kafka", AddrText(n.KafkaAddr()))

@@ -34,7 +34,7 @@ func UntilTerminalCloses(ctx context.Context) (_ context.Context, stop func()) {
 }
 
 // reloadUntilEnd reloads at each SIGHUP, until ctx ends or the node fails.
-func (s *Service) reloadUntilEnd(ctx context.Context, n *node.Node, log *slog.Logger) {
+func (s *Daemon) reloadUntilEnd(ctx context.Context, n *node.Node, log *slog.Logger) {
 	for {
 		select {
 		case <-s.hangups:
@@ -53,7 +53,7 @@ func (s *Service) reloadUntilEnd(ctx context.Context, n *node.Node, log *slog.Lo
 
 // reloadSettings applies log_level only if it has changed in the file, so that a reload for
 // another reason keeps a level that an operator has set at run time.
-func (s *Service) reloadSettings(n *node.Node, log *slog.Logger) error {
+func (s *Daemon) reloadSettings(n *node.Node, log *slog.Logger) error {
 	next, err := s.reread()
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ type costForecast struct {
 }
 
 // forecastCost returns nil if the bucket is unsafe, or its speed was not measured. prices may be nil.
-func forecastCost(r *doctor.Report, prices *price.List) *costForecast {
+func forecastCost(r *doctor.Report, prices *price.Prices) *costForecast {
 	choices := requestbudget.Choices(r.Bucket, r.SmallCreates, prices)
 	if len(choices) == 0 || r.Verdict() == doctor.Broken {
 		return nil
@@ -35,14 +35,14 @@ func forecastCost(r *doctor.Report, prices *price.List) *costForecast {
 }
 
 // forecastJournalCost is forecastCost for logs with durability journal. It returns nil unless every journal bucket can be used.
-func forecastJournalCost(r *doctor.Report, prices *price.List, findings []*journalFinding, overrides []string) (*costForecast, error) {
+func forecastJournalCost(r *doctor.Report, prices *price.Prices, findings []*journalFinding, overrides []string) (*costForecast, error) {
 	var journals []requestbudget.JournalBucket
 	var sources []string
 	for _, f := range findings {
 		if f.err != nil {
 			return nil, nil
 		}
-		p, err := price.OfJournal(f.URL, overrides)
+		p, err := price.JournalPricesOf(f.URL, overrides)
 		if err != nil {
 			return nil, err
 		}

@@ -17,13 +17,13 @@ import (
 )
 
 // doctorCrew are the other processes of a doctor.
-type doctorCrew []*child.Process
+type doctorCrew []*child.Child
 
 // startCrew starts n processes that race on a bucket. They end with ctx, or by
 // end, which must follow.
 func startCrew(ctx context.Context, bucket string, n int) (crew doctorCrew, err error) {
 	for range n {
-		c, err := child.Start(ctx, "doctor-racer")
+		c, err := child.StartChild(ctx, "doctor-racer")
 		if err == nil {
 			crew = append(crew, c)
 			// Not an argument, which other users see: a URL may hold secrets.

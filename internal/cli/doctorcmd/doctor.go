@@ -103,7 +103,7 @@ whether stored data survives a power loss.`,
 	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear; one check gets a part of it")
 	f.BoolVar(&c.clearVerdict, "clear-verdict", false, "if the bucket passes, delete the record of a failed startup check")
 	f.DurationVar(&c.prove, "prove", 0, "test wpd itself on the bucket, with faults for this long: 1s to 1h")
-	price.AddFlag(f, &c.prices)
+	price.AddPricesFlag(f, &c.prices)
 	_ = cmd.MarkFlagRequired("bucket") // it is there
 	return cmd
 }
@@ -149,7 +149,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	prices, err := price.Of(c.bucket, c.prices)
+	prices, err := price.PricesOf(c.bucket, c.prices)
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
@@ -232,14 +232,14 @@ const tryClearVerdict = "use another store; if this one was repaired since, run 
 func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobcore.Bucket) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	verdict, err := storecheck.Recorded(ctx, bucket)
+	verdict, err := storecheck.RecordedFailure(ctx, bucket)
 	switch {
 	case err != nil:
 		return err
 	case verdict == nil && c.clearVerdict:
 		fmt.Fprintln(cmd.ErrOrStderr(), "there is no verdict to clear")
 	case c.clearVerdict:
-		if err := bucket.Delete(ctx, storecheck.Key); err != nil {
+		if err := bucket.Delete(ctx, storecheck.UnsafeKey); err != nil {
 			return fmt.Errorf("clear the verdict: %w", err)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")

@@ -162,7 +162,7 @@ func (f *journalFinding) refuse(why error, try string) {
 
 // earlierJournalVerdict is earlierVerdict for a journal bucket.
 func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobcore.Bucket, f *journalFinding) error {
-	verdict, err := storecheck.Recorded(ctx, bucket)
+	verdict, err := storecheck.RecordedFailure(ctx, bucket)
 	if verdict == nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Com
 		f.refuse(verdict, tryClearVerdict)
 		return nil
 	}
-	if err := bucket.Delete(ctx, storecheck.Key); err != nil {
+	if err := bucket.Delete(ctx, storecheck.UnsafeKey); err != nil {
 		return fmt.Errorf("clear the verdict: %w", err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "cleared the verdict of an earlier check of the journal bucket %s\n", f.URL)

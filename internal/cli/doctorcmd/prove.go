@@ -45,15 +45,15 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	if err := c.checkProof(cmd); err != nil {
 		return err
 	}
-	prices, err := price.Of(c.bucket, c.prices)
+	prices, err := price.PricesOf(c.bucket, c.prices)
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	progress := output.NewProgress(cmd)
-	o := proof.Options{Bucket: c.bucket, Prefix: proof.NewPrefix(), Duration: c.prove, Limits: proof.Limits(c.prove)}
+	o := proof.ProofOptions{Bucket: c.bucket, Prefix: proof.NewProofPrefix(), Duration: c.prove, Limits: proof.ProofLimits(c.prove)}
 	o.JournalBuckets = c.journalBuckets
 	for _, url := range c.journalBuckets {
-		p, err := price.OfJournal(url, c.prices)
+		p, err := price.JournalPricesOf(url, c.prices)
 		if err != nil {
 			return exit.UsageError(cmd, err)
 		}
@@ -64,11 +64,11 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	ctx, stop := untilHangup(cmd.Context())
 	defer stop()
 	began := time.Now()
-	store, model := proof.Run(ctx, o)
+	store, model := proof.RunProof(ctx, o)
 	progress.Clear()
-	report := proof.NewReport(o, prices, store, model, time.Since(began))
+	report := proof.NewProofReport(o, prices, store, model, time.Since(began))
 	err = output.Result(cmd, report, report.Print)
-	onlyInterrupted := ctx.Err() != nil && report.Verdict == proof.Unclear && store.Left == ""
+	onlyInterrupted := ctx.Err() != nil && report.Verdict == proof.ProofUnclear && store.Left == ""
 	if !onlyInterrupted {
 		return errors.Join(report.Err(), err)
 	}
@@ -87,17 +87,17 @@ func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // announcement says what a proof will do. prices may be nil.
-func announcement(o proof.Options, prices *price.List) string {
+func announcement(o proof.ProofOptions, prices *price.Prices) string {
 	cost := "This bucket has no list prices; --prices gives them."
 	if prices != nil {
-		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.Text(o.Limits.Dollars(prices)), prices.Source)
+		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.DollarsText(o.Limits.Dollars(prices)), prices.Source)
 	}
 	text := fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
 		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
 	for i, url := range o.JournalBuckets {
-		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobcore.Redact(url), proof.Options{Bucket: url, Prefix: o.Prefix}.WholePrefix())
+		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobcore.Redact(url), proof.ProofOptions{Bucket: url, Prefix: o.Prefix}.WholePrefix())
 		if p := o.JournalPrices[i]; p != nil {
-			text += ", for at most " + price.Text(o.Limits.Dollars(p))
+			text += ", for at most " + price.DollarsText(o.Limits.Dollars(p))
 		}
 		text += "."
 	}

@@ -234,8 +234,8 @@ func TestReadOfABucketRequestsLittleMoreThanItPrints(t *testing.T) {
 			l, err := b.Find(log)
 			require.NoError(t, err)
 			var out bytes.Buffer
-			o := &readrun.Options{From: c.from, Format: "lines", Streams: output.Streams{Out: &out, Err: t.Output()}}
-			require.NoError(t, readrun.FromBucket(t.Context(), b, l, o))
+			o := &readrun.RunOptions{From: c.from, Format: "lines", Streams: output.Streams{Out: &out, Err: t.Output()}}
+			require.NoError(t, readrun.ReadFromBucket(t.Context(), b, l, o))
 			require.Equal(t, c.want, out.String())
 			require.Less(t, store.requests.Load(), int64(50), log)
 		}

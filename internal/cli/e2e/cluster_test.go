@@ -96,7 +96,7 @@ func TestClusterCommands(t *testing.T) {
 		require.Less(t, time.Duration(n.LeaseAge)*time.Microsecond, node.LeaseTTLDefault)
 		require.Len(t, n.Chains, 1)
 		require.NotZero(t, n.Boot)
-		require.Equal(t, buildinfo.Read().Version, n.Version)
+		require.Equal(t, buildinfo.ReadBuild().Version, n.Version)
 		if n.Role == "leader" {
 			leaders++
 		} else {

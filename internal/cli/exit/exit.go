@@ -403,7 +403,7 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
 	why, try = explainSettings(cmd, err, why, try)
 	try = fitAdvice(cmd, try)
-	why, offered := readopts.CutOffer(why)
+	why, offered := readopts.CutStaleOffer(why)
 	if offered && cmd.Flags().Lookup("linearizable") != nil {
 		try += "; --linearizable=false accepts a result that may lack acknowledged entries"
 	}

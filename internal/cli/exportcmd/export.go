@@ -78,7 +78,7 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
   wpd export orders --to 's3://our-lake?prefix=orders/' --follow --flush-interval 5m
   wpd export orders --to orders-export --bucket file:///var/lib/wpd/objects`,
 	}
-	cmd.ValidArgsFunction = complete.Logs
+	cmd.ValidArgsFunction = complete.CompleteLogs
 	c.define(cmd, c.run)
 	cmd.Flags().StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
 	return cmd

@@ -49,7 +49,7 @@ expired, before it read them. Lost records give exit code 7.
   duckdb -c "SELECT partition, count(*) FROM 'clicks-export/*/*/*.parquet' GROUP BY ALL"
   wpd topic export clicks --to recent --from -7d --json-columns
   wpd topic export clicks --to 's3://our-lake?prefix=clicks/' --follow`,
-		ValidArgsFunction: complete.Topics,
+		ValidArgsFunction: complete.CompleteTopics,
 	}
 	c.define(cmd, c.runTopic)
 	cmd.Flags().StringVar(&c.from, "from", "0", "leave out each partition's records before this offset, or appended before a time such as -7d")

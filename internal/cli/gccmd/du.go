@@ -102,7 +102,7 @@ that a cycle would delete.`,
 		if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
 			u.Bucket = blobcore.Redact(bucket) // the sandbox has no URL
 		}
-		p, err := price.Of(u.Bucket, prices)
+		p, err := price.PricesOf(u.Bucket, prices)
 		if err != nil {
 			return err
 		}
@@ -128,12 +128,12 @@ func checkSpaceComplete(warnings io.Writer, skipped []string) error {
 	return checkComplete(ofSpace)
 }
 
-func duOf(u wpd.Usage, p *price.List) *Usage {
+func duOf(u wpd.Usage, p *price.Prices) *Usage {
 	row := func(name string, s wpd.Space, requests notice.RequestRates) duRow {
 		r := duRow{Name: name, Bytes: s.Bytes, LiveBytes: s.LiveBytes, ReclaimableBytes: s.ReclaimableBytes, Objects: s.Objects, RequestsPerHour: output.Round(requests.Sum())}
 		if p != nil {
 			r.storage, r.requests = p.StoragePerMonth(s.Bytes), requests.DollarsPerMonth(p)
-			r.StorageDollars, r.RequestDollars, r.Dollars = new(price.Round(r.storage)), new(price.Round(r.requests)), new(price.Round(r.storage+r.requests))
+			r.StorageDollars, r.RequestDollars, r.Dollars = new(price.RoundDollars(r.storage)), new(price.RoundDollars(r.requests)), new(price.RoundDollars(r.storage+r.requests))
 		}
 		return r
 	}
@@ -164,7 +164,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 	add := func(name string, x duRow) {
 		dollars := "-"
 		if x.Dollars != nil {
-			dollars = price.Text(x.storage + x.requests)
+			dollars = price.DollarsText(x.storage + x.requests)
 		}
 		row := []string{
 			name, output.Size(int64(x.Bytes)), output.Size(int64(x.LiveBytes)), output.Size(int64(x.ReclaimableBytes)),
@@ -196,7 +196,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 	}
 	note := notice.NoPrices
 	if r.Prices != "" {
-		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.Text(r.Total.storage), price.Text(r.Total.requests), r.Prices)
+		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.DollarsText(r.Total.storage), price.DollarsText(r.Total.requests), r.Prices)
 	}
 	_, err := fmt.Fprintf(w, "\n%s\n", ink.Dim(note))
 	return err
@@ -205,7 +205,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 func (r *Usage) trashRow(compacted bool) []string {
 	row := []string{"(trash)", output.Size(int64(r.TrashBytes)), "-", "-", "-", "-", "-"}
 	if r.Prices != "" {
-		row[len(row)-1] = price.Text(r.trashDollars)
+		row[len(row)-1] = price.DollarsText(r.trashDollars)
 	}
 	if compacted {
 		row = append(row, "-")

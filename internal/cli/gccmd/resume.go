@@ -37,7 +37,7 @@ it resumes all logs, except those of a restore that has not finished.`,
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
 		},
-		ValidArgsFunction: complete.Topics,
+		ValidArgsFunction: complete.CompleteTopics,
 	}
 	retention := cmd.Flags().Bool("retention", false, "resume the retention that a recovery or a restore has paused")
 	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, args []string) error {

@@ -25,8 +25,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// NewCommand returns wpd group.
-func NewCommand() *cobra.Command {
+// NewGroupCommand returns wpd group.
+func NewGroupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
 		Aliases: []string{"groups"},

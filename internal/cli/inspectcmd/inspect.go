@@ -31,8 +31,8 @@ type inspectCommand struct {
 	batches, entries bool
 }
 
-// NewCommand returns wpd inspect.
-func NewCommand() *cobra.Command {
+// NewInspectCommand returns wpd inspect.
+func NewInspectCommand() *cobra.Command {
 	var c inspectCommand
 	cmd := &cobra.Command{
 		Use:   "inspect FILE | inspect --bucket URL KEY | inspect --addr HOST:PORT KEY",

@@ -27,8 +27,8 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
-// NewCommand returns wpd key.
-func NewCommand() *cobra.Command {
+// NewKeyCommand returns wpd key.
+func NewKeyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key",
 		Short: "Manage the keys of encrypted logs",

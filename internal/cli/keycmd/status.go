@@ -34,8 +34,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Status is the result of wpd key status.
-type Status struct {
+// KeyStatus is the result of wpd key status.
+type KeyStatus struct {
 	KeyStore string                `json:"key_store"`
 	ID       keys.ID               `json:"id"`
 	Masters  []keystore.MasterInfo `json:"master_keys"`
@@ -49,7 +49,7 @@ type Status struct {
 	Locked      string    `json:"server_locked,omitempty"` // why the server has not opened it
 }
 
-// KeyUse is a key in a [Status].
+// KeyUse is a key in a [KeyStatus].
 type KeyUse struct {
 	keystore.KeyInfo
 	Logs []string `json:"logs,omitempty"` // that need the key
@@ -146,7 +146,7 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 	}
 	show := func(ctx context.Context, store *keystore.Store, use keysInUse) (err error) {
 		logs := use.logs
-		s := Status{KeyStore: blobcore.Redact(e.KeyStore), ID: store.ID(), Keys: []KeyUse{}, WithLogs: !storeOnly}
+		s := KeyStatus{KeyStore: blobcore.Redact(e.KeyStore), ID: store.ID(), Keys: []KeyUse{}, WithLogs: !storeOnly}
 		s.ClusterKeys = store.ClusterKeys()
 		s.NotOwner = use.server.GetNotOwner()
 		s.Locked = use.server.GetLocked()
@@ -183,7 +183,7 @@ func holdsClusterKey(store *keystore.Store, id string) bool {
 	return slices.ContainsFunc(store.ClusterKeys(), func(have keys.ID) bool { return have.String() == id })
 }
 
-func (s *Status) print(w io.Writer, ink output.Ink, all bool) error {
+func (s *KeyStatus) print(w io.Writer, ink output.Ink, all bool) error {
 	var rows [][]string
 	unused := 0
 	for _, k := range s.Keys {

@@ -37,7 +37,7 @@ where flags say otherwise. -o json prints the new log.`,
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return complete.Logs(cmd, args, prefix)
+			return complete.CompleteLogs(cmd, args, prefix)
 		},
 	}
 	flags := logconfig.AddFlags(cmd)
@@ -146,7 +146,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	if isRestored(fork) {
 		return sourceRestored
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
+	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
 	defer cancel()
 	log, err := c.Log(ctx, f.Source)
 	switch {

@@ -55,7 +55,7 @@ func previewingCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.
 }
 
 func aboutOneLog(cmd *cobra.Command, run func(name string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.Logs
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteLogs
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		err := run(args[0])
 		if errors.Is(err, wpd.ErrUncertain) {

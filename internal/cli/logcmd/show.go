@@ -45,7 +45,7 @@ of a log, its tail is marked with +. The command then names the objects, and exi
   wpd log list orders/ -o json | jq .name
   wpd log list --bucket file:///var/lib/wpd/objects`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Logs,
+		ValidArgsFunction: complete.CompleteLogs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix := ""
 			if len(args) > 0 {

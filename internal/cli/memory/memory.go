@@ -73,8 +73,8 @@ func PrepareWithin(c *wal.Settings, total int64) {
 			Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain,
 			Logs: forLogs(*c, total, ceiling),
 		})
-		if resident := logbudget.Resident(forLogs(*c, total, ceiling)); resident < idlelogs.Limits.Resident {
-			idlelogs.Limits.Resident = resident
+		if resident := logbudget.Resident(forLogs(*c, total, ceiling)); resident < idlelogs.IdleLimits.Resident {
+			idlelogs.IdleLimits.Resident = resident
 		}
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })

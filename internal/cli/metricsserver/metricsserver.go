@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Serve serves a command's metrics, and those of the process, at /metrics until stop is called.
-func Serve(addr string, logger *slog.Logger, metrics prometheus.Collector) (stop func(), err error) {
+// ServeMetrics serves a command's metrics, and those of the process, at /metrics until stop is called.
+func ServeMetrics(addr string, logger *slog.Logger, metrics prometheus.Collector) (stop func(), err error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err

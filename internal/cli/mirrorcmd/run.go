@@ -126,7 +126,7 @@ func addRun(cmd *cobra.Command) {
 		return flags.withMirror(cmd, func(ctx context.Context, m *mirror.Mirror) error {
 			follow := flags.config.Follow
 			if *listen != "" {
-				stop, err := metricsserver.Serve(*listen, newLogger(cmd, follow), m)
+				stop, err := metricsserver.ServeMetrics(*listen, newLogger(cmd, follow), m)
 				if err != nil {
 					return exit.UsageError(cmd, fmt.Errorf("--metrics-listen: %w", err))
 				}

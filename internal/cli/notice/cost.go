@@ -13,9 +13,9 @@ const NoPrices = "this bucket has no list prices; --prices s3, gs or azblob show
 
 // AddPricesFlag adds --prices, and refuses a wrong value before the command does any work.
 func AddPricesFlag(cmd *cobra.Command, prices *[]string) {
-	price.AddFlag(cmd.Flags(), prices)
+	price.AddPricesFlag(cmd.Flags(), prices)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if _, err := price.Of("", *prices); err != nil {
+		if _, err := price.PricesOf("", *prices); err != nil {
 			return exit.UsageError(cmd, err)
 		}
 		return nil
@@ -34,7 +34,7 @@ type RequestRates struct {
 func (r RequestRates) Sum() float64 { return r.Create + r.Read + r.List + r.Delete }
 
 // DollarsPerMonth is what the requests cost at these rates.
-func (r RequestRates) DollarsPerMonth(p *price.List) float64 {
+func (r RequestRates) DollarsPerMonth(p *price.Prices) float64 {
 	return p.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
 }
 

@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	// Default is the default of --patience.
-	Default = time.Minute
+	// PatienceDefault is the default of --patience.
+	PatienceDefault = time.Minute
 	// NoticeAfter is after how long without progress people are told.
 	NoticeAfter = 5 * time.Second
-	// ForWriter is how long a command waits for a log's writer when it can do without the answer.
-	ForWriter = 2 * time.Second
+	// PatienceForWriter is how long a command waits for a log's writer when it can do without the answer.
+	PatienceForWriter = 2 * time.Second
 
 	checkEvery = 100 * time.Millisecond
 )
 
-// ErrOver is the cause with which a transfer's context ends when the limit has passed.
-var ErrOver = errors.New("there was no progress for as long as --patience allows")
+// ErrPatienceOver is the cause with which a transfer's context ends when the limit has passed.
+var ErrPatienceOver = errors.New("there was no progress for as long as --patience allows")
 
-// Transfer says how long to wait for the service, and where to report.
-type Transfer struct {
+// PatientTransfer says how long to wait for the service, and where to report.
+type PatientTransfer struct {
 	Limit    time.Duration // 0: for ever
 	Notices  io.Writer
 	Progress *output.Progress
@@ -36,8 +36,8 @@ type Transfer struct {
 
 // Upload calls send with the input, and returns how much of that it has read. send must read on only as
 // acknowledgements come. Unless ctx has ended, gaveUp says that send failed because the limit has passed.
-func (t Transfer) Upload(ctx context.Context, in io.Reader, send func(context.Context, io.Reader) error) (size int64, gaveUp bool, err error) {
-	w := &watch{Transfer: t, awaited: "acknowledgement", verb: "sent"}
+func (t PatientTransfer) Upload(ctx context.Context, in io.Reader, send func(context.Context, io.Reader) error) (size int64, gaveUp bool, err error) {
+	w := &watch{PatientTransfer: t, awaited: "acknowledgement", verb: "sent"}
 	gaveUp, err = w.run(ctx, func(ctx context.Context) error {
 		// The pipe lets send end while a read of the input blocks.
 		piped, pipe := io.Pipe()
@@ -53,14 +53,14 @@ func (t Transfer) Upload(ctx context.Context, in io.Reader, send func(context.Co
 }
 
 // Download calls receive with the output. gaveUp is that of Upload.
-func (t Transfer) Download(ctx context.Context, out io.Writer, receive func(context.Context, io.Writer) error) (gaveUp bool, err error) {
-	w := &watch{Transfer: t, awaited: "data", verb: "received"}
+func (t PatientTransfer) Download(ctx context.Context, out io.Writer, receive func(context.Context, io.Writer) error) (gaveUp bool, err error) {
+	w := &watch{PatientTransfer: t, awaited: "data", verb: "received"}
 	return w.run(ctx, func(ctx context.Context) error { return receive(ctx, watchedOutput{w, out}) })
 }
 
-// watch is one run of a Transfer.
+// watch is one run of a PatientTransfer.
 type watch struct {
-	Transfer
+	PatientTransfer
 	awaited, verb string // for messages
 
 	mu    sync.Mutex
@@ -76,7 +76,7 @@ func (w *watch) run(ctx context.Context, transfer func(context.Context) error) (
 	err = transfer(ctx)
 	end(nil)
 	watching.Wait()
-	return err != nil && errors.Is(context.Cause(ctx), ErrOver), err
+	return err != nil && errors.Is(context.Cause(ctx), ErrPatienceOver), err
 }
 
 func (w *watch) watch(ctx context.Context, giveUp context.CancelCauseFunc) {
@@ -95,7 +95,7 @@ func (w *watch) watch(ctx context.Context, giveUp context.CancelCauseFunc) {
 		switch quiet := time.Since(since); {
 		case since.IsZero():
 		case w.Limit > 0 && quiet > w.Limit:
-			giveUp(ErrOver)
+			giveUp(ErrPatienceOver)
 		case quiet > NoticeAfter && !since.Equal(noticed):
 			noticed = since
 			w.Progress.Clear()

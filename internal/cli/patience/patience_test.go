@@ -17,24 +17,24 @@ import (
 type slowly struct{ io.Reader }
 
 func (s slowly) Read(p []byte) (int, error) {
-	time.Sleep(2 * Default)
+	time.Sleep(2 * PatienceDefault)
 	return s.Reader.Read(p)
 }
 
 func (slowly) Write(p []byte) (int, error) {
-	time.Sleep(2 * Default)
+	time.Sleep(2 * PatienceDefault)
 	return len(p), nil
 }
 
 func TestOnlyWaitsForTheServiceCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var said strings.Builder
-		transfer := Transfer{Limit: Default, Notices: &said, Progress: &output.Progress{}}
+		transfer := PatientTransfer{Limit: PatienceDefault, Notices: &said, Progress: &output.Progress{}}
 		stall := func(ctx context.Context, err error) error {
 			require.NoError(t, err)
 			began := time.Now()
 			<-ctx.Done()
-			require.InDelta(t, Default, time.Since(began), float64(time.Second))
+			require.InDelta(t, PatienceDefault, time.Since(began), float64(time.Second))
 			return ctx.Err()
 		}
 		size, gaveUp, err := transfer.Upload(t.Context(), slowly{strings.NewReader("state")}, func(ctx context.Context, in io.Reader) error {
@@ -55,7 +55,7 @@ func TestOnlyWaitsForTheServiceCount(t *testing.T) {
 
 		transfer.Limit = 0
 		gaveUp, err = transfer.Download(t.Context(), io.Discard, func(ctx context.Context, _ io.Writer) error {
-			time.Sleep(2 * Default)
+			time.Sleep(2 * PatienceDefault)
 			require.NoError(t, ctx.Err())
 			return io.ErrUnexpectedEOF
 		})

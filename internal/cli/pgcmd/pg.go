@@ -156,7 +156,7 @@ and 9 for a missing privilege.`,
 		cfg.Logger = pgLogger(cmd)
 		cfg.Metrics = postgres.NewMetrics(registry, args[0])
 		if *listen != "" {
-			stop, err := metricsserver.Serve(*listen, cfg.Logger, registry)
+			stop, err := metricsserver.ServeMetrics(*listen, cfg.Logger, registry)
 			if err != nil {
 				return exit.UsageError(cmd, fmt.Errorf("--metrics-listen: %w", err))
 			}

@@ -62,7 +62,7 @@ func (p *place) sweep(ctx context.Context) error {
 		if err := retry.Sleep(ctx, lateCreateWait); err != nil {
 			return err
 		}
-		found, err := rawlimit.Sweep(ctx, p.bucket, "", requestsAtOnce)
+		found, err := rawlimit.SweepScratch(ctx, p.bucket, "", requestsAtOnce)
 		if found == 0 || err != nil {
 			return err
 		}

@@ -51,8 +51,8 @@ func (c nodeConfig) node() node.Config {
 	return config
 }
 
-// NewNodeCommand returns the hidden command that the nodes of a run execute.
-func NewNodeCommand() *cobra.Command {
+// NewProofNodeCommand returns the hidden command that the nodes of a run execute.
+func NewProofNodeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    nodeCommand,
 		Short:  "A node of wpd doctor --prove",

@@ -16,7 +16,7 @@ import (
 // process is the parent's side of a node.
 type process struct {
 	config nodeConfig
-	child  *child.Process
+	child  *child.Child
 	ready  chan struct{} // closed once it serves
 	ended  chan struct{} // closed once it is gone, and the ledger has all its events
 	killed atomic.Bool
@@ -24,7 +24,7 @@ type process struct {
 
 // start starts a node, and does not wait for it. A node that ends by itself stops the run, unless it was superseded.
 func (r *run) start(ctx context.Context, config nodeConfig) (*process, error) {
-	c, err := child.Start(context.WithoutCancel(ctx), nodeCommand)
+	c, err := child.StartChild(context.WithoutCancel(ctx), nodeCommand)
 	if err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}

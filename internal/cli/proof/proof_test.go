@@ -30,7 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(clitest.MainWith(m, func() []*cobra.Command { return []*cobra.Command{doctorcmd.NewCommand(), proof.NewNodeCommand()} }))
+	os.Exit(clitest.MainWith(m, func() []*cobra.Command { return []*cobra.Command{doctorcmd.NewCommand(), proof.NewProofNodeCommand()} }))
 }
 
 const (
@@ -91,7 +91,7 @@ func (s *store) requireAnonymous(t *testing.T, report string) {
 // TestProof runs its parts in parallel, because they mostly wait. Such tests cannot set variables themselves.
 func TestProof(t *testing.T) {
 	fakes3.Setenv(t)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", fakeexpress.Secret)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", fakeexpress.ExpressSecret)
 	t.Run("passes", testPasses)
 	t.Run("with journal buckets", testWithJournalBuckets)
 	t.Run("with a journal bucket that loses an object", testJournalBucketLosesAnObject)
@@ -111,13 +111,13 @@ func testPasses(t *testing.T) {
 	s.requireAsBefore(t)
 	s.requireAnonymous(t, stdout)
 
-	var report proof.Report
+	var report proof.ProofReport
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
-	require.Equal(t, proof.Passed, report.Verdict)
+	require.Equal(t, proof.ProofPassed, report.Verdict)
 	require.LessOrEqual(t, int(s.requests.Load()), report.Store.Requests.Total(), "every process's requests are counted")
 	require.Positive(t, *report.Dollars)
-	for _, r := range []*proof.Result{report.Store, report.Model} {
-		require.Equal(t, proof.Passed, r.Verdict)
+	for _, r := range []*proof.ProofResult{report.Store, report.Model} {
+		require.Equal(t, proof.ProofPassed, r.Verdict)
 		require.Positive(t, r.Acknowledged)
 		for _, name := range []string{"kill", "overlapping start", "backup", "garbage collection"} {
 			require.Equal(t, 1, r.Faults["stateless node"][name], name)
@@ -138,7 +138,7 @@ func testWithJournalBuckets(t *testing.T) {
 		return false
 	})
 	dir := t.TempDir()
-	express := fakeexpress.Start(t, fakeexpress.Options{PageKeys: 30})
+	express := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PageKeys: 30})
 	express.SetAccessKey(os.Getenv("AWS_ACCESS_KEY_ID"))
 	members := strings.Join([]string{member.url, dir, express.URL()}, ",")
 	code, stdout, stderr := clitest.Run("doctor", "--bucket", s.url, "--journal-buckets", members, "--prove", "1s", "-o", "json")
@@ -152,7 +152,7 @@ func testWithJournalBuckets(t *testing.T) {
 	require.Empty(t, left)
 	require.Empty(t, express.Keys())
 
-	var report proof.Report
+	var report proof.ProofReport
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
 	require.Positive(t, slots.Load())
 	require.LessOrEqual(t, int(member.requests.Load()), report.Store.JournalRequests[0].Total(), "every process's requests are counted")
@@ -272,9 +272,9 @@ func testFailsOnUnsafeStores(t *testing.T) {
 func testStopsAtItsLimits(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, nil)
-	limits := proof.Requests{Create: 80, Read: 800, List: 200, Delete: 200}
-	result, _ := proof.Run(t.Context(), proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Hour, Limits: limits})
-	require.Equal(t, proof.Unclear, result.Verdict)
+	limits := proof.ProofRequests{Create: 80, Read: 800, List: 200, Delete: 200}
+	result, _ := proof.RunProof(t.Context(), proof.ProofOptions{Bucket: s.url, Prefix: proof.NewProofPrefix(), Duration: time.Hour, Limits: limits})
+	require.Equal(t, proof.ProofUnclear, result.Verdict)
 	require.Contains(t, result.Why, "limit of requests")
 	require.Equal(t, limits.Create, result.Requests.Create)
 	require.LessOrEqual(t, int(s.requests.Load()), result.Requests.Total())
@@ -291,7 +291,7 @@ func testCleansUpWhenInterrupted(t *testing.T) {
 		}
 		return false
 	})
-	result, model := proof.Run(ctx, proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Minute, Limits: proof.Limits(time.Minute)})
+	result, model := proof.RunProof(ctx, proof.ProofOptions{Bucket: s.url, Prefix: proof.NewProofPrefix(), Duration: time.Minute, Limits: proof.ProofLimits(time.Minute)})
 	require.Equal(t, "stateless node: backup", result.Step)
 	require.Equal(t, "interrupted", result.Why)
 	require.Nil(t, model)
@@ -310,12 +310,12 @@ func testListsDeletedObjects(t *testing.T) {
 		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%sdeleted</Key></Contents></ListBucketResult>", prefix)
 		return true
 	})
-	limits := proof.Requests{Create: 8, Read: 800, List: 200, Delete: 200}
-	o := proof.Options{Bucket: s.url, Prefix: proof.NewPrefix(), Duration: time.Hour, Limits: limits}
-	result, _ := proof.Run(t.Context(), o)
+	limits := proof.ProofRequests{Create: 8, Read: 800, List: 200, Delete: 200}
+	o := proof.ProofOptions{Bucket: s.url, Prefix: proof.NewProofPrefix(), Duration: time.Hour, Limits: limits}
+	result, _ := proof.RunProof(t.Context(), o)
 	require.Equal(t, "the store still lists objects that it has deleted", result.Why)
 	require.NotEmpty(t, result.Left)
-	_, advice := exit.Classify(proof.NewReport(o, nil, result, nil, 0).Err())
+	_, advice := exit.Classify(proof.NewProofReport(o, nil, result, nil, 0).Err())
 	require.Contains(t, advice, "list that prefix later")
 	require.EqualValues(t, 1+3, listings.Load(), "one at the start, and a few at the end")
 }

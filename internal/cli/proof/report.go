@@ -17,30 +17,30 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
-// Report is meant for a bug report, so it has neither the bucket's URL nor a store's error text.
-type Report struct {
-	Verdict     Verdict        `json:"verdict"`
-	Wpd         buildinfo.Info `json:"wpd"`
-	Cores       int            `json:"cores"`
-	Scheme      string         `json:"scheme"`
-	OwnEndpoint bool           `json:"own_endpoint"` // the URL names a server
-	Seconds     float64        `json:"seconds"`
-	Limits      Requests       `json:"limits"`
-	Dollars     *float64       `json:"usd,omitempty"` // of the requests that were made
-	Store       *Result        `json:"store"`
-	Model       *Result        `json:"model,omitempty"`
+// ProofReport is meant for a bug report, so it has neither the bucket's URL nor a store's error text.
+type ProofReport struct {
+	Verdict     ProofVerdict    `json:"verdict"`
+	Wpd         buildinfo.Build `json:"wpd"`
+	Cores       int             `json:"cores"`
+	Scheme      string          `json:"scheme"`
+	OwnEndpoint bool            `json:"own_endpoint"` // the URL names a server
+	Seconds     float64         `json:"seconds"`
+	Limits      ProofRequests   `json:"limits"`
+	Dollars     *float64        `json:"usd,omitempty"` // of the requests that were made
+	Store       *ProofResult    `json:"store"`
+	Model       *ProofResult    `json:"model,omitempty"`
 }
 
-// NewReport describes the results of Run. prices and model may be nil.
-func NewReport(o Options, prices *price.List, store, model *Result, took time.Duration) *Report {
-	r := &Report{Wpd: buildinfo.Read(), Cores: runtime.NumCPU(), Seconds: output.Round(took.Seconds()), Limits: o.Limits, Store: store, Model: model}
+// NewProofReport describes the results of RunProof. prices and model may be nil.
+func NewProofReport(o ProofOptions, prices *price.Prices, store, model *ProofResult, took time.Duration) *ProofReport {
+	r := &ProofReport{Wpd: buildinfo.ReadBuild(), Cores: runtime.NumCPU(), Seconds: output.Round(took.Seconds()), Limits: o.Limits, Store: store, Model: model}
 	r.Verdict = r.deciding().Verdict
 	if u, err := url.Parse(o.Bucket); err == nil {
 		r.Scheme = u.Scheme
 		r.OwnEndpoint = u.Query().Has("endpoint") || u.Query().Has("domain")
 	}
 	if prices != nil {
-		r.Dollars = new(price.Round(store.Requests.Dollars(prices)))
+		r.Dollars = new(price.RoundDollars(store.Requests.Dollars(prices)))
 	}
 	for i, requests := range store.JournalRequests {
 		if i >= len(o.JournalPrices) || o.JournalPrices[i] == nil {
@@ -50,23 +50,23 @@ func NewReport(o Options, prices *price.List, store, model *Result, took time.Du
 		if r.Dollars != nil {
 			dollars += *r.Dollars
 		}
-		r.Dollars = new(price.Round(dollars))
+		r.Dollars = new(price.RoundDollars(dollars))
 	}
 	return r
 }
 
 // deciding returns the model's result if only that has not passed, which points to wpd or this machine.
-func (r *Report) deciding() *Result {
-	if r.Store.Verdict == Passed && r.Model != nil {
+func (r *ProofReport) deciding() *ProofResult {
+	if r.Store.Verdict == ProofPassed && r.Model != nil {
 		return r.Model
 	}
 	return r.Store
 }
 
 // Err returns the command's error, with its exit code; nil if the proof has passed.
-func (r *Report) Err() error {
+func (r *ProofReport) Err() error {
 	result := r.deciding()
-	if result.Verdict == Passed {
+	if result.Verdict == ProofPassed {
 		return nil
 	}
 	err := fmt.Errorf("%s: %w", result.Step, result.Err)
@@ -76,7 +76,7 @@ func (r *Report) Err() error {
 	switch {
 	case result.brokeAPromise && result == r.Store:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "use another store; docs/operations/stores.md says which are known, and what to set")
-	case result.Verdict == Failed:
+	case result.Verdict == ProofFailed:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "test the store alone, without --prove; if it passes, report this to wpd's maintainers")
 	case errors.Is(err, errStillListed):
 		return exit.Advise(exit.WithCode(exit.Unavailable, err), "list that prefix later, and delete what is still there")
@@ -85,7 +85,7 @@ func (r *Report) Err() error {
 }
 
 // Print shows the report to a person.
-func (r *Report) Print(w io.Writer, ink output.Ink) error {
+func (r *ProofReport) Print(w io.Writer, ink output.Ink) error {
 	if err := r.printTimes(w, ink); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (r *Report) Print(w io.Writer, ink output.Ink) error {
 		requests += fmt.Sprintf(", %s to journal bucket %d", output.Count(journal.Total()), i+1)
 	}
 	if r.Dollars != nil {
-		requests += ", for " + price.Text(*r.Dollars)
+		requests += ", for " + price.DollarsText(*r.Dollars)
 	}
 	removed := "everything that it wrote"
 	if s.Left != "" {
@@ -117,15 +117,15 @@ func (r *Report) Print(w io.Writer, ink output.Ink) error {
 		{"failed requests", countsText(s.Failures)},
 		{"removed", removed},
 		{"took", output.Duration(output.Seconds(r.Seconds))},
-		{"verdict", verdictText(ink, s)},
+		{"verdict", proofVerdictText(ink, s)},
 	}
-	if r.Model != nil && r.Model.Verdict != Passed {
-		fields = append(fields, [2]string{"on the model", verdictText(ink, r.Model)})
+	if r.Model != nil && r.Model.Verdict != ProofPassed {
+		fields = append(fields, [2]string{"on the model", proofVerdictText(ink, r.Model)})
 	}
 	return output.Fields(w, ink, fields)
 }
 
-func (r *Report) printTimes(w io.Writer, ink output.Ink) error {
+func (r *ProofReport) printTimes(w io.Writer, ink output.Ink) error {
 	var rows [][]string
 	figures := []string{string(kindCreate), string(kindRead), string(kindList), string(kindDelete)}
 	for i := range r.Store.JournalRequests {
@@ -149,7 +149,7 @@ func (r *Report) printTimes(w io.Writer, ink output.Ink) error {
 }
 
 // timeCells leaves out a 99th percentile of fewer than 100 measurements. r may be nil.
-func timeCells(r *Result, figure string) []string {
+func timeCells(r *ProofResult, figure string) []string {
 	cells := []string{"-", "-"}
 	if r == nil {
 		return cells
@@ -175,11 +175,11 @@ func countsText(counts map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-func verdictText(ink output.Ink, r *Result) string {
+func proofVerdictText(ink output.Ink, r *ProofResult) string {
 	switch r.Verdict {
-	case Passed:
+	case ProofPassed:
 		return ink.Green(fmt.Sprintf("passed: all %s acknowledged entries were read back, and the store never contradicted itself", output.Count(r.Acknowledged)))
-	case Failed:
+	case ProofFailed:
 		return ink.Red(fmt.Sprintf("FAILED at %q: %s", r.Step, r.Why))
 	}
 	return fmt.Sprintf("unclear, ended at %q: %s", r.Step, r.Why)

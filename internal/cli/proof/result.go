@@ -11,23 +11,23 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// Verdict is the outcome of a run.
-type Verdict string
+// ProofVerdict is the outcome of a run.
+type ProofVerdict string
 
 // The verdicts.
 const (
-	Passed  Verdict = "passed"
-	Failed  Verdict = "failed"  // the store has broken a promise, or an entry is not as it was acknowledged
-	Unclear Verdict = "unclear" // the run did not get to its end
+	ProofPassed  ProofVerdict = "passed"
+	ProofFailed  ProofVerdict = "failed"  // the store has broken a promise, or an entry is not as it was acknowledged
+	ProofUnclear ProofVerdict = "unclear" // the run did not get to its end
 )
 
-// The keys of Result.Faults.
+// The keys of ProofResult.Faults.
 const (
 	deploymentStateless = "stateless node"
 	deploymentCluster   = "cluster"
 )
 
-// The keys of Result.Times beside the kinds of requests.
+// The keys of ProofResult.Times beside the kinds of requests.
 const (
 	figureStatelessAppend = "stateless node: append"
 	figureStatelessKill   = "stateless node: pause after a kill"
@@ -36,52 +36,52 @@ const (
 	figureClusterPause    = "cluster: pause after a node falls silent"
 )
 
-// Result is what a run has found. Only Err can name the bucket, its server or an account.
-type Result struct {
-	Verdict Verdict `json:"verdict"`
-	Step    string  `json:"step,omitempty"` // at which it ended early
-	Why     string  `json:"why,omitempty"`
-	Err     error   `json:"-"`
+// ProofResult is what a run has found. Only Err can name the bucket, its server or an account.
+type ProofResult struct {
+	Verdict ProofVerdict `json:"verdict"`
+	Step    string       `json:"step,omitempty"` // at which it ended early
+	Why     string       `json:"why,omitempty"`
+	Err     error        `json:"-"`
 
 	Acknowledged int                       `json:"acknowledged"` // entries, of the deployments whose faults have ended
 	Faults       map[string]map[string]int `json:"faults"`       // by deployment and kind
-	Times        map[string]Times          `json:"times"`
-	Requests     Requests                  `json:"requests"`
+	Times        map[string]ProofTimes     `json:"times"`
+	Requests     ProofRequests             `json:"requests"`
 	Failures     map[string]int            `json:"failed_requests,omitempty"`
 	Left         string                    `json:"left,omitempty"` // may still have objects; it follows the URL's own prefix
 
-	JournalRequests []Requests `json:"journal_bucket_requests,omitempty"` // to each journal bucket; they are not in Requests
+	JournalRequests []ProofRequests `json:"journal_bucket_requests,omitempty"` // to each journal bucket; they are not in ProofRequests
 
 	brokeAPromise bool
 }
 
-func newResult() *Result {
-	return &Result{Step: "prepare", Times: map[string]Times{}, Faults: map[string]map[string]int{deploymentStateless: {}, deploymentCluster: {}}}
+func newResult() *ProofResult {
+	return &ProofResult{Step: "prepare", Times: map[string]ProofTimes{}, Faults: map[string]map[string]int{deploymentStateless: {}, deploymentCluster: {}}}
 }
 
-// Times sums up measurements.
-type Times struct {
+// ProofTimes sums up measurements.
+type ProofTimes struct {
 	Count int     `json:"count"`
 	P50   float64 `json:"p50_us"`
 	P99   float64 `json:"p99_us"`
 }
 
-func summarize(times []time.Duration) Times {
+func summarize(times []time.Duration) ProofTimes {
 	if len(times) == 0 {
-		return Times{}
+		return ProofTimes{}
 	}
 	slices.Sort(times)
 	micros := func(share float64) float64 {
 		return output.Round(times[int(share*float64(len(times)))].Seconds() * 1e6)
 	}
-	return Times{Count: len(times), P50: micros(0.5), P99: micros(0.99)}
+	return ProofTimes{Count: len(times), P50: micros(0.5), P99: micros(0.99)}
 }
 
 // conclude sets the verdict. Why takes the text only of errors that this package or devcluster has worded.
-func (r *Result) conclude(err error) {
+func (r *ProofResult) conclude(err error) {
 	r.Err = err
 	if err == nil {
-		r.Verdict = Passed
+		r.Verdict = ProofPassed
 		r.Step = ""
 		return
 	}
@@ -90,21 +90,21 @@ func (r *Result) conclude(err error) {
 	code, _ := exit.Classify(err)
 	switch {
 	case isBroken:
-		r.Verdict, r.Why = Failed, broken.Error()
+		r.Verdict, r.Why = ProofFailed, broken.Error()
 		r.brokeAPromise = true
 	case isMismatch:
-		r.Verdict, r.Why = Failed, mismatch.Error()
+		r.Verdict, r.Why = ProofFailed, mismatch.Error()
 	case code == exit.DataLoss:
-		r.Verdict, r.Why = Failed, "wpd has found data lost or damaged, or the bucket unsafe"
+		r.Verdict, r.Why = ProofFailed, "wpd has found data lost or damaged, or the bucket unsafe"
 	case errors.Is(err, errStillListed):
-		r.Verdict, r.Why = Unclear, errStillListed.Error()
+		r.Verdict, r.Why = ProofUnclear, errStillListed.Error()
 	case errors.Is(err, errLimit):
-		r.Verdict, r.Why = Unclear, errLimit.Error()
+		r.Verdict, r.Why = ProofUnclear, errLimit.Error()
 	case errors.Is(err, errTimeout):
-		r.Verdict, r.Why = Unclear, errTimeout.Error()
+		r.Verdict, r.Why = ProofUnclear, errTimeout.Error()
 	case errors.Is(err, context.Canceled):
-		r.Verdict, r.Why = Unclear, "interrupted"
+		r.Verdict, r.Why = ProofUnclear, "interrupted"
 	default:
-		r.Verdict, r.Why = Unclear, "an error, which is printed apart because it may name the bucket"
+		r.Verdict, r.Why = ProofUnclear, "an error, which is printed apart because it may name the bucket"
 	}
 }

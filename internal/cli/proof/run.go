@@ -22,26 +22,26 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
-// Options describe a proof.
-type Options struct {
+// ProofOptions describe a proof.
+type ProofOptions struct {
 	Bucket   string        // a URL that several processes can open
-	Prefix   string        // from NewPrefix
+	Prefix   string        // from NewProofPrefix
 	Duration time.Duration // of the faults; each kind happens at least once
-	Limits   Requests
+	Limits   ProofRequests
 	Progress func(step string) // may be nil
 
-	// JournalBuckets keep the journals of the stateless node's log, below Prefix. Each has Limits of its own.
+	// JournalBuckets keep the journals of the stateless node's log, below Prefix. Each has ProofLimits of its own.
 	JournalBuckets []string
-	JournalPrices  []*price.List // one for each, which may be nil
+	JournalPrices  []*price.Prices // one for each, which may be nil
 }
 
-// NewPrefix returns a prefix that no other run has.
-func NewPrefix() string {
+// NewProofPrefix returns a prefix that no other run has.
+func NewProofPrefix() string {
 	return rawlimit.ScratchPrefix + "proof-" + strings.ToLower(rand.Text()) + "/"
 }
 
 // WholePrefix returns Prefix behind that of the bucket's URL. It may name something of the user's.
-func (o Options) WholePrefix() string {
+func (o ProofOptions) WholePrefix() string {
 	u, err := url.Parse(o.Bucket)
 	if err != nil {
 		return o.Prefix // such a bucket does not open
@@ -49,9 +49,9 @@ func (o Options) WholePrefix() string {
 	return u.Query().Get("prefix") + o.Prefix
 }
 
-// Run tests wpd on the bucket, and at the same time on the model of S3. When it returns, its processes have ended and
+// RunProof tests wpd on the bucket, and at the same time on the model of S3. When it returns, its processes have ended and
 // its objects are removed, even if ctx has ended. The model's result is nil if the bucket's run has cut it short.
-func Run(ctx context.Context, o Options) (store, model *Result) {
+func RunProof(ctx context.Context, o ProofOptions) (store, model *ProofResult) {
 	addrs, err := freeAddrs(2 * addrsPerRun) // at once, so that the two runs cannot choose the same
 	if err != nil {
 		store = newResult()
@@ -63,12 +63,12 @@ func Run(ctx context.Context, o Options) (store, model *Result) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r := &run{Options: o, model: true, addrs: addrs[addrsPerRun:]}
+		r := &run{ProofOptions: o, model: true, addrs: addrs[addrsPerRun:]}
 		r.Progress = nil
 		model = r.once(modelCtx)
 	}()
-	store = (&run{Options: o, addrs: addrs[:addrsPerRun]}).once(ctx)
-	if store.Verdict != Passed {
+	store = (&run{ProofOptions: o, addrs: addrs[:addrsPerRun]}).once(ctx)
+	if store.Verdict != ProofPassed {
 		cancel()
 	}
 	if o.Progress != nil {
@@ -83,7 +83,7 @@ func Run(ctx context.Context, o Options) (store, model *Result) {
 
 // run is a proof on one store. Only the ledgers and stop are safe for concurrent use.
 type run struct {
-	Options
+	ProofOptions
 	place       // in the main bucket
 	journals    []*place
 	journalURLs []string // of those places
@@ -95,10 +95,10 @@ type run struct {
 
 	processes []*process
 	times     map[string][]time.Duration // of wpd's figures
-	result    *Result
+	result    *ProofResult
 }
 
-func (r *run) once(ctx context.Context) *Result {
+func (r *run) once(ctx context.Context) *ProofResult {
 	ctx, r.stop = context.WithCancelCause(ctx)
 	defer r.stop(nil)
 	r.times = map[string][]time.Duration{}

@@ -55,7 +55,7 @@ func logOrPrefix(cmd *cobra.Command, args []string) error {
 }
 
 // parsePrefix is parse for a read of a prefix. It also returns where the read starts.
-func (c *readCommand) parsePrefix(cmd *cobra.Command) (s readrun.Options, from string, err error) {
+func (c *readCommand) parsePrefix(cmd *cobra.Command) (s readrun.RunOptions, from string, err error) {
 	for _, not := range notWithPrefix {
 		if cmd.Flags().Changed(not.flag) {
 			return s, "", fmt.Errorf("--%s does not work with --prefix: %s", not.flag, not.why)
@@ -86,5 +86,5 @@ func (c *readCommand) runPrefix(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return readrun.FromPrefix(ctx, client, done, from, &s)
+	return readrun.ReadFromPrefix(ctx, client, done, from, &s)
 }

@@ -121,7 +121,7 @@ server restarts. It fails when the topic is deleted.
 }
 
 func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.Topics
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteTopics
 	f := cmd.Flags()
 	f.StringSliceVarP(&c.partitions, "partition", "p", nil, "read only these partitions, such as 3 or 0,2")
 	f.Uint64Var(&c.to, "to", 0, "stop before this offset in each partition")
@@ -137,7 +137,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 }
 
 // query makes sense of the flags. Offsets are its own matter, and it leaves the rest to wpd read.
-func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Options, q topicio.Query, err error) {
+func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.RunOptions, q topicio.Query, err error) {
 	from, tombstonesFrom := cmdline.CutTombstonesFrom(c.from)
 	offset, notOffset := strconv.ParseUint(from, 10, 63)
 	if cmd.Flags().Changed("to") {
@@ -228,6 +228,6 @@ func (c *topicReadCommand) run(cmd *cobra.Command) error {
 		if len(t.Partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return readrun.FromTopic(ctx, t, q, &s)
+		return readrun.ReadFromTopic(ctx, t, q, &s)
 	})
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // readBucket reads a topic from a bucket alone. s and q are the results of query.
-func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun.Options, q topicio.Query) (err error) {
+func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun.RunOptions, q topicio.Query) (err error) {
 	if s.Follow || s.Linearizable {
 		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a topic or wait for its records: --follow and --linearizable need a server, or --data-dir")
 	}
@@ -55,6 +55,6 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun
 		if len(partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return readrun.TopicFromBucket(ctx, b, partitions, s)
+		return readrun.ReadTopicFromBucket(ctx, b, partitions, s)
 	})
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// FromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
+// ReadFromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
 // the log, or promise that the entries are recent.
-func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Options) error {
+func ReadFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *RunOptions) error {
 	out := newReadOutput(s)
 	out.subject = "log " + l.Ref()
 	out.takeValuesFromBucket(ctx, b, l)
@@ -30,8 +30,8 @@ func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Optio
 	return out.run(ctx, bucketLog{src})
 }
 
-// TopicFromBucket is FromTopic without a node. s.Filter must be one for records.
-func TopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *Options) error {
+// ReadTopicFromBucket is ReadFromTopic without a node. s.Filter must be one for records.
+func ReadTopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *RunOptions) error {
 	out := newTopicOutput(s)
 	src := bucketTopic{newBucketSource(out, b, partitions)}
 	if err := src.locate(ctx); err != nil {

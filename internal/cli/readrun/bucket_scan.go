@@ -23,7 +23,7 @@ type BucketPartition struct {
 type partitionScan struct {
 	BucketPartition
 	bucket  *offline.Bucket
-	options *Options
+	options *RunOptions
 	inTopic bool
 
 	rest      offline.ReadOptions // of the next scan

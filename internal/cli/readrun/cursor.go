@@ -45,7 +45,7 @@ type Cursor struct {
 type cursorRead struct {
 	nodeLog // starts where the cursor stood at first
 	cursor  Cursor
-	options *Options
+	options *RunOptions
 	r       *wpd.CursorReader
 
 	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
@@ -55,9 +55,9 @@ type cursorRead struct {
 	gathering bool // the reader has returned entries that are not handed over yet
 }
 
-// FromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
+// ReadFromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
 // The start in s counts only if the cursor does not exist yet.
-func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (err error) {
+func ReadFromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *RunOptions) (err error) {
 	c := &cursorRead{cursor: cursor, options: s}
 	c.nodeLog = nodeLog{out: newReadOutput(s), log: log, stopsAtLoss: !cursor.SkipLost}
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one

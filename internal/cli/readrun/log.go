@@ -11,9 +11,9 @@ import (
 	"github.com/wpd-io/wpd/internal/contract/retries"
 )
 
-// FromLog writes the entries of a log, from a server or from a node in this process. At the
+// ReadFromLog writes the entries of a log, from a server or from a node in this process. At the
 // end it calls disconnect, whose error must not hide that entries were written.
-func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Options) (err error) {
+func ReadFromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *RunOptions) (err error) {
 	out := newReadOutput(s)
 	var next wpd.LSN
 	defer func() {

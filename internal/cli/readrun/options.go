@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/entries/filter"
 )
 
-// Options says what to read, and how to write it. Messages name the flags of wpd read.
-type Options struct {
+// RunOptions says what to read, and how to write it. Messages name the flags of wpd read.
+type RunOptions struct {
 	Name         string // of the log or topic, or the prefix, as the user has written it
 	From         cmdline.Place
 	To           wpd.LSN   // 0: no end
@@ -37,7 +37,7 @@ type Options struct {
 }
 
 // NewProgress returns the progress line of the read. It is silent where it would be in the way of the entries.
-func (s *Options) NewProgress() *output.Progress {
+func (s *RunOptions) NewProgress() *output.Progress {
 	if s.CountOnly || s.wholeOutput() {
 		return s.Streams.NewProgress()
 	}
@@ -45,15 +45,15 @@ func (s *Options) NewProgress() *output.Progress {
 }
 
 // IsDefaultLevel reports whether a read at a node has the default of package wpd.
-func (s *Options) IsDefaultLevel() bool {
+func (s *RunOptions) IsDefaultLevel() bool {
 	return !s.Linearizable && !s.AllowStale && !s.Follow && s.MaxLag == 0
 }
 
 // wholeOutput reports whether the entries go to a file or pipe, and will come to an end.
-func (s *Options) wholeOutput() bool { return !s.Follow && !output.IsTerminal(s.Streams.Out) }
+func (s *RunOptions) wholeOutput() bool { return !s.Follow && !output.IsTerminal(s.Streams.Out) }
 
 // readerOptions returns the options for a wpd.Reader.
-func (s *Options) readerOptions(out *readOutput) []wpd.ReadOption {
+func (s *RunOptions) readerOptions(out *readOutput) []wpd.ReadOption {
 	opts := []wpd.ReadOption{wpd.To(s.To), wpd.Until(s.Until), wpd.Limit(s.Limit), wpd.Where(s.Where), wpd.MaxLag(s.MaxLag), wpd.OnWarning(out.readerWarns)}
 	opts = append(opts, readopts.WithDeletions(&out.tracked))
 	if out.values.copy != nil {

@@ -21,7 +21,7 @@ import (
 // readOutput is where the entries go that wpd read reads, and what it has to
 // say about it.
 type readOutput struct {
-	options  *Options
+	options  *RunOptions
 	streams  output.Streams
 	w        *bufio.Writer
 	entries  *entryformat.Writer
@@ -51,7 +51,7 @@ type readOutput struct {
 	away   bool      // the server is, and that was told
 }
 
-func newReadOutput(s *Options) *readOutput {
+func newReadOutput(s *RunOptions) *readOutput {
 	w := bufio.NewWriterSize(s.Streams.Out, 256<<10)
 	entries := entryformat.NewWriter(w, s.Format, s.wholeOutput())
 	entries.Separator = s.Separator

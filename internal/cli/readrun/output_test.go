@@ -14,7 +14,7 @@ import (
 
 func TestReadThatPrintedIsDoneInPart(t *testing.T) {
 	for _, cause := range []error{context.DeadlineExceeded, wpd.ErrUnavailable, wpd.ErrClosed} {
-		out := newReadOutput(&Options{Format: "lines", Streams: output.Streams{Out: io.Discard, Err: io.Discard}})
+		out := newReadOutput(&RunOptions{Format: "lines", Streams: output.Streams{Out: io.Discard, Err: io.Discard}})
 		end := func(next wpd.LSN) error {
 			return out.conclude(cause, func(err error) error { return out.stoppedInLog(next, err) })
 		}

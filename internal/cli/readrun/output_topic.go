@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
-func newTopicOutput(s *Options) *readOutput {
+func newTopicOutput(s *RunOptions) *readOutput {
 	o := newReadOutput(s)
 	o.subject = "topic " + s.Name
 	o.isTopic = true

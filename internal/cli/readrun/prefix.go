@@ -21,9 +21,9 @@ import (
 // idlePositionEvery limits the position lines of a follower while only other logs move its position.
 const idlePositionEvery = 20 * time.Second
 
-// FromPrefix writes the entries of all logs whose names begin with s.Name. from is a wpd.PrefixOptions.From.
+// ReadFromPrefix writes the entries of all logs whose names begin with s.Name. from is a wpd.PrefixOptions.From.
 // At the end it calls disconnect, whose error must not hide that entries were written.
-func FromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error, from string, s *Options) (err error) {
+func ReadFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error, from string, s *RunOptions) (err error) {
 	p := &nodePrefix{out: newPrefixOutput(s), client: client}
 	defer func() {
 		closeErr := disconnect()
@@ -50,7 +50,7 @@ func FromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error
 	return p.out.run(ctx, p)
 }
 
-func newPrefixOutput(s *Options) *readOutput {
+func newPrefixOutput(s *RunOptions) *readOutput {
 	o := newReadOutput(s)
 	o.subject = fmt.Sprintf("prefix %q", s.Name)
 	o.entries = entryformat.NewWriter(o.w, s.Format, false) // lines that begin with a name never restore an input file

@@ -43,7 +43,7 @@ func (o *readOutput) reportIncomplete(why error) {
 
 // catchUp makes the node confirm the tails of logs before a read with WarnsIfStale, and warns if it cannot.
 // The default level would do the same, but also wait for open transactions.
-func (s *Options) catchUp(ctx context.Context, logs ...*wpd.Log) {
+func (s *RunOptions) catchUp(ctx context.Context, logs ...*wpd.Log) {
 	if !s.WarnsIfStale {
 		return
 	}
@@ -73,7 +73,7 @@ func (o *readOutput) readerWarns(warning error) {
 
 // noteTransaction names the transaction that has ended a read. It may be over by now.
 func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
-	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
+	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
 	defer cancel()
 	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {
 		notice.OpenTransaction(o.streams.Err, log.Name(), next, tail)

@@ -38,7 +38,7 @@ func (v *largeValues) describe(lsn wpd.LSN) string {
 
 // startsAtWhatIsLeft reports whether the user has asked for no entry that is trimmed. Retention
 // cuts through values as a matter of course, and that must not fail each such read.
-func (s *Options) startsAtWhatIsLeft() bool {
+func (s *RunOptions) startsAtWhatIsLeft() bool {
 	return s.From.Kind != cmdline.PlaceLSN && s.From.Kind != cmdline.PlaceTail
 }
 

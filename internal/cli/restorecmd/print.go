@@ -11,12 +11,12 @@ import (
 	"github.com/wpd-io/wpd/internal/tools/restore"
 )
 
-// logsShown is how many partitions the table lists. -o json has all.
-const logsShown = 32
+// restoredLogsShown is how many partitions the table lists. -o json has all.
+const restoredLogsShown = 32
 
 func printReport(w io.Writer, ink output.Ink, r *restore.Report) error {
 	var rows [][]string
-	for _, l := range r.Logs[:min(len(r.Logs), logsShown)] {
+	for _, l := range r.Logs[:min(len(r.Logs), restoredLogsShown)] {
 		first, last := "-", "-"
 		if l.End > l.First {
 			first, last = fmt.Sprint(uint64(l.First)), fmt.Sprint(uint64(l.End-1))
@@ -61,10 +61,10 @@ func fields(ink output.Ink, r *restore.Report) (all [][2]string) {
 		add(true, "lost", ink.Red(l.String()))
 	}
 	add(r.LostTotal > len(r.Lost), "lost", ink.Red(output.Plural(r.LostTotal-len(r.Lost), "more range")))
-	for _, m := range r.Missing[:min(len(r.Missing), logsShown)] {
+	for _, m := range r.Missing[:min(len(r.Missing), restoredLogsShown)] {
 		add(true, "missing", ink.Red(m.String()))
 	}
-	add(len(r.Missing) > logsShown, "missing", ink.Red(output.Plural(len(r.Missing)-logsShown, "more range")))
+	add(len(r.Missing) > restoredLogsShown, "missing", ink.Red(output.Plural(len(r.Missing)-restoredLogsShown, "more range")))
 	for _, note := range r.Notes {
 		add(true, "note", note)
 	}

@@ -35,8 +35,8 @@ type command struct {
 	pauseRetention bool
 }
 
-// NewCommand returns wpd restore.
-func NewCommand() *cobra.Command {
+// NewRestoreCommand returns wpd restore.
+func NewRestoreCommand() *cobra.Command {
 	var c command
 	cmd := &cobra.Command{
 		Use:   "restore NAME --from DIR|URL",

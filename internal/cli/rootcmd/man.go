@@ -31,7 +31,7 @@ func writeManPages(root *cobra.Command, dir string) error {
 		cmd.Long = commanddoc.KeepLines(cmd.Long)
 		cmd.DisableAutoGenTag = true // with it, no two builds give the same pages
 	})
-	header := &doc.GenManHeader{Section: "1", Source: "wpd " + buildinfo.Read().Version, Manual: "wpd"}
+	header := &doc.GenManHeader{Section: "1", Source: "wpd " + buildinfo.ReadBuild().Version, Manual: "wpd"}
 	if err := doc.GenManTree(root, header, dir); err != nil {
 		return fmt.Errorf("write man pages: %w", err)
 	}

@@ -26,7 +26,7 @@ func writeReference(root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for name, text := range commanddoc.Pages(root, sharedFlags()) {
+	for name, text := range commanddoc.CommandPages(root, sharedFlags()) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}

@@ -75,7 +75,7 @@ Exit codes:
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asked, _ := cmd.Flags().GetBool("version"); asked {
-				return versioncmd.Print(cmd)
+				return versioncmd.PrintVersion(cmd)
 			}
 			return cmd.Help()
 		},
@@ -90,12 +90,12 @@ Exit codes:
 		traced(appendcmd.NewCommand()),
 		readcmd.NewCommand(),
 		readcmd.NewTailCommand(),
-		cursorcmd.NewCommand(),
+		cursorcmd.NewCursorCommand(),
 		topiccmd.NewCommand(),
-		groupcmd.NewCommand(),
-		transactioncmd.NewCommand(),
+		groupcmd.NewGroupCommand(),
+		transactioncmd.NewTransactionCommand(),
 		exportcmd.NewCommand(),
-		trashcmd.NewCommand(),
+		trashcmd.NewTrashCommand(),
 	)
 	addGroup(root, "Servers",
 		traced(servecmd.NewDevCommand()),
@@ -112,32 +112,32 @@ Exit codes:
 	addGroup(root, "Clusters",
 		clustercmd.NewCommand(),
 		backupcmd.NewCommand(),
-		restorecmd.NewCommand(),
+		restorecmd.NewRestoreCommand(),
 		mirrorcmd.NewCommand(),
 	)
 	addGroup(root, "Databases",
 		pgcmd.NewCommand(),
 	)
 	addGroup(root, "Security",
-		certcmd.NewCommand(),
-		tokencmd.NewCommand(),
-		keycmd.NewCommand(),
-		contextcmd.NewCommand(),
+		certcmd.NewCertCommand(),
+		tokencmd.NewTokenCommand(),
+		keycmd.NewKeyCommand(),
+		contextcmd.NewContextCommand(),
 	)
 	addGroup(root, "Trying and checking",
 		demo.NewCommand(),
 		bench.NewCommand(),
 		doctorcmd.NewCommand(),
 		verifycmd.NewCommand(),
-		inspectcmd.NewCommand(),
+		inspectcmd.NewInspectCommand(),
 	)
 	root.AddCommand(
-		versioncmd.NewCommand(),
+		versioncmd.NewVersionCommand(),
 		newManCommand(),
 		newReferenceCommand(),
 		demo.NewIngestCommand(),
 		doctorcmd.NewRacerCommand(),
-		proof.NewNodeCommand(),
+		proof.NewProofNodeCommand(),
 	)
 	addCompletionCommand(root)
 	return root

@@ -107,13 +107,13 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	kafkaNote := d.takeKafka(cmd)
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()
-	s := &daemon.Service{Settings: d.Settings, Out: w}
+	s := &daemon.Daemon{Settings: d.Settings, Out: w}
 	s.Opened = func(n *node.Node) {
 		if d.LogFormat == "json" {
 			return // for a program; what it needs comes with "ready"
 		}
 		ink := output.InkFor(cmd, w)
-		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), buildinfo.Read().Version, ink.Dim("gRPC"), daemon.AddrText(n.Addr()))
+		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), buildinfo.ReadBuild().Version, ink.Dim("gRPC"), daemon.AddrText(n.Addr()))
 		if a := n.HTTPAddr(); a != nil {
 			fmt.Fprintf(w, "  %s  http://%s/\n", ink.Dim("HTTP"), a)
 			if d.Node.HTTPAPI.Enabled {

@@ -20,8 +20,8 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 
-// NewCommand returns wpd token.
-func NewCommand() *cobra.Command {
+// NewTokenCommand returns wpd token.
+func NewTokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "token",
 		Aliases: []string{"tokens"},

@@ -163,7 +163,7 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 		Example: `  wpd topic list
   wpd topic list shop/ -o json | jq .partitions`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Topics,
+		ValidArgsFunction: complete.CompleteTopics,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
@@ -246,7 +246,7 @@ values and the offsets that an import has skipped.`,
 
 // confirmEnds raises the tails of partitions to the confirmed ones. It returns the error for those that stay unconfirmed.
 func confirmEnds(ctx context.Context, c *wpd.Client, partitions []*logv1.Partition) error {
-	ctx, cancel := context.WithTimeout(ctx, patience.ForWriter)
+	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
 	defer cancel()
 	ends := make([]wpd.LogInfo, len(partitions))
 	var calls errgroup.Group

@@ -67,7 +67,7 @@ func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Ad
 type dialAdmin func(*cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error)
 
 func topicCommandVia(cmd *cobra.Command, dial dialAdmin, run func(ctx context.Context, a *client.Admin, name string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.Topics
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteTopics
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range args {
 			if err := lookup.CheckTopicName(cmd, name); err != nil {

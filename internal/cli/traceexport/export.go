@@ -30,9 +30,9 @@ const (
 	warnEvery = time.Minute
 )
 
-// Provider exports spans in the background. When its queue is full it drops them, so an
+// TraceProvider exports spans in the background. When its queue is full it drops them, so an
 // append never waits for the collector.
-type Provider struct {
+type TraceProvider struct {
 	*sdktrace.TracerProvider
 	settings settings
 
@@ -41,9 +41,9 @@ type Provider struct {
 	warned time.Time
 }
 
-// Start returns nil if the environment asks for no traces. Its errors name a wrong variable.
+// StartTraceExport returns nil if the environment asks for no traces. Its errors name a wrong variable.
 // Warnings, and the spans of the console exporter, go to stderr. It connects to nothing yet.
-func Start(ctx context.Context, stderr io.Writer) (*Provider, error) {
+func StartTraceExport(ctx context.Context, stderr io.Writer) (*TraceProvider, error) {
 	s, err := readSettings(os.Getenv)
 	if err != nil || s.exporter == exporterNone {
 		return nil, err
@@ -54,7 +54,7 @@ func Start(ctx context.Context, stderr io.Writer) (*Provider, error) {
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(error) {}))
 	// No process attributes: the command line may hold secrets.
 	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(),
-		resource.WithAttributes(attribute.String("service.name", "wpd"), attribute.String("service.version", buildinfo.Read().Version)),
+		resource.WithAttributes(attribute.String("service.name", "wpd"), attribute.String("service.version", buildinfo.ReadBuild().Version)),
 		resource.WithFromEnv())
 	if err != nil {
 		return nil, fmt.Errorf("describe this process for traces: %w", err)
@@ -63,7 +63,7 @@ func Start(ctx context.Context, stderr io.Writer) (*Provider, error) {
 	if err != nil {
 		return nil, fmt.Errorf("set up the export of traces: %w", err)
 	}
-	p := &Provider{
+	p := &TraceProvider{
 		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res), sdktrace.WithSampler(s.sampler)),
 		settings:       s,
 		warn:           func(err error) { fmt.Fprintf(stderr, "warning: spans were not exported to %s: %v\n", s.target(), err) },
@@ -86,14 +86,14 @@ func (s settings) open(ctx context.Context, stderr io.Writer) (sdktrace.SpanExpo
 }
 
 // LogTo sends later warnings to a server's log, and says there where the spans go.
-func (p *Provider) LogTo(log *slog.Logger) {
+func (p *TraceProvider) LogTo(log *slog.Logger) {
 	log.Info("exporting traces", "to", p.settings.target(), "sampler", p.settings.samplerName)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.warn = func(err error) { log.Warn("spans were not exported", "to", p.settings.target(), "err", err) }
 }
 
-func (p *Provider) failed(err error) {
+func (p *TraceProvider) failed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.warn != nil && time.Since(p.warned) >= warnEvery {
@@ -103,7 +103,7 @@ func (p *Provider) failed(err error) {
 }
 
 // Close exports the remaining spans, for at most flushTimeout. A failure is only a warning.
-func (p *Provider) Close() {
+func (p *TraceProvider) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := p.Shutdown(ctx); err != nil {

@@ -23,8 +23,8 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// NewCommand returns wpd transaction.
-func NewCommand() *cobra.Command {
+// NewTransactionCommand returns wpd transaction.
+func NewTransactionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "transaction",
 		Aliases: []string{"transactions", "txn"},

@@ -34,10 +34,10 @@ A token sees only the names on which it has a permission.`,
 		Example: `  wpd trash list
   wpd trash list orders/ -o json`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Trash,
+		ValidArgsFunction: complete.CompleteTrash,
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
+		return onTrash(cmd, true, func(ctx context.Context, c *wpd.Client) error { return list(ctx, cmd, c, cmd.Flags().Arg(0)) })
 	}
 	lookup.AddListingFlag(cmd)
 	connect.AddFlags(cmd)

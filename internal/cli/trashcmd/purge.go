@@ -39,7 +39,7 @@ arrives in the trash meanwhile stays.`,
   wpd trash purge orders --id 42 --yes
   wpd trash purge --all --dry-run`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.Trash,
+		ValidArgsFunction: complete.CompleteTrash,
 	}
 	id := cmd.Flags().Uint64("id", 0, "only the item with this `ID` in wpd trash list")
 	all := cmd.Flags().Bool("all", false, "all items that you may purge")
@@ -54,7 +54,7 @@ arrives in the trash meanwhile stays.`,
 		if err := checkID(cmd, *id); err != nil {
 			return err
 		}
-		return onCluster(cmd, *dryRun, func(ctx context.Context, c *wpd.Client) error {
+		return onTrash(cmd, *dryRun, func(ctx context.Context, c *wpd.Client) error {
 			p := &purge{cmd: cmd, client: c, dryRun: *dryRun}
 			if *all {
 				return p.all(ctx)

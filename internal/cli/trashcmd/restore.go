@@ -40,7 +40,7 @@ offsets. After exit code 6, the same command finishes the restore.`,
   wpd trash restore orders --as orders-before
   wpd trash restore orders --id 42`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: complete.Trash,
+		ValidArgsFunction: complete.CompleteTrash,
 	}
 	as := cmd.Flags().String("as", "", "restore under this `NAME` (default: the old one)")
 	id := cmd.Flags().Uint64("id", 0, "the item's `ID` in wpd trash list (default: the newest of that name)")
@@ -52,7 +52,7 @@ offsets. After exit code 6, the same command finishes the restore.`,
 		if err := fsm.CheckName(r.As); err != nil && cmd.Flags().Changed("as") {
 			return exit.Usagef(cmd, "--as: %w", err)
 		}
-		return onCluster(cmd, false, func(ctx context.Context, c *wpd.Client) error { return restore(ctx, cmd, c, r) })
+		return onTrash(cmd, false, func(ctx context.Context, c *wpd.Client) error { return restore(ctx, cmd, c, r) })
 	}
 	connect.AddFlags(cmd)
 	return cmd

@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 )
 
-// NewCommand returns wpd trash.
-func NewCommand() *cobra.Command {
+// NewTrashCommand returns wpd trash.
+func NewTrashCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "trash",
 		SuggestFor: []string{"undo", "undelete"},
@@ -37,8 +37,8 @@ changes it.`,
 	return cmd
 }
 
-// onCluster connects, runs and closes. An embedded node runs no collection, so it expires no item meanwhile.
-func onCluster(cmd *cobra.Command, readOnly bool, run func(context.Context, *wpd.Client) error) error {
+// onTrash connects, runs and closes. An embedded node runs no collection, so it expires no item meanwhile.
+func onTrash(cmd *cobra.Command, readOnly bool, run func(context.Context, *wpd.Client) error) error {
 	ctx, c, done, err := connect.Existing(cmd, readOnly)
 	if err != nil {
 		return err

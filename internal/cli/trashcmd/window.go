@@ -44,13 +44,13 @@ the command asks for confirmation. Without a terminal it then requires --yes.`,
 	dryRun := addFinalFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return onCluster(cmd, true, func(ctx context.Context, c *wpd.Client) error { return showWindow(ctx, cmd, c) })
+			return onTrash(cmd, true, func(ctx context.Context, c *wpd.Client) error { return showWindow(ctx, cmd, c) })
 		}
 		window, err := parseWindow(args[0])
 		if err != nil {
 			return exit.UsageError(cmd, err)
 		}
-		return onCluster(cmd, *dryRun, func(ctx context.Context, c *wpd.Client) error { return setWindow(ctx, cmd, c, window, *dryRun) })
+		return onTrash(cmd, *dryRun, func(ctx context.Context, c *wpd.Client) error { return setWindow(ctx, cmd, c, window, *dryRun) })
 	}
 	connect.AddFlags(cmd)
 	return cmd

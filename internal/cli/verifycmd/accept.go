@@ -24,8 +24,8 @@ func CheckBackups(ctx context.Context, cmd *cobra.Command, a *client.Admin, chai
 	if err != nil {
 		return err
 	}
-	if versions.Possible(status.GetBucket()) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: before you accept a loss,", versions.Advice)
+	if versions.VersionsPossible(status.GetBucket()) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: before you accept a loss,", versions.VersionsAdvice)
 	}
 	r := &offline.Report{}
 	for _, b := range status.GetBackupTargets() {

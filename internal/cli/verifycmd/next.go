@@ -114,7 +114,7 @@ func objectURL(l offline.Location) string {
 // advice is the next step in one line, for the command's error.
 func advice(r *offline.Report) string {
 	if len(r.Next.EarlierVersions) > 0 {
-		return "first " + versions.Advice + "; if there are none: " + stepAdvice(r)
+		return "first " + versions.VersionsAdvice + "; if there are none: " + stepAdvice(r)
 	}
 	return stepAdvice(r)
 }

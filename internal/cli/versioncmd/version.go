@@ -16,7 +16,7 @@ import (
 
 // version is what wpd version prints.
 type version struct {
-	buildinfo.Info
+	buildinfo.Build
 	Server *serverVersion `json:"server,omitempty"` // if one was asked
 }
 
@@ -27,8 +27,8 @@ type serverVersion struct {
 	Commit  string `json:"commit,omitempty"`
 }
 
-// NewCommand returns wpd version.
-func NewCommand() *cobra.Command {
+// NewVersionCommand returns wpd version.
+func NewVersionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
@@ -38,9 +38,9 @@ func NewCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if !connect.Named(cmd) {
-				return Print(cmd)
+				return PrintVersion(cmd)
 			}
-			v := version{Info: buildinfo.Read()}
+			v := version{Build: buildinfo.ReadBuild()}
 			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
 				return err
@@ -60,8 +60,8 @@ func NewCommand() *cobra.Command {
 	return cmd
 }
 
-func Print(cmd *cobra.Command) error {
-	v := version{Info: buildinfo.Read()}
+func PrintVersion(cmd *cobra.Command) error {
+	v := version{Build: buildinfo.ReadBuild()}
 	return output.Result(cmd, v, v.print)
 }
 

@@ -124,7 +124,7 @@ func TestLongReplayBypassesTheCache(t *testing.T) {
 	log, err := n.Client().Log(t.Context(), readNode{embedded: n.Client()}.fillLarge(t, slices, perSlice))
 	require.NoError(t, err)
 
-	privateChunks := func(o readmem.Options) (private int) {
+	privateChunks := func(o readmem.ReadMemory) (private int) {
 		stream, err := n.Logs().Read(t.Context(), api.ReadRequest{Log: log.ID(), Memory: &o})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, stream.Close()) }()
@@ -137,8 +137,8 @@ func TestLongReplayBypassesTheCache(t *testing.T) {
 		}
 		return private
 	}
-	require.Zero(t, privateChunks(readmem.Options{FreesChunks: true}))
-	embedded := readmem.Options{FreesChunks: true, PrivateChunks: true}
+	require.Zero(t, privateChunks(readmem.ReadMemory{FreesChunks: true}))
+	embedded := readmem.ReadMemory{FreesChunks: true, PrivateChunks: true}
 	require.InDelta(t, slices-6, privateChunks(embedded), 3, "all but those that fill the cache, or are in it")
 
 	readAndChange := func() error {
@@ -188,7 +188,7 @@ func TestSingleReplayTakesLittleMemory(t *testing.T) {
 	log, err := n.Client().Log(t.Context(), name)
 	require.NoError(t, err)
 
-	embedded := readmem.Options{FreesChunks: true, PrivateChunks: true}
+	embedded := readmem.ReadMemory{FreesChunks: true, PrivateChunks: true}
 	stream, err := n.Logs().Read(t.Context(), api.ReadRequest{Log: log.ID(), Memory: &embedded})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, stream.Close()) }()

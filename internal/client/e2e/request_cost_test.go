@@ -24,11 +24,11 @@ import (
 // TestChoicesMatchANode compares the forecast with a node on the model of S3, on fake time.
 func TestChoicesMatchANode(t *testing.T) {
 	var choices []requestbudget.Choice
-	prices, _ := price.OrS3("")
+	prices, _ := price.PricesOrS3("")
 	bubble.Test(t, func(t *testing.T) { // as wpd doctor measures
 		bucket := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{HedgePercent: -1})
 		defer bucket.Close()
-		put, err := rawlimit.New(bucket, "scratch/", 1).Run(t.Context(), rawlimit.Run{ObjectBytes: 1344, Concurrency: 8, Objects: 4000, For: 3 * time.Second})
+		put, err := rawlimit.NewRawLimit(bucket, "scratch/", 1).Run(t.Context(), rawlimit.RawRun{ObjectBytes: 1344, Concurrency: 8, Objects: 4000, For: 3 * time.Second})
 		require.NoError(t, err)
 		choices = requestbudget.Choices("s3://wpd", put.Creates, prices)
 	})

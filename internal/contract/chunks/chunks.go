@@ -1,5 +1,5 @@
 // Package chunks stores a stream of bytes as a run of entries, and reads it back. A Splitter cuts
-// the stream into chunks and appends them. A Reader joins the chunks and verifies them against the
+// the stream into chunks and appends them. A ChunkReader joins the chunks and verifies them against the
 // Splitter's Sum. The caller decides how entries are marked as chunks, and where the Sum is kept.
 package chunks
 
@@ -8,8 +8,8 @@ import (
 	"hash/crc32"
 )
 
-// BytesDefault is a good size for a chunk. Four chunks with short headers fill a batch of 1 MiB.
-const BytesDefault = 255 << 10
+// ChunkBytesDefault is a good size for a chunk. Four chunks with short headers fill a batch of 1 MiB.
+const ChunkBytesDefault = 255 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

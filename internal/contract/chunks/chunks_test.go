@@ -31,7 +31,7 @@ type fakeLog struct {
 	slow   bool
 }
 
-func (l *fakeLog) append(chunk []byte) Pending {
+func (l *fakeLog) append(chunk []byte) PendingChunk {
 	i := len(l.chunks)
 	l.chunks = append(l.chunks, string(chunk))
 	o := &outcome{done: make(chan struct{}), lsn: fragment.LSN(10 + i), err: l.errs[i]}
@@ -41,7 +41,7 @@ func (l *fakeLog) append(chunk []byte) Pending {
 	return o
 }
 
-func from(chunks ...string) Next {
+func from(chunks ...string) NextChunk {
 	return func() ([]byte, error) {
 		if len(chunks) == 0 {
 			return nil, io.EOF
@@ -66,9 +66,9 @@ func TestSplitAndJoin(t *testing.T) {
 		require.Equal(t, want, log.chunks)
 		require.Equal(t, text != "", s.First() == 10)
 
-		require.NoError(t, iotest.TestReader(NewReader(sum, from(want...)), []byte(text)))
+		require.NoError(t, iotest.TestReader(NewChunkReader(sum, from(want...)), []byte(text)))
 		var joined strings.Builder
-		_, err = NewReader(sum, from(want...)).WriteTo(&joined)
+		_, err = NewChunkReader(sum, from(want...)).WriteTo(&joined)
 		require.NoError(t, err)
 		require.Equal(t, text, joined.String())
 	}
@@ -111,7 +111,7 @@ func TestSplitterStopsAtAnError(t *testing.T) {
 
 func TestReaderWithholdsTheEndOfAWrongStream(t *testing.T) {
 	for _, chunks := range [][]string{{}, {"1234", "5678"}, {"1234", "9"}, {"5678", "1234", "9"}, {"1234", "5678", "0"}, {"1234", "5678", "90"}} {
-		r := NewReader(nine, from(chunks...))
+		r := NewChunkReader(nine, from(chunks...))
 		for range 2 {
 			_, err := io.ReadFull(r, make([]byte, 9))
 			require.ErrorAs(t, err, new(*MismatchError), "%q", chunks)

@@ -2,27 +2,29 @@ package chunks
 
 import "io"
 
-// Next returns the next chunk of a stream, or io.EOF if there is none. The chunk must stay
+// NextChunk returns the next chunk of a stream, or io.EOF if there is none. The chunk must stay
 // unchanged until the next call.
-type Next func() ([]byte, error)
+type NextChunk func() ([]byte, error)
 
-// Reader joins chunks into a stream. It verifies the stream before it returns any byte of the last
+// ChunkReader joins chunks into a stream. It verifies the stream before it returns any byte of the last
 // chunk, so a caller that stops at the expected length cannot miss a *MismatchError. It never asks
-// for a chunk after the last. An error of Next is returned as it is, and the next call asks again.
+// for a chunk after the last. An error of NextChunk is returned as it is, and the next call asks again.
 // Not safe for concurrent use.
-type Reader struct {
-	next Next
+type ChunkReader struct {
+	next NextChunk
 	want Sum
 	got  Sum
 	data []byte // what is left of the current chunk
 	err  error  // a *MismatchError
 }
 
-// NewReader returns a Reader of the stream that want describes.
-func NewReader(want Sum, next Next) *Reader { return &Reader{next: next, want: want} }
+// NewChunkReader returns a ChunkReader of the stream that want describes.
+func NewChunkReader(want Sum, next NextChunk) *ChunkReader {
+	return &ChunkReader{next: next, want: want}
+}
 
 // Read implements io.Reader.
-func (r *Reader) Read(p []byte) (int, error) {
+func (r *ChunkReader) Read(p []byte) (int, error) {
 	if err := r.fill(); err != nil {
 		return 0, err
 	}
@@ -32,7 +34,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 }
 
 // WriteTo implements io.WriterTo. It passes the chunks to w without copying them.
-func (r *Reader) WriteTo(w io.Writer) (int64, error) {
+func (r *ChunkReader) WriteTo(w io.Writer) (int64, error) {
 	var total int64
 	for {
 		err := r.fill()
@@ -52,7 +54,7 @@ func (r *Reader) WriteTo(w io.Writer) (int64, error) {
 }
 
 // fill makes data non-empty, unless it returns an error.
-func (r *Reader) fill() error {
+func (r *ChunkReader) fill() error {
 	for len(r.data) == 0 {
 		if r.err != nil {
 			return r.err
@@ -77,7 +79,7 @@ func (r *Reader) fill() error {
 	return nil
 }
 
-func (r *Reader) mismatch() error {
+func (r *ChunkReader) mismatch() error {
 	r.err = &MismatchError{Got: r.got, Want: r.want}
 	return r.err
 }

@@ -9,31 +9,31 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Pending is the future outcome of a chunk's append. *wpd.Pending implements it.
-type Pending interface {
+// PendingChunk is the future outcome of a chunk's append. *wpd.Pending implements it.
+type PendingChunk interface {
 	Done() <-chan struct{}
 	Wait(ctx context.Context) (fragment.LSN, error)
 }
 
-// Append starts the append of one chunk, as wpd.Writer.AppendAsync does. It must copy the chunk.
+// AppendChunks starts the append of one chunk, as wpd.Writer.AppendAsync does. It must copy the chunk.
 // It must block while too much is in flight, because only that bounds the memory of a stream.
-type Append func(chunk []byte) Pending
+type AppendChunks func(chunk []byte) PendingChunk
 
 // Splitter cuts the bytes that it is given into chunks, and appends each without waiting for the
 // earlier ones. No chunk is empty. After an append has failed or ctx has ended, it appends nothing
 // more, and every call returns that error. Not safe for concurrent use.
 type Splitter struct {
 	ctx     context.Context
-	append  Append
-	chunk   []byte    // the bytes that are not appended yet; its capacity is a chunk's size
-	pending []Pending // the appends whose outcome was not seen yet, oldest first
+	append  AppendChunks
+	chunk   []byte         // the bytes that are not appended yet; its capacity is a chunk's size
+	pending []PendingChunk // the appends whose outcome was not seen yet, oldest first
 	sum     Sum
 	first   fragment.LSN
 	err     error
 }
 
 // NewSplitter returns a Splitter that makes chunks of chunkBytes, which must be positive.
-func NewSplitter(ctx context.Context, chunkBytes int, appendChunk Append) *Splitter {
+func NewSplitter(ctx context.Context, chunkBytes int, appendChunk AppendChunks) *Splitter {
 	return &Splitter{ctx: ctx, append: appendChunk, chunk: make([]byte, 0, chunkBytes)}
 }
 
@@ -108,7 +108,7 @@ func (s *Splitter) Finish() (Sum, error) {
 	return s.sum, s.err
 }
 
-// Sum describes the chunks that were passed to Append so far.
+// Sum describes the chunks that were passed to AppendChunks so far.
 func (s *Splitter) Sum() Sum { return s.sum }
 
 // First returns the LSN of the first chunk, after Finish. It is 0 if there is no chunk, or if its
@@ -126,7 +126,7 @@ func (s *Splitter) awaitOldest() {
 	s.pending = s.pending[1:]
 }
 
-func (s *Splitter) outcome(p Pending) (fragment.LSN, error) {
+func (s *Splitter) outcome(p PendingChunk) (fragment.LSN, error) {
 	select {
 	case <-p.Done():
 	case <-s.ctx.Done():
@@ -140,7 +140,7 @@ func (s *Splitter) outcome(p Pending) (fragment.LSN, error) {
 	return lsn, err
 }
 
-func isDone(p Pending) bool {
+func isDone(p PendingChunk) bool {
 	select {
 	case <-p.Done():
 		return true

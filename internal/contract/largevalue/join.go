@@ -40,7 +40,7 @@ func (s Stored) lost(why error) error {
 type Reader struct {
 	value  Stored
 	next   func() (fragment.Entry, error)
-	joined *chunks.Reader
+	joined *chunks.ChunkReader
 	index  uint64 // of the next chunk
 	loss   error  // of entries since the last chunk; they need not have been chunks of this value
 	err    error
@@ -50,7 +50,7 @@ type Reader struct {
 // entry, and then io.EOF. It goes on after an *api.DataLossError.
 func NewReader(value Stored, next func() (fragment.Entry, error)) *Reader {
 	r := &Reader{value: value, next: next}
-	r.joined = chunks.NewReader(value.Sum, r.nextChunk)
+	r.joined = chunks.NewChunkReader(value.Sum, r.nextChunk)
 	return r
 }
 

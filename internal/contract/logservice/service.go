@@ -144,7 +144,7 @@ type Appends interface {
 
 // Reads is the calls of readers.
 type Reads interface {
-	prefixread.Reader
+	prefixread.PrefixReader
 
 	// Tail returns the durable tail, which is the LSN after the last durable entry, and how old that answer may be.
 	Tail(ctx context.Context, log fragment.LogID, l api.Level) (_ fragment.LSN, age time.Duration, _ error)

@@ -12,9 +12,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Point divides the objects of all chains into those before it and the rest. The zero Point lies before all objects.
+// PrefixPoint divides the objects of all chains into those before it and the rest. The zero PrefixPoint lies before all objects.
 // Its size grows with the unsealed chains, and not with the logs.
-type Point struct {
+type PrefixPoint struct {
 	// Epoch is the highest chain that it knows. Those up to it lie wholly before the point, unless Open lists them.
 	Epoch fragment.Epoch
 	Open  []ChainEnd // by epoch
@@ -24,14 +24,14 @@ type Point struct {
 	Base fragment.LogID
 }
 
-// ChainEnd says that the objects of a chain below N lie before a Point.
+// ChainEnd says that the objects of a chain below N lie before a PrefixPoint.
 type ChainEnd struct {
 	Epoch fragment.Epoch
 	N     uint64
 }
 
 // Next returns the first object of a chain that does not lie before the point, or false if all of them do.
-func (p Point) Next(e fragment.Epoch) (n uint64, ok bool) {
+func (p PrefixPoint) Next(e fragment.Epoch) (n uint64, ok bool) {
 	if e > p.Epoch {
 		return 1, true
 	}
@@ -42,32 +42,32 @@ func (p Point) Next(e fragment.Epoch) (n uint64, ok bool) {
 	return p.Open[i].N, true
 }
 
-// Position says which entries a reader has. A read goes in rounds from one Point to the next, and each round returns
+// PrefixPosition says which entries a reader has. A read goes in rounds from one PrefixPoint to the next, and each round returns
 // the logs in the order of their ids.
-type Position struct {
-	From Point // the reader has the entries before it
+type PrefixPosition struct {
+	From PrefixPoint // the reader has the entries before it
 	// Inside a round, the reader also has the entries before To of the logs below Log, and those of Log below LSN.
 	// Between rounds, these fields are zero.
-	To  Point
+	To  PrefixPoint
 	Log fragment.LogID
 	LSN fragment.LSN
 	// NeededFrom is that of readopts.Deletions for Log, so that a rebuild in pages is not warned of old tombstones.
 	NeededFrom fragment.LSN
 
-	// Passed has, for at most PassedMax logs that are compacted by key, an LSN up to which the reader needs no
-	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelPassed.
+	// Passed has, for at most PrefixPassedMax logs that are compacted by key, an LSN up to which the reader needs no
+	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelPrefixPassed.
 	Passed map[fragment.LogID]fragment.LSN
 }
 
 const (
-	// PassedMax keeps a position below about 1 kB.
-	PassedMax = 128
-	// LevelPassed is the feature level from which all nodes decode Position.Passed.
-	LevelPassed = 9
+	// PrefixPassedMax keeps a position below about 1 kB.
+	PrefixPassedMax = 128
+	// LevelPrefixPassed is the feature level from which all nodes decode PrefixPosition.Passed.
+	LevelPrefixPassed = 9
 )
 
-// Scope is what a position belongs to.
-type Scope struct {
+// PrefixScope is what a position belongs to.
+type PrefixScope struct {
 	Cluster     fragment.ClusterID
 	Incarnation uint64
 	Prefix      string
@@ -75,7 +75,7 @@ type Scope struct {
 
 const (
 	positionVersion = 1
-	// passedVersion has Position.Passed after the scope.
+	// passedVersion has PrefixPosition.Passed after the scope.
 	passedVersion = 2
 	// positionCharsMax is far above what the largest cluster needs.
 	positionCharsMax = 64 << 10
@@ -83,13 +83,13 @@ const (
 )
 
 // ids returns the short forms in which a position names its scope.
-func (s Scope) ids() (cluster, prefix uint64) {
+func (s PrefixScope) ids() (cluster, prefix uint64) {
 	digest := sha256.Sum256([]byte(s.Prefix))
 	return uint64(fragment.Checksum(s.Cluster[:])), binary.BigEndian.Uint64(digest[:]) >> 8
 }
 
 // Encode returns a position as text. Users store that, so every later release must decode it.
-func (s Scope) Encode(p Position) string {
+func (s PrefixScope) Encode(p PrefixPosition) string {
 	cluster, prefix := s.ids()
 	b := make([]byte, 0, 64)
 	if len(p.Passed) == 0 {
@@ -117,7 +117,7 @@ func appendPassed(b []byte, passed map[fragment.LogID]fragment.LSN) []byte {
 	return b
 }
 
-func appendPoint(b []byte, p Point) []byte {
+func appendPoint(b []byte, p PrefixPoint) []byte {
 	b = appendNumbers(b, uint64(p.Epoch), uint64(p.Log), uint64(p.Base), uint64(len(p.Open)))
 	var previous fragment.Epoch
 	for _, c := range p.Open {
@@ -135,11 +135,11 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 }
 
 // Decode is the inverse of Encode. Errors: api.ErrInvalid, also for a position of another scope.
-func (s Scope) Decode(text string) (Position, error) {
+func (s PrefixScope) Decode(text string) (PrefixPosition, error) {
 	d := newDecoder(text)
 	version := d.number()
 	if !d.failed && version != positionVersion && version != passedVersion {
-		return Position{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", api.ErrInvalid, version)
+		return PrefixPosition{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", api.ErrInvalid, version)
 	}
 	cluster := d.number()
 	incarnation := d.number()
@@ -148,16 +148,16 @@ func (s Scope) Decode(text string) (Position, error) {
 	ownCluster, ownPrefix := s.ids()
 	switch {
 	case d.failed:
-		return Position{}, fmt.Errorf("%w: %.80q is not a position; give %s, %s, or the whole position that a read of this prefix has returned",
-			api.ErrInvalid, text, Earliest, Tail)
+		return PrefixPosition{}, fmt.Errorf("%w: %.80q is not a position; give %s, %s, or the whole position that a read of this prefix has returned",
+			api.ErrInvalid, text, PrefixEarliest, PrefixTail)
 	case cluster != ownCluster:
-		return Position{}, fmt.Errorf("%w: the position is from another cluster; connect to that one, or start over from %s", api.ErrInvalid, Earliest)
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from another cluster; connect to that one, or start over from %s", api.ErrInvalid, PrefixEarliest)
 	case prefix != ownPrefix:
-		return Position{}, fmt.Errorf("%w: the position is from a read of another prefix than %q; give that prefix, or start over from %s",
-			api.ErrInvalid, s.Prefix, Earliest)
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from a read of another prefix than %q; give that prefix, or start over from %s",
+			api.ErrInvalid, s.Prefix, PrefixEarliest)
 	case incarnation != s.Incarnation:
-		return Position{}, fmt.Errorf("%w: the position is from another incarnation of the cluster: a recovery may have taken entries from the logs "+
-			"and given their LSNs out again; drop what you have built from the entries, and start over from %s", api.ErrInvalid, Earliest)
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from another incarnation of the cluster: a recovery may have taken entries from the logs "+
+			"and given their LSNs out again; drop what you have built from the entries, and start over from %s", api.ErrInvalid, PrefixEarliest)
 	}
 	return p, nil
 }
@@ -198,7 +198,7 @@ func (d *decoder) number() uint64 {
 	return n
 }
 
-func (d *decoder) position(version uint64) (p Position) {
+func (d *decoder) position(version uint64) (p PrefixPosition) {
 	if version == passedVersion {
 		p.Passed = d.passed()
 	}
@@ -225,7 +225,7 @@ func (d *decoder) passed() map[fragment.LogID]fragment.LSN {
 	return passed
 }
 
-func (d *decoder) point() (p Point) {
+func (d *decoder) point() (p PrefixPoint) {
 	p.Epoch = fragment.Epoch(d.number())
 	p.Log = fragment.LogID(d.number())
 	p.Base = fragment.LogID(d.number())

@@ -13,15 +13,15 @@ import (
 )
 
 var (
-	scope   = Scope{Cluster: fragment.ClusterID{1, 2, 3}, Incarnation: 1, Prefix: "account/"}
-	between = Position{From: Point{Epoch: 9, Open: []ChainEnd{{7, 1200}, {9, 1}}, Log: 30000, Base: 29000}}
-	inside  = Position{From: between.From, To: Point{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5, NeededFrom: 9}
-	passed  = Position{From: between.From, Passed: map[fragment.LogID]fragment.LSN{17: 11, 300: 70000}}
+	scope   = PrefixScope{Cluster: fragment.ClusterID{1, 2, 3}, Incarnation: 1, Prefix: "account/"}
+	between = PrefixPosition{From: PrefixPoint{Epoch: 9, Open: []ChainEnd{{7, 1200}, {9, 1}}, Log: 30000, Base: 29000}}
+	inside  = PrefixPosition{From: between.From, To: PrefixPoint{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5, NeededFrom: 9}
+	passed  = PrefixPosition{From: between.From, Passed: map[fragment.LogID]fragment.LSN{17: 11, 300: 70000}}
 )
 
 // Users store positions, so these texts must keep their meaning.
 func TestPositionsAreStable(t *testing.T) {
-	for text, p := range map[string]Position{
+	for text, p := range map[string]PrefixPosition{
 		"AdylopsIAc688eDv2_dkAAAAAOWmeuk":                              {},
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQwfN6g":                  between,
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQqU6wGU6wEBCkYRBQmc7WHK": inside,
@@ -35,7 +35,7 @@ func TestPositionsAreStable(t *testing.T) {
 }
 
 func TestPositionOfAnotherScopeIsRefused(t *testing.T) {
-	for want, other := range map[string]Scope{
+	for want, other := range map[string]PrefixScope{
 		"another cluster":     {Cluster: fragment.ClusterID{4}, Incarnation: 1, Prefix: "account/"},
 		"another incarnation": {Cluster: scope.Cluster, Incarnation: 2, Prefix: "account/"},
 		"another prefix":      {Cluster: scope.Cluster, Incarnation: 1, Prefix: "account"},

@@ -12,43 +12,43 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The values of Request.From that are no position.
+// The values of PrefixRequest.From that are no position.
 const (
-	Earliest = "earliest" // the first entry left of each log; the empty string means the same
-	Tail     = "tail"     // the entries that come after the start of the call
+	PrefixEarliest = "earliest" // the first entry left of each log; the empty string means the same
+	PrefixTail     = "tail"     // the entries that come after the start of the call
 )
 
-// LossIsNext is the What of the *api.BusyError with which a node ends a gRPC call, so that the next call reports a loss.
+// PrefixLossIsNext is the What of the *api.BusyError with which a node ends a gRPC call, so that the next call reports a loss.
 // The Go client recognizes it, so it must not change.
-const LossIsNext = "lost entries come next; call again from the last position to learn which"
+const PrefixLossIsNext = "lost entries come next; call again from the last position to learn which"
 
-// Request opens a Stream.
-type Request struct {
+// PrefixRequest opens a PrefixStream.
+type PrefixRequest struct {
 	Prefix string // empty: all logs that are not internal
-	From   string // Earliest, Tail, or the position of a Page
+	From   string // Earliest, PrefixTail, or the position of a PrefixPage
 	Follow bool   // go on after the page that has CaughtUp
 	// AllowStale ends a read before the open transactions. Otherwise it waits for them as the default level does.
 	AllowStale bool
-	// AllowIncomplete sets Page.MissedDeletions where the read would fail with a *readopts.MissedDeletionsError.
+	// AllowIncomplete sets PrefixPage.MissedDeletions where the read would fail with a *readopts.MissedDeletionsError.
 	AllowIncomplete bool
 }
 
-// Reader opens streams.
-type Reader interface {
+// PrefixReader opens streams.
+type PrefixReader interface {
 	// ReadPrefix checks no permission. Errors: api.ErrInvalid for a prefix that no name can have, and for a position that
 	// is malformed or belongs to another prefix, cluster or incarnation; api.ErrUnavailable, api.ErrReadOnly,
 	// api.ErrClosed.
-	ReadPrefix(ctx context.Context, r Request) (Stream, error)
+	ReadPrefix(ctx context.Context, r PrefixRequest) (PrefixStream, error)
 }
 
-// Stream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
+// PrefixStream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
 // in a stream that began at a position. Not safe for concurrent use.
-type Stream interface {
-	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *LossError (the
+type PrefixStream interface {
+	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *PrefixLossError (the
 	// next call goes on behind the lost entries); api.ErrUnavailable (the next call tries again); api.ErrClosed; the
 	// context's, after which the stream stays usable; any other of api.Stream.Next, such as that of a missing key.
-	Next(ctx context.Context) (Page, error)
-	// Position is that of the last page or *LossError. Before the first, it is where the stream starts.
+	Next(ctx context.Context) (PrefixPage, error)
+	// Position is that of the last page or *PrefixLossError. Before the first, it is where the stream starts.
 	Position() string
 	// Release frees what the stream has fetched ahead. Next fetches it again.
 	Release()
@@ -56,9 +56,9 @@ type Stream interface {
 	Close() error
 }
 
-// Page has about 128 KiB of entries at most, or a single larger one. A page without entries still moves the position.
-type Page struct {
-	Runs     []Run // in order; a log may have several
+// PrefixPage has about 128 KiB of entries at most, or a single larger one. A page without entries still moves the position.
+type PrefixPage struct {
+	Runs     []PrefixRun // in order; a log may have several
 	Position string
 	// CaughtUp is set in one page of a stream. The reader then has all entries that were acknowledged when the stream
 	// was opened, except for those from the start of a transaction that is still open.
@@ -67,8 +67,8 @@ type Page struct {
 	MissedDeletions []string
 }
 
-// Run is consecutive entries of one log.
-type Run struct {
+// PrefixRun is consecutive entries of one log.
+type PrefixRun struct {
 	Name string
 	Log  fragment.LogID
 	// Entries has at least one. Their bytes are shared and must not be changed; they may be kept. Of a large value there
@@ -76,18 +76,18 @@ type Run struct {
 	Entries []api.Match
 }
 
-// LossError says that entries of one of the logs are lost.
-type LossError struct {
+// PrefixLossError says that entries of one of the logs are lost.
+type PrefixLossError struct {
 	Name     string // of the log
 	Position string // behind the lost entries
 	Loss     *api.DataLossError
 }
 
-func (e *LossError) Error() string {
+func (e *PrefixLossError) Error() string {
 	return fmt.Sprintf("read log %q: %v; to go on behind these entries, read from the position %s", e.Name, e.Loss, e.Position)
 }
 
-func (e *LossError) Unwrap() error { return e.Loss }
+func (e *PrefixLossError) Unwrap() error { return e.Loss }
 
 // A program that only dials must not link package fsm, which defines names. A test compares these with it.
 const nameBytesMax = 255

@@ -23,8 +23,8 @@ const (
 	offerAtTransaction = offer + "over HTTP: strict=false)"
 )
 
-// CutOffer returns the text of an error without the way to accept less, and reports whether it had that.
-func CutOffer(text string) (rest string, found bool) {
+// CutStaleOffer returns the text of an error without the way to accept less, and reports whether it had that.
+func CutStaleOffer(text string) (rest string, found bool) {
 	rest = strings.NewReplacer(offerInOutage, "", offerAtTransaction, "").Replace(text)
 	return rest, rest != text
 }
@@ -32,8 +32,8 @@ func CutOffer(text string) (rest string, found bool) {
 // DefaultLevel is the level of a caller that has asked for none.
 func DefaultLevel() api.Level { return api.Level{Linearizable: true, ByDefault: true} }
 
-// OrDefault returns l with the default level, unless it asks for a freshness of its own.
-func OrDefault(l api.Level) api.Level {
+// OrDefaultLevel returns l with the default level, unless it asks for a freshness of its own.
+func OrDefaultLevel(l api.Level) api.Level {
 	if !l.Linearizable && l.AtLeast == 0 && l.MaxLag == 0 && !l.Uploaded {
 		l.Linearizable = true
 		l.ByDefault = true
@@ -42,10 +42,10 @@ func OrDefault(l api.Level) api.Level {
 }
 
 // WaitBriefly is a wpd.ReadOption for a read with AtLeast. It waits for open transactions as the default level does.
-func WaitBriefly(o *Options) { o.Request.Level.ByDefault = true }
+func WaitBriefly(o *ReaderOptions) { o.Request.Level.ByDefault = true }
 
 // AcceptsEarlyEnd reports whether the caller has accepted a read that ends before acknowledged entries.
-func (o Options) AcceptsEarlyEnd() bool {
+func (o ReaderOptions) AcceptsEarlyEnd() bool {
 	level := o.Request.Level
 	onlyAtLeast := level.AtLeast != 0 && level.MaxLag == 0
 	return !o.Strict && (o.AllowStale || onlyAtLeast)

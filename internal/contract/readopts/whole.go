@@ -7,8 +7,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Whole returns the request of a strict read, whose caller knows the log by a name. That is empty if it has only the id.
-func Whole(r api.ReadRequest, name string) api.ReadRequest {
+// WholeRead returns the request of a strict read, whose caller knows the log by a name. That is empty if it has only the id.
+func WholeRead(r api.ReadRequest, name string) api.ReadRequest {
 	namesTopic := name != "" && !strings.Contains(name, "~")
 	r.WholeLog = true
 	r.WholeTopic = r.WholeTopic || namesTopic

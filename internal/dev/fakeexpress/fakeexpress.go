@@ -23,23 +23,23 @@ import (
 )
 
 const (
-	// Bucket is the name of every Server's bucket.
-	Bucket = "journal--use1-az4--x-s3"
-	// AccessKey is the key of Setenv, and the one that a new Server accepts.
-	AccessKey = "FIRST"
+	// ExpressBucket is the name of every Express's bucket.
+	ExpressBucket = "journal--use1-az4--x-s3"
+	// ExpressAccessKey is the key of SetExpressEnv, and the one that a new Express accepts.
+	ExpressAccessKey = "FIRST"
 
 	region = "us-east-1"
 )
 
-// Options configures a Server. The zero value is ready to use.
-type Options struct {
+// ExpressOptions configures a Express. The zero value is ready to use.
+type ExpressOptions struct {
 	PutLatency time.Duration // how long a PUT takes
 	PageKeys   int           // the most keys in a page of a listing; 0 means 1,000
 }
 
-// Server is an [http.Handler] for path-style requests. It is safe for concurrent use.
-type Server struct {
-	opts     Options
+// Express is an [http.Handler] for path-style requests. It is safe for concurrent use.
+type Express struct {
+	opts     ExpressOptions
 	endpoint string
 	store    *fakes3.Server
 
@@ -54,18 +54,18 @@ type Server struct {
 	refusals  []string
 }
 
-// New returns an empty bucket that does not listen, for a test in fake time.
-func New(opts Options) *Server {
+// NewExpress returns an empty bucket that does not listen, for a test in fake time.
+func NewExpress(opts ExpressOptions) *Express {
 	opts.PageKeys = cmp.Or(opts.PageKeys, 1000)
-	return &Server{
-		opts: opts, endpoint: "http://127.0.0.1:1", accessKey: AccessKey, store: fakes3.New(),
+	return &Express{
+		opts: opts, endpoint: "http://127.0.0.1:1", accessKey: ExpressAccessKey, store: fakes3.New(),
 		sessions: make(map[string]session), writing: make(map[string]bool), listings: make(map[string]page),
 	}
 }
 
-// Start returns an empty bucket that listens on loopback until the test ends. Clients need [Setenv].
-func Start(t testing.TB, opts Options) *Server {
-	s := New(opts)
+// StartExpress returns an empty bucket that listens on loopback until the test ends. Clients need [SetExpressEnv].
+func StartExpress(t testing.TB, opts ExpressOptions) *Express {
+	s := NewExpress(opts)
 	listening := httptest.NewServer(s)
 	t.Cleanup(listening.Close)
 	s.endpoint = listening.URL
@@ -73,12 +73,12 @@ func Start(t testing.TB, opts Options) *Server {
 }
 
 // URL returns the bucket's URL for blobstore.Open. More parameters can follow after "&".
-func (s *Server) URL() string {
-	return fmt.Sprintf("s3://%s?endpoint=%s&region=%s&use_path_style=true", Bucket, s.endpoint, region)
+func (s *Express) URL() string {
+	return fmt.Sprintf("s3://%s?endpoint=%s&region=%s&use_path_style=true", ExpressBucket, s.endpoint, region)
 }
 
-// Setenv leaves the clients in this process and its children no credentials but [AccessKey], until the test ends.
-func Setenv(t testing.TB) {
+// SetExpressEnv leaves the clients in this process and its children no credentials but [ExpressAccessKey], until the test ends.
+func SetExpressEnv(t testing.TB) {
 	t.Helper()
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
@@ -89,26 +89,26 @@ func Setenv(t testing.TB) {
 	t.Setenv("AWS_CONFIG_FILE", missing)
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", missing)
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", Secret)
+	t.Setenv("AWS_ACCESS_KEY_ID", ExpressAccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", ExpressSecret)
 }
 
 // Intercept has f see each request first, and answer it if f returns true. nil ends that.
-func (s *Server) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
+func (s *Express) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.intercept = f
 }
 
 // SetInactive makes the bucket answer 503, as it does for some minutes after 90 days without a request.
-func (s *Server) SetInactive(on bool) {
+func (s *Express) SetInactive(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inactive = on
 }
 
 // Refusals describes the requests that were refused as malformed, unsupported or unauthorized.
-func (s *Server) Refusals() []string {
+func (s *Express) Refusals() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.refusals)
@@ -121,16 +121,16 @@ type failure struct {
 	Code, Message string
 }
 
-func fail(status int, code, message string) *failure {
+func failExpress(status int, code, message string) *failure {
 	return &failure{status: status, Code: code, Message: message}
 }
 
 func unsupported(what string) *failure {
-	return fail(http.StatusNotImplemented, "NotImplemented", "directory buckets do not support "+what)
+	return failExpress(http.StatusNotImplemented, "NotImplemented", "directory buckets do not support "+what)
 }
 
 // ServeHTTP implements [http.Handler].
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Express) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	intercept := s.intercept
 	s.mu.Unlock()
@@ -149,16 +149,16 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeXML(w, f.status, f)
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) *failure {
+func (s *Express) serve(w http.ResponseWriter, r *http.Request) *failure {
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	s.mu.Lock()
 	inactive := s.inactive
 	s.mu.Unlock()
 	switch {
-	case bucket != Bucket:
-		return fail(http.StatusNotFound, "NoSuchBucket", "there is only "+Bucket)
+	case bucket != ExpressBucket:
+		return failExpress(http.StatusNotFound, "NoSuchBucket", "there is only "+ExpressBucket)
 	case inactive:
-		return fail(http.StatusServiceUnavailable, "ServiceUnavailable", "the bucket is becoming active")
+		return failExpress(http.StatusServiceUnavailable, "ServiceUnavailable", "the bucket is becoming active")
 	case IsCreateSession(r):
 		return s.createSession(w, r)
 	}

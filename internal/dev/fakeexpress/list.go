@@ -16,16 +16,16 @@ type page struct {
 	XMLName               xml.Name
 	IsTruncated           bool
 	NextContinuationToken string `xml:",omitempty"`
-	Contents              []listed
+	Contents              []expressListed
 }
 
-type listed struct {
+type expressListed struct {
 	Key  string
 	Size int
 }
 
 // Keys returns the keys of all objects, sorted.
-func (s *Server) Keys() (keys []string) {
+func (s *Express) Keys() (keys []string) {
 	for _, object := range s.sorted("").Contents {
 		keys = append(keys, object.Key)
 	}
@@ -33,12 +33,12 @@ func (s *Server) Keys() (keys []string) {
 }
 
 // sorted returns the store's whole listing of a prefix, as one page.
-func (s *Server) sorted(prefix string) page {
+func (s *Express) sorted(prefix string) page {
 	var all page
 	query := url.Values{"list-type": {"2"}, "prefix": {prefix}}
 	for {
 		answer := httptest.NewRecorder()
-		s.store.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/"+Bucket+"?"+query.Encode(), nil))
+		s.store.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/"+ExpressBucket+"?"+query.Encode(), nil))
 		var next page
 		if err := xml.NewDecoder(answer.Body).Decode(&next); err != nil {
 			panic(fmt.Sprintf("fakeexpress: decode the store's listing: %v", err))
@@ -53,14 +53,14 @@ func (s *Server) sorted(prefix string) page {
 }
 
 // list fixes the keys and their order at the first page. It leaves out those that are deleted later, so a page may be empty.
-func (s *Server) list(w http.ResponseWriter, r *http.Request) *failure {
+func (s *Express) list(w http.ResponseWriter, r *http.Request) *failure {
 	q := r.URL.Query()
 	prefix := q.Get("prefix")
 	switch {
 	case q.Has("start-after"):
 		return unsupported("StartAfter")
 	case prefix != "" && !strings.HasSuffix(prefix, "/"):
-		return fail(http.StatusBadRequest, "InvalidRequest", "a prefix must end in the delimiter")
+		return failExpress(http.StatusBadRequest, "InvalidRequest", "a prefix must end in the delimiter")
 	}
 	p, f := s.nextPage(prefix, q.Get("continuation-token"))
 	if f == nil {
@@ -69,20 +69,20 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) *failure {
 	return f
 }
 
-func (s *Server) nextPage(prefix, token string) (page, *failure) {
+func (s *Express) nextPage(prefix, token string) (page, *failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	left, known := s.listings[token]
 	if token == "" {
 		left = s.shuffled(prefix)
 	} else if !known {
-		return page{}, fail(http.StatusBadRequest, "InvalidArgument", "unknown continuation token")
+		return page{}, failExpress(http.StatusBadRequest, "InvalidArgument", "unknown continuation token")
 	}
 	n := min(len(left.Contents), s.opts.PageKeys)
 	p := page{XMLName: left.XMLName, IsTruncated: n < len(left.Contents)}
 	for _, object := range left.Contents[:n] {
-		if body, exists := s.store.Object(Bucket, object.Key); exists {
-			p.Contents = append(p.Contents, listed{object.Key, len(body)})
+		if body, exists := s.store.Object(ExpressBucket, object.Key); exists {
+			p.Contents = append(p.Contents, expressListed{object.Key, len(body)})
 		}
 	}
 	if p.IsTruncated {
@@ -93,7 +93,7 @@ func (s *Server) nextPage(prefix, token string) (page, *failure) {
 	return p, nil
 }
 
-func (s *Server) shuffled(prefix string) page {
+func (s *Express) shuffled(prefix string) page {
 	all := s.sorted(prefix)
 	objects := all.Contents
 	mathrand.Shuffle(len(objects), func(i, j int) { objects[i], objects[j] = objects[j], objects[i] })

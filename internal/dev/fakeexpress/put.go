@@ -15,10 +15,10 @@ import (
 const hashHeader = "X-Amz-Content-Sha256"
 
 // put passes a PUT on to the store after its latency.
-func (s *Server) put(w http.ResponseWriter, r *http.Request, key string) *failure {
+func (s *Express) put(w http.ResponseWriter, r *http.Request, key string) *failure {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return fail(http.StatusRequestTimeout, "RequestTimeout", err.Error())
+		return failExpress(http.StatusRequestTimeout, "RequestTimeout", err.Error())
 	}
 	if f := checkBody(r, body); f != nil {
 		return f
@@ -40,10 +40,10 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, key string) *failur
 
 // delay lets a PUT's latency pass. Conditional PUTs of one key conflict only in that time, and not while the store
 // copies a body, so that a busy machine does not cause conflicts.
-func (s *Server) delay(r *http.Request, key string) *failure {
+func (s *Express) delay(r *http.Request, key string) *failure {
 	if r.Header.Get("If-None-Match") == "*" {
 		if !s.beginWrite(key) {
-			return fail(http.StatusConflict, "ConditionalRequestConflict", "another write of the key is in flight")
+			return failExpress(http.StatusConflict, "ConditionalRequestConflict", "another write of the key is in flight")
 		}
 		defer s.endWrite(key)
 	}
@@ -51,7 +51,7 @@ func (s *Server) delay(r *http.Request, key string) *failure {
 	return nil
 }
 
-// failureOf decodes an error of the store, so that [Server.Refusals] has it too.
+// failureOf decodes an error of the store, so that [Express.Refusals] has it too.
 func failureOf(answer *httptest.ResponseRecorder) *failure {
 	f := &failure{status: answer.Code}
 	if err := xml.NewDecoder(answer.Body).Decode(f); err != nil {
@@ -66,13 +66,13 @@ func checkBody(r *http.Request, body []byte) *failure {
 		return unsupported("Content-MD5")
 	}
 	if hash := r.Header.Get(hashHeader); hash != "UNSIGNED-PAYLOAD" && hash != fmt.Sprintf("%x", sha256.Sum256(body)) {
-		return fail(http.StatusBadRequest, "XAmzContentSHA256Mismatch", "the body has another hash")
+		return failExpress(http.StatusBadRequest, "XAmzContentSHA256Mismatch", "the body has another hash")
 	}
 	return nil
 }
 
 // beginWrite returns false if another conditional PUT of the key is in flight.
-func (s *Server) beginWrite(key string) bool {
+func (s *Express) beginWrite(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	free := !s.writing[key]
@@ -80,7 +80,7 @@ func (s *Server) beginWrite(key string) bool {
 	return free
 }
 
-func (s *Server) endWrite(key string) {
+func (s *Express) endWrite(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.writing, key)

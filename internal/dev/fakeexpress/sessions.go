@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// Secret is the secret of every access key.
-	Secret = "secret"
+	// ExpressSecret is the secret of every access key.
+	ExpressSecret = "secret"
 	// SessionLife is how long a session is valid.
 	SessionLife = 5 * time.Minute
 
@@ -41,29 +41,29 @@ func IsCreateSession(r *http.Request) bool {
 }
 
 // Sessions returns how many sessions were created.
-func (s *Server) Sessions() int {
+func (s *Express) Sessions() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.created
 }
 
 // EndSessions makes all sessions invalid before their time.
-func (s *Server) EndSessions() {
+func (s *Express) EndSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.sessions)
 }
 
 // SetAccessKey makes id the only access key that may create sessions. Existing sessions stay valid.
-func (s *Server) SetAccessKey(id string) {
+func (s *Express) SetAccessKey(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.accessKey = id
 }
 
-func (s *Server) createSession(w http.ResponseWriter, r *http.Request) *failure {
+func (s *Express) createSession(w http.ResponseWriter, r *http.Request) *failure {
 	if r.Header.Get(tokenHeader) != "" {
-		return fail(http.StatusForbidden, "AccessDenied", "a session cannot create another")
+		return failExpress(http.StatusForbidden, "AccessDenied", "a session cannot create another")
 	}
 	if f := s.verifyAccessKey(r); f != nil {
 		return f
@@ -88,7 +88,7 @@ func encryptionOf(r *http.Request) string {
 }
 
 // authorize accepts a request of a valid session, or one that is signed with the access key itself.
-func (s *Server) authorize(r *http.Request) *failure {
+func (s *Express) authorize(r *http.Request) *failure {
 	token := r.Header.Get(tokenHeader)
 	if token == "" {
 		return s.verifyAccessKey(r)
@@ -98,20 +98,20 @@ func (s *Server) authorize(r *http.Request) *failure {
 	s.mu.Unlock()
 	switch {
 	case !known || !time.Now().Before(used.Expiration):
-		return fail(http.StatusForbidden, "AccessDenied", "the session has ended")
+		return failExpress(http.StatusForbidden, "AccessDenied", "the session has ended")
 	case r.Header.Get("X-Amz-Security-Token") != "":
-		return fail(http.StatusBadRequest, "InvalidRequest", "a request of a session has no security token")
+		return failExpress(http.StatusBadRequest, "InvalidRequest", "a request of a session has no security token")
 	case encryptionOf(r) != "" && encryptionOf(r) != used.encryption:
-		return fail(http.StatusBadRequest, "InvalidRequest", "the encryption differs from that of the session")
+		return failExpress(http.StatusBadRequest, "InvalidRequest", "the encryption differs from that of the session")
 	}
 	return verify(r, used.AccessKeyID, used.SecretAccessKey)
 }
 
-func (s *Server) verifyAccessKey(r *http.Request) *failure {
+func (s *Express) verifyAccessKey(r *http.Request) *failure {
 	s.mu.Lock()
 	id := s.accessKey
 	s.mu.Unlock()
-	return verify(r, id, Secret)
+	return verify(r, id, ExpressSecret)
 }
 
 var authorization = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=([^/]+)/(\S+), ?SignedHeaders=(\S+), ?Signature=(\w+)$`)
@@ -120,18 +120,18 @@ var authorization = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=([^/]+)/(\S
 func verify(r *http.Request, id, secret string) *failure {
 	fields := authorization.FindStringSubmatch(r.Header.Get("Authorization"))
 	if fields == nil || fields[1] != id {
-		return fail(http.StatusForbidden, "AccessDenied", "the access key is missing or unknown")
+		return failExpress(http.StatusForbidden, "AccessDenied", "the access key is missing or unknown")
 	}
 	date := r.Header.Get("X-Amz-Date")
 	day, _, _ := strings.Cut(date, "T")
 	scope := []string{day, region, "s3express", "aws4_request"}
 	if want := strings.Join(scope, "/"); fields[2] != want {
-		return fail(http.StatusBadRequest, "AuthorizationHeaderMalformed", fmt.Sprintf("signed for %s, want %s", fields[2], want))
+		return failExpress(http.StatusBadRequest, "AuthorizationHeaderMalformed", fmt.Sprintf("signed for %s, want %s", fields[2], want))
 	}
 	signed := strings.Split(fields[3], ";")
 	for name := range r.Header {
 		if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") && !slices.Contains(signed, name) {
-			return fail(http.StatusForbidden, "AccessDenied", name+" is not signed")
+			return failExpress(http.StatusForbidden, "AccessDenied", name+" is not signed")
 		}
 	}
 	key := []byte("AWS4" + secret)
@@ -140,7 +140,7 @@ func verify(r *http.Request, id, secret string) *failure {
 	}
 	text := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", date, fields[2], sha256.Sum256([]byte(canonical(r, signed))))
 	if fields[4] != hex.EncodeToString(mac(key, text)) {
-		return fail(http.StatusForbidden, "SignatureDoesNotMatch", "the signature is wrong")
+		return failExpress(http.StatusForbidden, "SignatureDoesNotMatch", "the signature is wrong")
 	}
 	return nil
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Requests counts all requests but the read with which each node looks for a recovery.
-type Requests struct{ atomic.Int64 }
+// RequestCounter counts all requests but the read with which each node looks for a recovery.
+type RequestCounter struct{ atomic.Int64 }
 
 // Hook is for blobtest.Faults.Hook.
-func (r *Requests) Hook(_ context.Context, op blobtest.Op) error {
+func (r *RequestCounter) Hook(_ context.Context, op blobtest.Op) error {
 	if op.Kind != blobtest.Read || !strings.HasPrefix(op.Key, fragment.IncarnationsPrefix()) {
 		r.Add(1)
 	}

@@ -179,7 +179,7 @@ func (p *pkg) innermostFunction(stack []ast.Node) (name string, signature *ast.F
 	return "", nil, nil
 }
 
-// setPrefix returns the Prefix that a file gives to its metricset.Set, or else the one that its package gives.
+// setPrefix returns the Prefix that a file gives to its metricset.Metrics, or else the one that its package gives.
 func (p *pkg) setPrefix(file *ast.File) (string, error) {
 	prefixes := p.prefixesIn(file)
 	if len(prefixes) == 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // leftOut holds the beginnings of the import paths that each tag removes from package node.
-var leftOut = map[buildtags.Tag][]string{
+var leftOut = map[buildtags.BuildTag][]string{
 	buildtags.NoS3:     {"github.com/aws/"},
 	buildtags.NoGCS:    {"google.golang.org/api/storage/", "cloud.google.com/go/auth/httptransport"},
 	buildtags.NoAzure:  {"github.com/Azure/", "github.com/AzureAD/"},

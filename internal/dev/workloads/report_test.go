@@ -209,8 +209,8 @@ func (c cell) purpose() string {
 
 // dollars returns the price of the requests of one purpose.
 func (t *tally) dollars(purpose string) (sum float64) {
-	standard, _ := price.OrS3("")
-	express, _ := price.OrExpress("")
+	standard, _ := price.PricesOrS3("")
+	express, _ := price.PricesOrExpress("")
 	for c := range cells {
 		if c.purpose() != purpose {
 			continue

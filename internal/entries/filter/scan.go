@@ -40,14 +40,14 @@ type Scan struct {
 	closed    bool
 	values    valueState
 
-	source     api.Stream       // nil: to be opened again
-	chunk      api.Chunk        // with the batches that are not opened yet
-	entries    fragment.Entries // of the open batch
-	end        fragment.LSN     // of the open batch; none is open if at >= end
-	sparse     bool             // of the last batch that was opened
-	replacedTo fragment.LSN     // see ReplacedTo
-	turn       largebatch.Turn  // for the open batch
-	core       readquota.Core   // held during fill
+	source     api.Stream                // nil: to be opened again
+	chunk      api.Chunk                 // with the batches that are not opened yet
+	entries    fragment.Entries          // of the open batch
+	end        fragment.LSN              // of the open batch; none is open if at >= end
+	sparse     bool                      // of the last batch that was opened
+	replacedTo fragment.LSN              // see ReplacedTo
+	turn       largebatch.LargeBatchTurn // for the open batch
+	core       readquota.Core            // held during fill
 }
 
 // Open compiles the request's expression, and then opens the log. Errors: those of logservice.Reads.Filter.

@@ -19,6 +19,6 @@ func TestGoldenBaseAttributes(t *testing.T) {
 		Log: 7, Key: fragment.KeyID{1}, Directory: 2, Tail: 3, From: 1, Start: 2, To: 20,
 		Entries: 4, Bytes: 50, Appended: 60, Time: 70, Tombstones: 65, Dropped: 8,
 	}
-	require.Equal(t, golden, WithEarlierBase(BaseAttributes([]fsm.Range{{From: 9, To: 10}, {From: 3, To: 5}}), earlier))
+	require.Equal(t, golden, WithEarlierBase(LossAttributes([]fsm.Range{{From: 9, To: 10}, {From: 3, To: 5}}), earlier))
 	require.Equal(t, earlier, EarlierBase(golden))
 }

@@ -18,8 +18,8 @@ const (
 	cleanedMax = 4
 )
 
-// Accepted returns the accepted losses among the uncleaned entries of a log.
-func Accepted(m *fsm.State, log fragment.LogID) (all fsm.Ranges) {
+// AcceptedLosses returns the accepted losses among the uncleaned entries of a log.
+func AcceptedLosses(m *fsm.State, log fragment.LogID) (all fsm.Ranges) {
 	l, ok := m.Log(log)
 	if !ok {
 		return nil
@@ -30,10 +30,10 @@ func Accepted(m *fsm.State, log fragment.LogID) (all fsm.Ranges) {
 	return union(all)
 }
 
-// IsAccepted reports whether the loss of a range of a log's own entries is accepted. Unlike Accepted, it knows
+// IsAcceptedLoss reports whether the loss of a range of a log's own entries is accepted. Unlike AcceptedLosses, it knows
 // of journals whose loss was accepted by a release before 0.7.0.
-func IsAccepted(m *fsm.State, log fragment.LogID, r fsm.Range) bool {
-	if Covers(Accepted(m, log), r.From, r.To) {
+func IsAcceptedLoss(m *fsm.State, log fragment.LogID, r fsm.Range) bool {
+	if LossesCover(AcceptedLosses(m, log), r.From, r.To) {
 		return true
 	}
 	l, ok := m.Log(log)
@@ -44,8 +44,8 @@ func IsAccepted(m *fsm.State, log fragment.LogID, r fsm.Range) bool {
 	return ok && fsm.EntryLossAccepted(m, x.Epoch, fsm.LostEntries{Attachment: x.Attachment, From: r.From, To: r.To})
 }
 
-// Covers reports whether all of the LSNs [from, to) lie in the ranges.
-func Covers(all fsm.Ranges, from, to fragment.LSN) bool {
+// LossesCover reports whether all of the LSNs [from, to) lie in the ranges.
+func LossesCover(all fsm.Ranges, from, to fragment.LSN) bool {
 	return all.Count(from, to) == uint64(to-min(from, to))
 }
 
@@ -65,9 +65,9 @@ type baseAttributes struct {
 	Ends    []baseEnd         `json:"ends,omitempty"` // of the bases before Earlier, oldest first
 }
 
-// BaseAttributes returns the attributes of a base that lacks lost entries in some ranges; "" if there are none.
+// LossAttributes returns the attributes of a base that lacks lost entries in some ranges; "" if there are none.
 // It joins the oldest ranges if there are too many.
-func BaseAttributes(ranges []fsm.Range) string {
+func LossAttributes(ranges []fsm.Range) string {
 	all := union(ranges)
 	if len(all) == 0 {
 		return ""
@@ -84,17 +84,17 @@ func BaseAttributes(ranges []fsm.Range) string {
 	return string(b)
 }
 
-// Cleaned returns the ranges of a log's cleaned part in which cleanings have gone past lost entries.
-func Cleaned(m *fsm.State, l *fsm.Log) []fsm.Range {
+// CleanedLosses returns the ranges of a log's cleaned part in which cleanings have gone past lost entries.
+func CleanedLosses(m *fsm.State, l *fsm.Log) []fsm.Range {
 	stored, ok := m.Log(l.Base.ID())
 	if !ok {
 		return nil
 	}
-	return InBase(stored, l)
+	return LossesInBase(stored, l)
 }
 
-// InBase is Cleaned, given the log that stores the base of l. That may be nil.
-func InBase(stored, l *fsm.Log) (all []fsm.Range) {
+// LossesInBase is CleanedLosses, given the log that stores the base of l. That may be nil.
+func LossesInBase(stored, l *fsm.Log) (all []fsm.Range) {
 	var a baseAttributes
 	if stored == nil || json.Unmarshal([]byte(stored.Config.Attributes), &a) != nil { // a first base usually has no attributes
 		return nil
@@ -107,17 +107,17 @@ func InBase(stored, l *fsm.Log) (all []fsm.Range) {
 	return all
 }
 
-// Describe returns api.LogInfo.AcceptedLosses.
-func Describe(m *fsm.State, log fragment.LogID) (all []api.LostRange) {
+// DescribeLosses returns api.LogInfo.AcceptedLosses.
+func DescribeLosses(m *fsm.State, log fragment.LogID) (all []api.LostRange) {
 	l, ok := m.Log(log)
 	if !ok {
 		return nil
 	}
-	cleaned := Cleaned(m, l)
-	if len(Accepted(m, l.Base.ID())) > 0 { // only the base's directory could tell which LSNs those are
+	cleaned := CleanedLosses(m, l)
+	if len(AcceptedLosses(m, l.Base.ID())) > 0 { // only the base's directory could tell which LSNs those are
 		cleaned = []fsm.Range{{From: l.Start(), To: l.First}}
 	}
-	ranges := slices.Concat(cleaned, Accepted(m, log))
+	ranges := slices.Concat(cleaned, AcceptedLosses(m, log))
 	for _, r := range ranges[:min(len(ranges), describedMax)] {
 		all = append(all, api.LostRange(r))
 	}

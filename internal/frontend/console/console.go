@@ -85,7 +85,7 @@ type Member struct {
 // Config configures a console.
 type Config struct {
 	Node Node
-	Logs browse.Logs
+	Logs browse.BrowseLogs
 	Auth *auth.Authorizer // nil: nothing is checked
 	// Incarnation returns an id that changes when the cluster is recovered: see positions.History.
 	Incarnation func() uint64

@@ -45,11 +45,11 @@ type recordsRequest struct {
 	ID    fragment.LogID `json:"id,string"` // of partition 0, which tells the lives of a name apart
 	// Incarnation is that of the answer that the query's LSNs come from; 0: there is none.
 	Incarnation uint64 `json:"incarnation,string"`
-	browse.Query
+	browse.BrowseQuery
 }
 
 type recordsPage struct {
-	*browse.Page
+	*browse.BrowsePage
 	Incarnation uint64 `json:"incarnation,string"`
 }
 
@@ -77,7 +77,7 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 	defer scan.Release()
 	scanning, cancel := context.WithTimeout(auth.With(ctx, who.Call), scanTimeout)
 	defer cancel()
-	if page.Page, err = browse.Read(scanning, r.Logs, logs, q.Query, scanTime); err != nil {
+	if page.BrowsePage, err = browse.Browse(scanning, r.Logs, logs, q.BrowseQuery, scanTime); err != nil {
 		return page, err
 	}
 	if size := page.Bytes(); size > smallPageBytes {

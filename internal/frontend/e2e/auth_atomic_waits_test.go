@@ -26,7 +26,7 @@ func TestWaitingAtomicAppendEndsWithItsPermission(t *testing.T) {
 		}
 		stream := func(secret string) error {
 			stream, err := client.AppendAtomicStream(with(w.ctx, secret))
-			for _, piece := range upload.Split(request) {
+			for _, piece := range upload.SplitUpload(request) {
 				if err == nil {
 					err = stream.Send(piece)
 				}

@@ -82,7 +82,7 @@ func BenchmarkColdPage(b *testing.B) {
 						return nil
 					})
 					b.StartTimer()
-					page, err := browse.Read(b.Context(), n.Logs(), logs, browse.Query{Backward: true}, time.Hour)
+					page, err := browse.Browse(b.Context(), n.Logs(), logs, browse.BrowseQuery{Backward: true}, time.Hour)
 					b.StopTimer()
 					require.NoError(b, err)
 					require.Len(b, page.Records, 100)

@@ -142,7 +142,7 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 	exported["up"] = nil // Prometheus adds it
 	receiver := metrics.NewRegistry()
 	postgres.NewMetrics(receiver, "shop")
-	receiver.MustRegister(&bucketmeter.Collector{Meters: []*bucketmeter.Meter{{URL: "s3://a"}}, Problems: func() []error { return []error{nil} }})
+	receiver.MustRegister(&bucketmeter.MeterCollector{Meters: []*bucketmeter.Meter{{URL: "s3://a"}}, Problems: func() []error { return []error{nil} }})
 	families, err := receiver.Gather()
 	require.NoError(t, err)
 	for _, f := range families {

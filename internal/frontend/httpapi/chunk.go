@@ -148,7 +148,7 @@ func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to frag
 	gate, release := s.limitFetches(ctx)
 	defer release()
 	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}}
-	request.Memory = &readmem.Options{FetchGate: gate}
+	request.Memory = &readmem.ReadMemory{FetchGate: gate}
 	if c.from == 0 {
 		request.From = api.FromEarliest
 	}
@@ -203,7 +203,7 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 	if err := b.Verify(log); err != nil {
 		return lost(err)
 	}
-	var turn largebatch.Turn
+	var turn largebatch.LargeBatchTurn
 	defer turn.Release()
 	if err := c.core.TakeFor(ctx, &turn, b); err != nil {
 		return err

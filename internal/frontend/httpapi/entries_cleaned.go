@@ -21,7 +21,7 @@ import (
 func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) (end fragment.LSN, full bool, _ error) {
 	gate, release := s.limitFetches(ctx)
 	defer release()
-	r.Memory = &readmem.Options{FetchGate: gate}
+	r.Memory = &readmem.ReadMemory{FetchGate: gate}
 	source, err := s.cfg.Logs.Read(ctx, r)
 	if err != nil {
 		return 0, false, err

@@ -135,9 +135,9 @@ type entriesRead struct {
 	st     stream
 	state  streams.Result
 	scan   *filter.Scan
-	memory readmem.Options // of scan; each fill sets its own gate
-	to     fragment.LSN    // where the read ends at the latest
-	left   uint64          // entries until the limit
+	memory readmem.ReadMemory // of scan; each fill sets its own gate
+	to     fragment.LSN       // where the read ends at the latest
+	left   uint64             // entries until the limit
 	follow bool
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow

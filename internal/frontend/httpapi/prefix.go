@@ -24,13 +24,13 @@ const (
 )
 
 // HandlePrefixes adds the route that reads all logs under a prefix.
-func (s *Server) HandlePrefixes(logs prefixread.Reader) {
+func (s *Server) HandlePrefixes(logs prefixread.PrefixReader) {
 	s.Handle("GET /v1/entries", func(w http.ResponseWriter, r *http.Request) error { return s.getPrefix(w, r, logs) })
 }
 
 // prefixRequest is the query of GET /v1/entries.
 type prefixRequest struct {
-	prefixread.Request
+	prefixread.PrefixRequest
 	events bool // the response is server-sent events
 }
 
@@ -76,7 +76,7 @@ func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, e
 type prefixRead struct {
 	s       *Server
 	request prefixRequest
-	stream  prefixread.Stream
+	stream  prefixread.PrefixStream
 	out     *prefixWriter
 	hold    *listenerbudget.Hold
 
@@ -84,7 +84,7 @@ type prefixRead struct {
 }
 
 // getPrefix serves the logs under a prefix as the JSON Lines of wpd read --prefix -o json, or as server-sent events.
-func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs prefixread.Reader) error {
+func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs prefixread.PrefixReader) error {
 	q, err := parsePrefixRequest(r.URL.RawQuery, r.Header)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs prefixre
 	defer context.AfterFunc(s.ctx, func() { cancel(errShutdown) })()
 
 	late := time.AfterFunc(callTimeout, func() { cancel(errPrefixLate) })
-	stream, err := logs.ReadPrefix(ctx, q.Request)
+	stream, err := logs.ReadPrefix(ctx, q.PrefixRequest)
 	late.Stop()
 	if err != nil {
 		return causeOr(ctx, err)
@@ -179,9 +179,9 @@ func (p *prefixRead) follow(ctx context.Context) error {
 }
 
 // next returns the stream's next page, or errPrefixLate if there is none in time.
-func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.Page, error) {
+func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.PrefixPage, error) {
 	if ctx.Err() != nil { // a stream that has fetched ahead need not look at it
-		return prefixread.Page{}, context.Cause(ctx)
+		return prefixread.PrefixPage{}, context.Cause(ctx)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, wait, errPrefixLate)
 	defer cancel()
@@ -193,7 +193,7 @@ func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.P
 }
 
 // writePage writes the entries of a page, and moves the position behind them.
-func (p *prefixRead) writePage(ctx context.Context, page prefixread.Page) error {
+func (p *prefixRead) writePage(ctx context.Context, page prefixread.PrefixPage) error {
 	if err := p.reserve(ctx, page); err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (p *prefixRead) writePage(ctx context.Context, page prefixread.Page) error 
 }
 
 // reserve holds the memory that a page takes until the client has read it.
-func (p *prefixRead) reserve(ctx context.Context, page prefixread.Page) error {
+func (p *prefixRead) reserve(ctx context.Context, page prefixread.PrefixPage) error {
 	lines := 0
 	for _, run := range page.Runs {
 		for _, m := range run.Entries {
@@ -244,7 +244,7 @@ func (p *prefixRead) sendPosition() error {
 func (p *prefixRead) fail(r *http.Request, err error) error {
 	p.stream.Release()
 	var failure prefixFailure
-	if loss, ok := errors.AsType[*prefixread.LossError](err); ok {
+	if loss, ok := errors.AsType[*prefixread.PrefixLossError](err); ok {
 		failure.Resume = loss.Position
 	}
 	switch {

@@ -62,7 +62,7 @@ func (o *prefixWriter) begin() {
 }
 
 // page writes the entries of a page. Only the last one gets an event id, because the position is true only after it.
-func (o *prefixWriter) page(page prefixread.Page) error {
+func (o *prefixWriter) page(page prefixread.PrefixPage) error {
 	for i, run := range page.Runs {
 		source := jsonlines.Source{Log: run.Name, LogID: run.Log}
 		for j, m := range run.Entries {

@@ -44,7 +44,7 @@ func (w *warner) checkWhole(st stream, follow bool) error {
 	if !w.strict {
 		return nil
 	}
-	r := readopts.Whole(api.ReadRequest{Follow: follow}, st.name)
+	r := readopts.WholeRead(api.ReadRequest{Follow: follow}, st.name)
 	if err := readopts.CheckWhole(r, st.name, st.Partitions, st.Restoring); err != nil {
 		return conflict("%v", err)
 	}

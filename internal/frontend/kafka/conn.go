@@ -72,8 +72,8 @@ type conn struct {
 	// The reader and the SASL handlers take turns with these.
 	cred      auth.Credentials
 	mechanism string
-	scram     *scram.Exchange // nil: none is in progress
-	bareToken bool            // the next frame is a SASL message without a header
+	scram     *scram.ScramExchange // nil: none is in progress
+	bareToken bool                 // the next frame is a SASL message without a header
 	unwatch   func()
 	expires   time.Time // of the login; zero: never
 

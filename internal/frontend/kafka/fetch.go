@@ -318,7 +318,7 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 	if b := h.converted.get(key); b != nil && shared && codec != records.None && len(b) <= room {
 		return append(dst, b...), g.To, nil
 	}
-	var turn largebatch.Turn
+	var turn largebatch.LargeBatchTurn
 	if err := turn.TakeFor(ctx, g.Batch); err != nil {
 		return nil, 0, err
 	}
@@ -331,7 +331,7 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 		return g.Append(dst, codec, room)
 	}
 	mayFitCompressed := g.Batch.Len() <= room || g.From == g.Batch.From() && g.Batch.Len()/2 <= room
-	if mayFitCompressed && !largebatch.Is(g.Batch) {
+	if mayFitCompressed && !largebatch.IsLargeBatch(g.Batch) {
 		whole, next, err := g.Append(dst, codec, math.MaxInt)
 		if err != nil {
 			return nil, 0, err

@@ -85,7 +85,7 @@ func (h *groupHandler) consumerGroupDescribe(ctx context.Context, r *request, re
 		out.State = string(d.State)
 		out.Epoch = d.Number
 		out.AssignmentEpoch = d.Number
-		out.AssignorName = cmp.Or(d.Protocol, assignor.Default)
+		out.AssignorName = cmp.Or(d.Protocol, assignor.DefaultAssignor)
 		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations(r.call, name)
 		}

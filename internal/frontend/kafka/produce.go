@@ -222,7 +222,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	d, err := records.Decode(sent, o)
 	if records.IsLarge(err) {
 		leave()
-		var turn largebatch.Turn
+		var turn largebatch.LargeBatchTurn
 		if err := turn.Take(c.waiting); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ const (
 // mechanisms has SCRAM only if the node checks credentials: in SCRAM, the server too must know the password.
 func (s *Server) mechanisms() []string {
 	if s.cfg.Auth.ChecksCredentials() {
-		return []string{plain, oauthBearer, scram.SHA256, scram.SHA512}
+		return []string{plain, oauthBearer, scram.ScramSHA256, scram.ScramSHA512}
 	}
 	return []string{plain, oauthBearer}
 }

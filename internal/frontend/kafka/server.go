@@ -47,7 +47,7 @@ const (
 type Config struct {
 	Topics topics.Service
 	Logs   logservice.Router
-	Index  timesearch.Index
+	Index  timesearch.TimeIndex
 	Groups *groups.Service
 	Auth   *auth.Authorizer // nil: nothing is checked
 	Logger *slog.Logger
@@ -84,7 +84,7 @@ type Server struct {
 	endpoints map[int16]*endpoint
 	memory    connMemory
 	metrics   *metrics
-	warnings  loglimit.Limiter
+	warnings  loglimit.LogLimiter
 
 	draining context.Context // ends when Close begins
 	drain    context.CancelFunc

@@ -268,7 +268,7 @@ func (c *Config) compareBoots(ctx context.Context, key, newestKey string) error 
 	if err := errors.Join(errCopied, errSame, errNewest); err != nil {
 		return err
 	}
-	if bootnonce.OfTwoBoots(copied.Nonce, same.Nonce) {
+	if bootnonce.NoncesOfTwoBoots(copied.Nonce, same.Nonce) {
 		return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
 	}
 	hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started

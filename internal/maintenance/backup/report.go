@@ -112,8 +112,8 @@ func (e *DamageError) Error() string {
 // damageError returns the error of a committed run that has found damage.
 func (p *pass) damageError(ctx context.Context) *DamageError {
 	e := &DamageError{Total: p.damagedTotal, First: p.report.Damaged[0]}
-	if versions.Possible(p.SourceURL) {
-		e.advice = ". First " + versions.Advice
+	if versions.VersionsPossible(p.SourceURL) {
+		e.advice = ". First " + versions.VersionsAdvice
 	}
 	e.advice += ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with wpd cluster accept-loss"
 	return e

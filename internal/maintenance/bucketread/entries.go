@@ -8,8 +8,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Entry is an entry of a log. Its data is valid until the next entry is asked for.
-type Entry struct {
+// ReaderEntry is an entry of a log. Its data is valid until the next entry is asked for.
+type ReaderEntry struct {
 	LSN  fragment.LSN
 	Time fragment.Micros // of its append
 	fragment.Entry
@@ -20,18 +20,18 @@ var ErrStopped = errors.New("the caller has stopped")
 
 // Entries yields the entries of an internal log in the LSNs [from, to), such as those of a snapshot. Such a log has no
 // transactions and no cleaned part. It goes on after an *api.DataLossError.
-func (r *Reader) Entries(ctx context.Context, log fragment.LogID, from, to fragment.LSN) iter.Seq2[Entry, error] {
-	return func(yield func(Entry, error) bool) {
-		err := r.plain(ctx, r.Scan, []Range{{log, from, to}}, func(_ int, p Part) error { return p.Yield(log, yield) })
+func (r *Reader) Entries(ctx context.Context, log fragment.LogID, from, to fragment.LSN) iter.Seq2[ReaderEntry, error] {
+	return func(yield func(ReaderEntry, error) bool) {
+		err := r.plain(ctx, r.Scan, []ReadRange{{log, from, to}}, func(_ int, p ReaderPart) error { return p.Yield(log, yield) })
 		if err != nil && !errors.Is(err, ErrStopped) {
-			yield(Entry{}, err)
+			yield(ReaderEntry{}, err)
 		}
 	}
 }
 
 // Yield passes on the entries of a part of a log, or its loss as an *api.DataLossError. Entries that cannot be decoded
 // are lost too. It returns ErrStopped if yield returns false.
-func (p Part) Yield(log fragment.LogID, yield func(Entry, error) bool) error {
+func (p ReaderPart) Yield(log fragment.LogID, yield func(ReaderEntry, error) bool) error {
 	if p.Batch.Len() > 0 {
 		next, err := p.yieldBatch(yield)
 		if err == nil || errors.Is(err, ErrStopped) || p.Object == "" {
@@ -40,14 +40,14 @@ func (p Part) Yield(log fragment.LogID, yield func(Entry, error) bool) error {
 		p.From = next
 		p = p.asLost(log, p.Object, err)
 	}
-	if p.Lost != nil && p.From < p.To && !yield(Entry{}, p.Lost) {
+	if p.Lost != nil && p.From < p.To && !yield(ReaderEntry{}, p.Lost) {
 		return ErrStopped
 	}
 	return nil
 }
 
 // yieldBatch returns the LSN after the last entry that it has yielded.
-func (p Part) yieldBatch(yield func(Entry, error) bool) (next fragment.LSN, _ error) {
+func (p ReaderPart) yieldBatch(yield func(ReaderEntry, error) bool) (next fragment.LSN, _ error) {
 	next = p.From
 	entries, err := p.Batch.Entries()
 	if err != nil {
@@ -63,7 +63,7 @@ func (p Part) yieldBatch(yield func(Entry, error) bool) (next fragment.LSN, _ er
 			continue
 		}
 		next = lsn + 1
-		if !yield(Entry{LSN: lsn, Time: entries.Time(), Entry: e}, nil) {
+		if !yield(ReaderEntry{LSN: lsn, Time: entries.Time(), Entry: e}, nil) {
 			return next, ErrStopped
 		}
 	}

@@ -49,12 +49,12 @@ func (r *Run) lookUp(ctx context.Context, c *cursor) error {
 		c.extents = c.extents[1:]
 	}
 	if len(c.extents) == 0 {
-		c.lose(c.to, fragment.ChainsPrefix(), errNoChain)
+		c.lose(c.to, fragment.ChainsPrefix(), errReaderNoChain)
 		return nil
 	}
 	x := c.extents[0]
 	if x.First > c.next {
-		c.lose(x.First, fragment.ChainsPrefix(), errNoChain)
+		c.lose(x.First, fragment.ChainsPrefix(), errReaderNoChain)
 		return nil
 	}
 	var rows []fragment.Row

@@ -47,7 +47,7 @@ type scan struct {
 
 // scanWithin returns the run's Scan, whose requests take their memory from a semaphore of aheadBytes.
 func (r *Run) scanWithin(memory *semaphore.Weighted) Scan {
-	return func(ctx context.Context, ranges []Range, visit func(int, Part) error) error {
+	return func(ctx context.Context, ranges []ReadRange, visit func(int, ReaderPart) error) error {
 		cursors := make([]*cursor, len(ranges))
 		for i, x := range ranges {
 			l, found := r.cfg.Metadata.Log(x.Log)
@@ -57,17 +57,17 @@ func (r *Run) scanWithin(memory *semaphore.Weighted) Scan {
 			cursors[i] = newCursor(l, x.From, x.To)
 		}
 		return r.scan(ctx, memory, cursors, func(p *piece) error {
-			return p.eachPart(ranges[p.read].Log, func(part Part) error { return visit(p.read, part) })
+			return p.eachPart(ranges[p.read].Log, func(part ReaderPart) error { return visit(p.read, part) })
 		})
 	}
 }
 
 // eachPart splits a piece of a log into its batches and its losses.
-func (p *piece) eachPart(log fragment.LogID, visit func(Part) error) error {
+func (p *piece) eachPart(log fragment.LogID, visit func(ReaderPart) error) error {
 	batches, damage := p.Slice.Batches, p.Slice.Damage
 	object := p.Row.Object().Key(p.extent.Epoch)
 	for next := p.from; next < p.to; {
-		part := Part{Extent: p.extent, Object: object}
+		part := ReaderPart{Extent: p.extent, Object: object}
 		part.From = next
 		switch {
 		case len(batches) > 0 && batches[0].From() <= next:

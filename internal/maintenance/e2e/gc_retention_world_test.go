@@ -28,7 +28,7 @@ type retentionWorld struct {
 	t     *testing.T
 	mem   *blobtest.Mem
 	world *testcluster.World
-	made  idletest.Requests
+	made  idletest.RequestCounter
 }
 
 func newRetentionWorld(t *testing.T, cycles time.Duration) *retentionWorld {

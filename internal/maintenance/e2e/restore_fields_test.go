@@ -24,13 +24,13 @@ import (
 )
 
 // stored returns the state of a log, as a new backup has it.
-func (w *restoreWorld) stored(name string) *bucketread.Log {
+func (w *restoreWorld) stored(name string) *bucketread.ReaderLog {
 	ctx := w.Context()
 	to := keepOpen{blobtest.NewMem()}
 	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(to, blobcore.Options{})}))
 	view := value(backup.OpenAt(ctx, blobcore.New(to, blobcore.Options{}), time.Time{}))
 	meta := value(view.Metadata(ctx))
-	run := bucketread.Open(bucketread.Config{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
+	run := bucketread.OpenReader(bucketread.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
 	defer run.Close()
 	l, ok := meta.LogByName(name)
 	require.True(w, ok, name)
@@ -129,7 +129,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 		t.Run(o.String(), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {
 				names := w.fillLogs()
-				before := map[string]*bucketread.Log{}
+				before := map[string]*bucketread.ReaderLog{}
 				for _, name := range names {
 					before[name] = w.stored(name)
 				}

@@ -231,7 +231,7 @@ func (w *world) giveUpJournalsWithoutRanges(e fragment.Epoch) {
 		return sealed
 	})
 	log := w.openAt0("a").ID()
-	node.MemberOf(n.Node()).View(func(s *fsm.State) { require.Empty(w, lost.Accepted(s, log)) })
+	node.MemberOf(n.Node()).View(func(s *fsm.State) { require.Empty(w, lost.AcceptedLosses(s, log)) })
 }
 
 func TestLossOfJournalsIsAcceptedOnce(t *testing.T) {

@@ -18,28 +18,28 @@ import (
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
 // fails for some logs. Unless purge is nil, the copy loses the items of the trash that EmptyTrash and that cycle
 // would remove. Forecast proposes nothing.
-func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (survey.Source, error) {
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (survey.SurveySource, error) {
 	if err := s.cfg.Meta.Confirm(ctx); err != nil {
-		return survey.Source{}, err
+		return survey.SurveySource{}, err
 	}
 	trims, unplanned := plan(ctx)
 	state, err := s.state(ctx)
 	if err != nil {
-		return survey.Source{}, err
+		return survey.SurveySource{}, err
 	}
 	s.uncut.Prune(state)
-	src := survey.Source{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
+	src := survey.SurveySource{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
 	if unplanned != nil {
 		src.Skipped = []string{unplanned.Error()}
 	}
 	if purge != nil {
 		if err := s.forecastPurge(state, *purge); err != nil {
-			return survey.Source{}, err
+			return survey.SurveySource{}, err
 		}
 	}
 	for some := range slices.Chunk(trims, fsm.ExpiriesMax) {
 		if err := apply(state, fsm.NewExpire(fragment.Micros(time.Now().UnixMicro()), some)); err != nil {
-			return survey.Source{}, err
+			return survey.SurveySource{}, err
 		}
 	}
 	// Even with nothing to retire, the index advances. That makes every checkpoint an old one,

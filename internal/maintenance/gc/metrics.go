@@ -9,7 +9,7 @@ import (
 )
 
 type metrics struct {
-	metricset.Set
+	metricset.Metrics
 	cycles, failures              prometheus.Counter
 	jobs, readBytes, writtenBytes prometheus.Counter
 	deletedObjects, deletedBytes  prometheus.Counter
@@ -17,7 +17,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{Set: metricset.Set{Prefix: "wpd_gc_"}}
+	m := &metrics{Metrics: metricset.Metrics{Prefix: "wpd_gc_"}}
 	m.cycles = m.Counter("cycles_total", "Cycles of retention, compaction and collection that this node has run.")
 	m.failures = m.Counter("failures_total", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
 	m.jobs = m.Counter("compactions_total", "Compactions that this node has committed.")

@@ -105,7 +105,7 @@ func (s *Service) trashSizes(ctx context.Context) (map[fragment.LogID]uint64, er
 	if err != nil {
 		return nil, err
 	}
-	usage, err := survey.Usage(ctx, src, "", api.RequestRates{}, time.Hour)
+	usage, err := survey.SurveyUsage(ctx, src, "", api.RequestRates{}, time.Hour)
 	if err != nil {
 		return nil, fmt.Errorf("survey the bucket: %w", err)
 	}

@@ -76,7 +76,7 @@ type Config struct {
 	// Restores finishes interrupted restores before their items leave the trash; nil: none is finished.
 	Restores trash.Finisher
 	// Gaps is the node's watch for gaps in time; nil: the Service has its own.
-	Gaps *timegap.Watch
+	Gaps *timegap.GapWatch
 	// ClockSkew is that of cluster.Member; nil: the clock agrees with the leader's.
 	ClockSkew func() (skew time.Duration, ok bool)
 	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
@@ -140,7 +140,7 @@ type Service struct {
 // New returns a Service. The caller runs its [Service.Jobs].
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.Gaps = cmp.Or(c.Gaps, timegap.NewWatch())
+	c.Gaps = cmp.Or(c.Gaps, timegap.NewGapWatch())
 	store := &countingStore{Store: c.Store}
 	c.Store = store
 	c.Meta = failFastMeta{c.Meta, c.Space}
@@ -160,7 +160,7 @@ func New(c Config) *Service {
 
 // Collectors returns the metrics, for the caller to register.
 func (s *Service) Collectors() []prometheus.Collector {
-	set := metricset.Set{All: slices.Clip(s.metrics.All)}
+	set := metricset.Metrics{All: slices.Clip(s.metrics.All)}
 	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
 	set.Flag("wpd_gc_checkpoint_failing", "1 while this node leads and cannot write the latest holds, forks and settings to the bucket. wpd status says why.", func() bool { return s.unsaved() != nil })
 	set.GaugeFunc("wpd_trash_items", "Items in the trash. wpd du says how much space they keep.", func() float64 {

@@ -106,7 +106,7 @@ func New(cfg Config) *Cleaner {
 		started: time.Now(),
 	}
 	enabled := func(l *fsm.Log) bool { return l.Config.Compaction.Enabled }
-	c.agenda = agenda.New[struct{}](agenda.Config{Meta: cfg.Meta, Grown: cfg.Grown, Match: enabled, Left: c.forget})
+	c.agenda = agenda.NewAgenda[struct{}](agenda.AgendaConfig{Meta: cfg.Meta, Grown: cfg.Grown, Match: enabled, Left: c.forget})
 	c.metrics.init(c)
 	return c
 }
@@ -114,7 +114,7 @@ func New(cfg Config) *Cleaner {
 // Run cleans the logs that are due. A log that fails does not hold up the others.
 func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
 	all := p.Eager || p.OnReserve
-	round, err := c.agenda.Begin(fragment.Micros(time.Now().UnixMicro()), agenda.Scope{Others: all, Early: all})
+	round, err := c.agenda.Begin(fragment.Micros(time.Now().UnixMicro()), agenda.AgendaScope{Others: all, Early: all})
 	if err != nil {
 		return Stats{}, fmt.Errorf("compaction by key: %w", err)
 	}

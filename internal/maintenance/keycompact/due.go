@@ -156,7 +156,7 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 		}
 	}
 	tail, _, err := v.cfg.Logs.Tail(ctx, v.id, level)
-	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && lost.Covers(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
+	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && lost.LossesCover(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
 		level.AtLeast = 0 // the log ends with an accepted loss, and all before that is uploaded
 		tail, _, err = v.cfg.Logs.Tail(ctx, v.id, level)
 	}

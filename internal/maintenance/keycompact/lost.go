@@ -31,13 +31,13 @@ type losses struct {
 
 func (v *visit) loadLosses() {
 	v.cfg.Meta.View(func(m *fsm.State) {
-		v.losses = losses{accepted: lost.Accepted(m, v.id), ofBase: lost.Accepted(m, v.log.Base.ID()), passed: lost.Cleaned(m, v.log)}
+		v.losses = losses{accepted: lost.AcceptedLosses(m, v.id), ofBase: lost.AcceptedLosses(m, v.log.Base.ID()), passed: lost.CleanedLosses(m, v.log)}
 	})
 }
 
 // baseAttributes returns those of the new base's log.
 func (v *visit) baseAttributes() string {
-	attributes := lost.WithEarlierBase(lost.BaseAttributes(v.losses.passed), v.log.Base)
+	attributes := lost.WithEarlierBase(lost.LossAttributes(v.losses.passed), v.log.Base)
 	v.cfg.Meta.View(func(m *fsm.State) {
 		if earlier, ok := m.Log(v.log.Base.ID()); ok {
 			attributes = lost.WithEarlierEnds(attributes, earlier.Config.Attributes)
@@ -68,7 +68,7 @@ func (v *visit) passLoss(ctx context.Context, err error) error {
 		if accepted, failed = v.baseLossAccepted(ctx); failed != nil {
 			return failed
 		}
-	case lost.Covers(v.losses.accepted, loss.From, loss.To):
+	case lost.LossesCover(v.losses.accepted, loss.From, loss.To):
 		accepted = true
 	case errors.Is(err, visibility.ErrMarkerLost): // the entries are intact, but no reader knows whether they count
 		var failed error
@@ -117,7 +117,7 @@ func (v *visit) checkLosses(ctx context.Context, from fragment.LSN) error {
 			v.losses.checkedFrom = from
 			v.losses.checked = objects
 			return nil
-		case isLoss && lost.Covers(v.losses.accepted, loss.From, loss.To):
+		case isLoss && lost.LossesCover(v.losses.accepted, loss.From, loss.To):
 			objects[loss.Object] = true
 		case err != nil:
 			return err
@@ -144,7 +144,7 @@ func (v *visit) baseLossAccepted(ctx context.Context) (bool, error) {
 		_, _, err := pieces.Next(ctx)
 		loss, isLoss := errors.AsType[*api.DataLossError](err)
 		switch {
-		case isLoss && !lost.Covers(v.losses.ofBase, loss.From, loss.To):
+		case isLoss && !lost.LossesCover(v.losses.ofBase, loss.From, loss.To):
 			return false, nil
 		case err == io.EOF:
 			v.losses.baseRead = true

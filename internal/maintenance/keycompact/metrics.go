@@ -10,7 +10,7 @@ import (
 )
 
 type metrics struct {
-	metricset.Set
+	metricset.Metrics
 	runs, failures, removed, read, written prometheus.Counter
 }
 

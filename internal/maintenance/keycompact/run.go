@@ -295,7 +295,7 @@ func (x *numbering) first(c api.Chunk) (uint64, error) {
 func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitmap, f func(*entry) error) error {
 	numbers := numbering{log: v.log, start: v.start, blocks: v.old.Blocks}
 	request := v.request(from, end)
-	request.Memory = &readmem.Options{BorrowChunks: true}
+	request.Memory = &readmem.ReadMemory{BorrowChunks: true}
 	stream, err := v.cfg.Logs.Read(ctx, request)
 	if err != nil {
 		return err

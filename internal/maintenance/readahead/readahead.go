@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// A Store holds at most (ahead + behind) × objectBytes, which is 20 MiB.
+// A ReadAhead holds at most (ahead + behind) × objectBytes, which is 20 MiB.
 const (
 	// ahead is how many keys are read beyond the furthest that was asked for.
 	ahead = 256
@@ -26,8 +26,8 @@ const (
 	objectBytes = 64 << 10
 )
 
-// Store is a segment.Store that reads ahead of its callers. Safe for concurrent use.
-type Store struct {
+// ReadAhead is a segment.Store that reads ahead of its callers. Safe for concurrent use.
+type ReadAhead struct {
 	segment.Store
 	ctx    context.Context // of the reads ahead
 	cancel context.CancelFunc
@@ -54,10 +54,10 @@ type object struct {
 	err  error
 }
 
-// New begins to read the objects with the given keys. Callers should ask for them in about that order. They may
+// NewReadAhead begins to read the objects with the given keys. Callers should ask for them in about that order. They may
 // leave some out, and ask for others. Close must follow.
-func New(ctx context.Context, store segment.Store, keys iter.Seq[string]) *Store {
-	s := &Store{Store: store, byKey: make(map[string]*object)}
+func NewReadAhead(ctx context.Context, store segment.Store, keys iter.Seq[string]) *ReadAhead {
+	s := &ReadAhead{Store: store, byKey: make(map[string]*object)}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	s.nextKey, s.endKeys = iter.Pull(keys)
 	s.mu.Lock()
@@ -67,7 +67,7 @@ func New(ctx context.Context, store segment.Store, keys iter.Seq[string]) *Store
 }
 
 // Close ends the reads ahead, and waits for them. Later reads go to the store below.
-func (s *Store) Close() {
+func (s *ReadAhead) Close() {
 	s.mu.Lock()
 	s.endKeys()
 	s.window, s.byKey = nil, nil
@@ -77,7 +77,7 @@ func (s *Store) Close() {
 }
 
 // ReadRange implements segment.Store.
-func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+func (s *ReadAhead) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	o := s.ask(key, offset)
 	if o == nil {
 		return s.read(ctx, key, offset, length)
@@ -99,7 +99,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 }
 
 // ask moves the window to a key, and returns the read that can serve it, if any.
-func (s *Store) ask(key string, offset int64) *object {
+func (s *ReadAhead) ask(key string, offset int64) *object {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.byKey[key]
@@ -119,7 +119,7 @@ func (s *Store) ask(key string, offset int64) *object {
 }
 
 // moveWindow drops the keys that are too far before a place, and adds those after it. The caller must hold s.mu.
-func (s *Store) moveWindow(place int) {
+func (s *ReadAhead) moveWindow(place int) {
 	for len(s.window) > 0 && s.window[0].place <= place-behind {
 		delete(s.byKey, s.window[0].key)
 		s.window[0] = nil
@@ -146,7 +146,7 @@ func (s *Store) moveWindow(place int) {
 }
 
 // read reads from the store below, and notes whether the object is large.
-func (s *Store) read(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+func (s *ReadAhead) read(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	data, size, err := s.Store.ReadRange(ctx, key, offset, length)
 	if err == nil {
 		s.mu.Lock()

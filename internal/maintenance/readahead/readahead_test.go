@@ -34,14 +34,14 @@ func newRig(t *testing.T, objects, size int) *rig {
 	return r
 }
 
-func (r *rig) open() *Store {
-	s := New(r.t.Context(), blobcore.New(r.faults, blobcore.Options{HedgePercent: -1}), slices.Values(r.keys))
+func (r *rig) open() *ReadAhead {
+	s := NewReadAhead(r.t.Context(), blobcore.New(r.faults, blobcore.Options{HedgePercent: -1}), slices.Values(r.keys))
 	r.t.Cleanup(s.Close)
 	return s
 }
 
 // requireRead compares a range with what the store has.
-func (r *rig) requireRead(s *Store, key string, offset, length int64) {
+func (r *rig) requireRead(s *ReadAhead, key string, offset, length int64) {
 	r.t.Helper()
 	want, wantSize, err := r.mem.ReadRange(r.t.Context(), key, offset, length)
 	require.NoError(r.t, err)

@@ -26,22 +26,22 @@ const patience = time.Second
 
 var errNoChain = errors.New("no log is on a chain with journal buckets")
 
-// Member is the cluster.Member of a stateless node.
-type Member interface {
+// SuccessorMember is the cluster.Member of a stateless node.
+type SuccessorMember interface {
 	Confirm(ctx context.Context) error
 	View(func(*fsm.State))
 	Err() error
 }
 
-// Journals is a bucketjournal.Set.
-type Journals interface {
+// SuccessorJournals is a bucketjournal.Set.
+type SuccessorJournals interface {
 	CheckUnfenced(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error
 }
 
-// Check asks the main bucket and the journal buckets for a successor. Safe for concurrent use.
-type Check struct {
-	member   Member
-	journals Journals
+// SuccessorCheck asks the main bucket and the journal buckets for a successor. Safe for concurrent use.
+type SuccessorCheck struct {
+	member   SuccessorMember
+	journals SuccessorJournals
 
 	// Concurrent calls share a round of reads, because every unknown token causes a call.
 	turn   chan struct{} // held during a round
@@ -49,14 +49,14 @@ type Check struct {
 	passed uint64        // the last round that found no fence; guarded by turn
 }
 
-// NewCheck returns the Check of a stateless member.
-func NewCheck(m Member, j Journals) *Check {
-	return &Check{member: m, journals: j, turn: make(chan struct{}, 1)}
+// NewSuccessorCheck returns the SuccessorCheck of a stateless member.
+func NewSuccessorCheck(m SuccessorMember, j SuccessorJournals) *SuccessorCheck {
+	return &SuccessorCheck{member: m, journals: j, turn: make(chan struct{}, 1)}
 }
 
 // Confirm returns nil if no newer instance had served a call when this call began. It makes no request to the
 // journal buckets while the main bucket answers in time.
-func (c *Check) Confirm(ctx context.Context) error {
+func (c *SuccessorCheck) Confirm(ctx context.Context) error {
 	earlier := c.rounds.Load()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -80,7 +80,7 @@ func (c *Check) Confirm(ctx context.Context) error {
 }
 
 // confirmInJournals returns nil if a round after the given one has found no fence.
-func (c *Check) confirmInJournals(ctx context.Context, earlier uint64) error {
+func (c *SuccessorCheck) confirmInJournals(ctx context.Context, earlier uint64) error {
 	select {
 	case c.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -97,7 +97,7 @@ func (c *Check) confirmInJournals(ctx context.Context, earlier uint64) error {
 	return c.member.Err() // the main bucket may have shown a successor that has not fenced the journals yet
 }
 
-func (c *Check) checkChain(ctx context.Context) error {
+func (c *SuccessorCheck) checkChain(ctx context.Context) error {
 	chain := c.chainWithLogs()
 	if chain == nil {
 		return errNoChain
@@ -113,7 +113,7 @@ func (c *Check) checkChain(ctx context.Context) error {
 }
 
 // chainWithLogs returns the first chain that a successor must fence; nil if there is none.
-func (c *Check) chainWithLogs() (found *fsm.Chain) {
+func (c *SuccessorCheck) chainWithLogs() (found *fsm.Chain) {
 	c.member.View(func(s *fsm.State) {
 		for chain := range s.Unsealed() {
 			if chain.State != fsm.ChainOpen || len(chain.JournalBuckets) == 0 {

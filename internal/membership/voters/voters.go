@@ -16,9 +16,9 @@ const trailsMax = 256
 // Votes reports whether a node is a voter.
 func Votes(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole() == "voter" }
 
-// Problem says why a node cannot be counted on; it is empty for a healthy node. A lease
+// VoterProblem says why a node cannot be counted on; it is empty for a healthy node. A lease
 // outlives its node by seconds, so the node must have renewed it within the given time.
-func Problem(n *adminv1.Node, within time.Duration) string {
+func VoterProblem(n *adminv1.Node, within time.Duration) string {
 	if n.GetSick() != nil {
 		return "is sick: " + n.GetSick().GetSymptom()
 	}
@@ -44,20 +44,20 @@ func problemBesideVerdict(n *adminv1.Node, within time.Duration) string {
 	return ""
 }
 
-// Count returns the number of voters, and of the healthy ones other than the node named except.
-func Count(nodes []*adminv1.Node, within time.Duration, except string) (voters, healthy int) {
+// CountVoters returns the number of voters, and of the healthy ones other than the node named except.
+func CountVoters(nodes []*adminv1.Node, within time.Duration, except string) (voters, healthy int) {
 	for _, n := range nodes {
 		if !Votes(n) {
 			continue
 		}
-		if voters++; n.GetNodeId() != except && Problem(n, within) == "" {
+		if voters++; n.GetNodeId() != except && VoterProblem(n, within) == "" {
 			healthy++
 		}
 	}
 	return voters, healthy
 }
 
-// MajorityWithout reports whether Raft keeps its majority when the node named except stops. Unlike Count, it counts on a
+// MajorityWithout reports whether Raft keeps its majority when the node named except stops. Unlike CountVoters, it counts on a
 // voter that lacks only the bucket, which Raft does not need.
 func MajorityWithout(nodes []*adminv1.Node, within time.Duration, except string) bool {
 	voters, voting := 0, 0

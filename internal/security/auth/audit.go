@@ -146,7 +146,7 @@ func clip(s string) string {
 type auditLog struct {
 	path     string
 	logger   *slog.Logger
-	failures loglimit.Limiter
+	failures loglimit.LogLimiter
 
 	mu   sync.Mutex
 	file *os.File
@@ -154,7 +154,7 @@ type auditLog struct {
 }
 
 func openAuditFile(path string) (*os.File, error) {
-	return dirowner.File(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
+	return dirowner.GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
 }
 
 func openAuditLog(path string, logger *slog.Logger) (*auditLog, error) {

@@ -21,16 +21,16 @@ func TestAssignors(t *testing.T) {
 				topics[fmt.Sprint(topic)] = append(topics[fmt.Sprint(topic)], fragment.LogID(100*topic+n))
 			}
 		}
-		var members []assignor.Member
+		var members []assignor.AssignorMember
 		for range 10 {
 			joined := -1
 			if at := rnd.IntN(len(members) + 1); at < len(members) && rnd.IntN(3) == 0 {
 				members = slices.Delete(members, at, at+1)
 			} else {
 				some := filter([]string{"0", "1", "2", "3"}, func(string) bool { return alike || rnd.IntN(2) == 0 })
-				members, joined = slices.Insert(members, at, assignor.Member{Topics: some}), at
+				members, joined = slices.Insert(members, at, assignor.AssignorMember{Topics: some}), at
 			}
-			result := assignor.ByName[name](members, topics)
+			result := assignor.AssignorByName[name](members, topics)
 			var wanted []fragment.LogID
 			for i, m := range members {
 				for _, topic := range m.Topics {
@@ -53,10 +53,10 @@ func TestAssignors(t *testing.T) {
 				members[i].Has = result[i]
 			}
 			require.Equal(t, setOf(wanted), slices.Sorted(slices.Values(slices.Concat(result...))), "seed %d: each partition once", seed)
-			require.Equal(t, result, assignor.ByName[name](members, topics), seed)
+			require.Equal(t, result, assignor.AssignorByName[name](members, topics), seed)
 		}
 	}
-	both := assignor.Member{Topics: []string{"a", "b"}}
+	both := assignor.AssignorMember{Topics: []string{"a", "b"}}
 	require.Equal(t, [][]fragment.LogID{{1, 2, 11, 12}, {3, 13}},
-		assignor.ByName["range"]([]assignor.Member{both, both}, map[string][]fragment.LogID{"a": {1, 2, 3}, "b": {11, 12, 13}}))
+		assignor.AssignorByName["range"]([]assignor.AssignorMember{both, both}, map[string][]fragment.LogID{"a": {1, 2, 3}, "b": {11, 12, 13}}))
 }

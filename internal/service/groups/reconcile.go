@@ -129,17 +129,17 @@ func (g *group) retarget(changed bool) {
 	all := slices.SortedFunc(maps.Values(g.members), staticFirst)
 	g.logs = version
 	g.protocol = voteAssignor(all)
-	members := make([]assignor.Member, len(all))
+	members := make([]assignor.AssignorMember, len(all))
 	partitions := map[string][]fragment.LogID{}
 	for i, m := range all {
-		members[i] = assignor.Member{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
+		members[i] = assignor.AssignorMember{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
 		for _, topic := range members[i].Topics {
 			if _, known := partitions[topic]; !known {
 				partitions[topic] = g.c.service.partitionsOf(topic)
 			}
 		}
 	}
-	for i, target := range assignor.ByName[g.protocol](members, partitions) {
+	for i, target := range assignor.AssignorByName[g.protocol](members, partitions) {
 		if !slices.Equal(target, members[i].Has) {
 			g.change(all[i], func(c *Consumer) { c.Target = target })
 			changed = true
@@ -172,11 +172,11 @@ func staticFirst(a, b *member) int {
 
 // voteAssignor returns the assignor that most members name, or the default if none names one.
 func voteAssignor(members []*member) string {
-	chosen := assignor.Default
+	chosen := assignor.DefaultAssignor
 	votes := map[string]int{}
 	for _, m := range members {
 		name := m.Consumer.Assignor
-		if assignor.ByName[name] == nil {
+		if assignor.AssignorByName[name] == nil {
 			continue
 		}
 		votes[name]++

@@ -49,11 +49,11 @@ func (r renewingRead) Close() error {
 }
 
 type renewingPrefixRead struct {
-	prefixread.Stream
+	prefixread.PrefixStream
 	release func()
 }
 
 func (r renewingPrefixRead) Close() error {
 	r.release()
-	return r.Stream.Close()
+	return r.PrefixStream.Close()
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// ReadPrefix implements prefixread.Reader. Every node serves it itself.
-func (s *Router) ReadPrefix(ctx context.Context, r prefixread.Request) (prefixread.Stream, error) {
-	return locally(ctx, s, func(l *wal.Service) (prefixread.Stream, error) {
+// ReadPrefix implements prefixread.PrefixReader. Every node serves it itself.
+func (s *Router) ReadPrefix(ctx context.Context, r prefixread.PrefixRequest) (prefixread.PrefixStream, error) {
+	return locally(ctx, s, func(l *wal.Service) (prefixread.PrefixStream, error) {
 		stream, err := l.Reads().ReadPrefix(ctx, r, s.incarnation, s.openRead)
 		if err != nil {
 			return nil, err
 		}
-		return renewingPrefixRead{Stream: stream, release: s.alive.HoldPrefix(ctx, r.Prefix)}, nil
+		return renewingPrefixRead{PrefixStream: stream, release: s.alive.HoldPrefix(ctx, r.Prefix)}, nil
 	})
 }

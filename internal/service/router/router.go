@@ -72,7 +72,7 @@ type Router struct {
 	incarnation uint64 // the id of the current one
 
 	streams *Streams
-	alive   *keepalive.Keeper
+	alive   *keepalive.KeepAlive
 	topics  *Topics
 	remotes remotes
 	routes  routes
@@ -106,8 +106,8 @@ func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 // SetMeta must be called before gRPC calls arrive, and before Start.
 func (s *Router) SetMeta(m Meta) {
 	s.meta = m
-	s.streams.sweep = sweep.Job(s.streams, m, s.cfg.Logger)
-	s.alive = keepalive.New(s.cfg.Draining, s.streams, m, s.cfg.Logger)
+	s.streams.sweep = sweep.SweepJob(s.streams, m, s.cfg.Logger)
+	s.alive = keepalive.NewKeepAlive(s.cfg.Draining, s.streams, m, s.cfg.Logger)
 }
 
 // Start lets calls through to the node's logs.

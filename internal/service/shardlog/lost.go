@@ -52,13 +52,13 @@ func (sh *Shard) stillWaits() error {
 }
 
 func (sh *Shard) accepted(r fsm.Range) (accepted bool) {
-	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = lost.IsAccepted(m, sh.Log, r) })
+	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = lost.IsAcceptedLoss(m, sh.Log, r) })
 	return accepted
 }
 
 // HasAcceptedLoss reports whether an operator has given up entries that the shard's log still keeps.
 func (sh *Shard) HasAcceptedLoss() (has bool) {
-	sh.set.cfg.Meta.View(func(m *fsm.State) { has = len(lost.Accepted(m, sh.Log)) > 0 })
+	sh.set.cfg.Meta.View(func(m *fsm.State) { has = len(lost.AcceptedLosses(m, sh.Log)) > 0 })
 	return has
 }
 

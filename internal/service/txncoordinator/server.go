@@ -32,12 +32,12 @@ type Server struct {
 	logv1.UnimplementedTransactionServiceServer
 	s         *Service
 	appending *listenerbudget.Pool
-	uploads   *upload.Receiver
+	uploads   *upload.UploadReceiver
 }
 
 // Server returns the calls of gRPC clients.
 func (s *Service) Server() *Server {
-	return &Server{s: s, appending: upload.NewPool(appendingBytesMax), uploads: upload.NewReceiver(time.Second)}
+	return &Server{s: s, appending: upload.NewUploadPool(appendingBytesMax), uploads: upload.NewUploadReceiver(time.Second)}
 }
 
 // AppendAtomic implements logv1.TransactionServiceServer.
@@ -60,7 +60,7 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	if err := allowAgain(ctx, changed, r); err != nil {
 		return nil, err
 	}
-	hold := v.appending.HoldFor(upload.OwnerOf(auth.From(ctx).Tenant(), q), nil)
+	hold := v.appending.HoldFor(upload.UploadOwner(auth.From(ctx).Tenant(), q), nil)
 	if !hold.TryTake(size) {
 		return nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
@@ -86,14 +86,14 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	if err != nil {
 		return err
 	}
-	size, err := upload.Announced(first)
+	size, err := upload.AnnouncedSize(first)
 	if err != nil {
 		return err
 	}
 	if err := chargeWhileAllowed(ctx, changed, authorized, size.Bytes()); err != nil {
 		return err
 	}
-	q, release, err := v.uploads.Receive(ctx, auth.From(ctx).Tenant(), first, func() (*upload.Piece, error) {
+	q, release, err := v.uploads.Receive(ctx, auth.From(ctx).Tenant(), first, func() (*upload.UploadPiece, error) {
 		if err := allowAgain(ctx, changed, authorized); err != nil {
 			return nil, err
 		}

@@ -58,7 +58,7 @@ func (b *Bucket) Requests() Requests {
 
 // newMetrics registers the metrics, or reuses those that another bucket has registered there.
 func newMetrics(reg prometheus.Registerer) *metrics {
-	s := metricset.Set{Prefix: "wpd_blobstore_", Shared: reg}
+	s := metricset.Metrics{Prefix: "wpd_blobstore_", Shared: reg}
 	return &metrics{
 		attempts:   map[op]*atomic.Uint64{opCreate: {}, opRead: {}, opList: {}, opDelete: {}},
 		requests:   s.CounterVec("requests_total", "Attempts made at the object store, by operation and result. A rise of results other than ok, exists, not_found and key_busy means that the store is failing; each is retried. key_busy is a 429 for a hedge or a retry whose key is still being written, or for a check of the store.", "op", "result"),

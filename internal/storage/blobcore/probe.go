@@ -174,13 +174,13 @@ func errSecondCreate() error {
 // is not an error: the single object shows whether creates work.
 func (p *probe) race(ctx context.Context, key string) error {
 	tctx, cancel := context.WithTimeout(ctx, p.opts.RequestTimeout)
-	claims := race.Run(tctx, p.raw.Create, key, "racer", probeRacers, race.HeadBytes)
+	claims := race.Race(tctx, p.raw.Create, key, "racer", probeRacers, race.RaceHeadBytes)
 	cancel()
-	head, _, err := p.ReadRange(ctx, key, 0, race.HeadBytes)
+	head, _, err := p.ReadRange(ctx, key, 0, race.RaceHeadBytes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if wrong := race.Judge(claims, race.Owner(head)); wrong != "" {
+	if wrong := race.JudgeRace(claims, race.RaceOwner(head)); wrong != "" {
 		return &ProbeError{"of several conditional creates of one key at the same time one succeeds", wrong}
 	}
 	return nil

@@ -72,7 +72,7 @@ type Cache struct {
 	reads, changes waits.Tracker // the operations that wait for the disk
 
 	metrics           metrics
-	readLog, writeLog loglimit.Limiter
+	readLog, writeLog loglimit.LogLimiter
 
 	mu      sync.Mutex
 	closed  bool
@@ -309,7 +309,7 @@ func (c *Cache) add(e *entry) {
 	c.bytes += inBlocks(e.size)
 }
 
-func (c *Cache) warn(l *loglimit.Limiter, msg string, args ...any) {
+func (c *Cache) warn(l *loglimit.LogLimiter, msg string, args ...any) {
 	if skipped, ok := l.Allow(); ok {
 		c.cfg.Logger.Warn(msg, append(args, "skipped", skipped)...)
 	}

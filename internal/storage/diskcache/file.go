@@ -115,7 +115,7 @@ var osDisk = disk{
 	mkdir:  dirowner.MkdirAll,
 	remove: (*os.Root).Remove,
 	create: func(dir *os.Root, name string) (io.WriteCloser, error) {
-		return dirowner.File(dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
+		return dirowner.GiveFile(dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
 	},
 }
 

@@ -18,12 +18,12 @@ import (
 )
 
 func TestChoose(t *testing.T) {
-	var r Registry
+	var r FeedRegistry
 	s, done := r.Open("n2", 7)
 	other, otherDone := r.Open("n3", 7)
 	defer otherDone()
-	all := []fragment.Slice{{Log: 1, Length: 15_000}, {Log: 2, Length: 100}, {Log: 3, Length: BytesMax + 1}, {Log: 4, Length: 6000}, {Log: 5, Length: BytesMax}}
-	require.Empty(t, (*Subscription)(nil).Choose(all))
+	all := []fragment.Slice{{Log: 1, Length: 15_000}, {Log: 2, Length: 100}, {Log: 3, Length: FeedSliceBytesMax + 1}, {Log: 4, Length: 6000}, {Log: 5, Length: FeedSliceBytesMax}}
+	require.Empty(t, (*FeedSubscription)(nil).Choose(all))
 	require.Empty(t, s.Choose(all))
 	for _, c := range []struct {
 		logs []uint64
@@ -40,7 +40,7 @@ func TestChoose(t *testing.T) {
 		require.Empty(t, other.Choose(all))
 	}
 	var limit *api.LimitError
-	require.ErrorAs(t, r.Set("n2", 7, make([]uint64, LogsMax+1)), &limit)
+	require.ErrorAs(t, r.Set("n2", 7, make([]uint64, FeedLogsMax+1)), &limit)
 	require.ErrorIs(t, r.Set("n2", 8, nil), api.ErrMoved)
 	done()
 	require.ErrorIs(t, r.Set("n2", 7, nil), api.ErrMoved)
@@ -78,7 +78,7 @@ func (w *writer) got() [][]uint64 {
 
 func TestInterest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		x, w := NewInterest(), &writer{}
+		x, w := NewFeedInterest(), &writer{}
 		var sending sync.WaitGroup
 		ctx, cancel := context.WithCancel(t.Context())
 		sending.Go(func() { x.Send(ctx, w, "n1", 7, slog.New(slog.DiscardHandler)) })
@@ -109,9 +109,9 @@ func TestInterest(t *testing.T) {
 }
 
 func TestInterestIsBounded(t *testing.T) {
-	x := NewInterest()
-	for log := range fragment.LogID(LogsMax + 10) {
+	x := NewFeedInterest()
+	for log := range fragment.LogID(FeedLogsMax + 10) {
 		x.Wait(log)()
 	}
-	require.Len(t, x.take(), LogsMax)
+	require.Len(t, x.take(), FeedLogsMax)
 }

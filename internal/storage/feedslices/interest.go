@@ -15,14 +15,14 @@ const sendPause = 50 * time.Millisecond
 
 var sendBackoff = retry.Backoff{Min: sendPause, Max: 5 * time.Second}
 
-// Subscriber calls [Registry.Set] at the node that writes a chain, named by its identity.
-type Subscriber interface {
+// FeedSubscriber calls [FeedRegistry.Set] at the node that writes a chain, named by its identity.
+type FeedSubscriber interface {
 	Subscribe(ctx context.Context, node string, epoch fragment.Epoch, logs []uint64) error
 }
 
-// Interest has the logs of one chain at whose tails this node's readers wait, or have waited lately. It holds at most
-// LogsMax; the readers of further logs use the bucket. Safe for concurrent use.
-type Interest struct {
+// FeedInterest has the logs of one chain at whose tails this node's readers wait, or have waited lately. It holds at most
+// FeedLogsMax; the readers of further logs use the bucket. Safe for concurrent use.
+type FeedInterest struct {
 	changed chan struct{} // signals that logs has other keys
 
 	mu   sync.Mutex
@@ -34,18 +34,18 @@ type waiters struct {
 	recent bool // one has left since the last call of Expire
 }
 
-// NewInterest returns an Interest in no log.
-func NewInterest() *Interest {
-	return &Interest{changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*waiters)}
+// NewFeedInterest returns an FeedInterest in no log.
+func NewFeedInterest() *FeedInterest {
+	return &FeedInterest{changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*waiters)}
 }
 
 // Wait counts a reader that waits at a log's tail. The caller must call done once, when it stops.
-func (x *Interest) Wait(log fragment.LogID) (done func()) {
+func (x *FeedInterest) Wait(log fragment.LogID) (done func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	w := x.logs[log]
 	if w == nil {
-		if len(x.logs) >= LogsMax {
+		if len(x.logs) >= FeedLogsMax {
 			return func() {}
 		}
 		w = &waiters{}
@@ -62,7 +62,7 @@ func (x *Interest) Wait(log fragment.LogID) (done func()) {
 }
 
 // Expire drops the logs for which no reader has waited since the last call.
-func (x *Interest) Expire() {
+func (x *FeedInterest) Expire() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for log, w := range x.logs {
@@ -74,7 +74,7 @@ func (x *Interest) Expire() {
 	}
 }
 
-func (x *Interest) signal() {
+func (x *FeedInterest) signal() {
 	select {
 	case x.changed <- struct{}{}:
 	default:
@@ -82,7 +82,7 @@ func (x *Interest) signal() {
 }
 
 // take returns the logs, and consumes the signal of their changes so far.
-func (x *Interest) take() []uint64 {
+func (x *FeedInterest) take() []uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	select {
@@ -97,7 +97,7 @@ func (x *Interest) take() []uint64 {
 }
 
 // Send keeps the subscription of one open feed up to date, until ctx ends. Calls must not overlap.
-func (x *Interest) Send(ctx context.Context, to Subscriber, node string, epoch fragment.Epoch, logger *slog.Logger) {
+func (x *FeedInterest) Send(ctx context.Context, to FeedSubscriber, node string, epoch fragment.Epoch, logger *slog.Logger) {
 	ids := x.take()
 	if len(ids) == 0 && x.awaitChange(ctx) { // a new feed has no logs either
 		ids = x.take()
@@ -120,7 +120,7 @@ func (x *Interest) Send(ctx context.Context, to Subscriber, node string, epoch f
 }
 
 // awaitChange returns false if ctx ends first.
-func (x *Interest) awaitChange(ctx context.Context) bool {
+func (x *FeedInterest) awaitChange(ctx context.Context) bool {
 	select {
 	case <-x.changed:
 		return true

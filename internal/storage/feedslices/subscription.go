@@ -1,7 +1,7 @@
 // Package feedslices decides which slices a chain's feed carries, so that a reader at another node needs no GET for them.
 //
-// The following node keeps the logs that its readers wait for in an [Interest], and sends them to the writer. The
-// writer keeps them in the [Subscription] of that node's feed. A feed starts without any log. A slice that is not
+// The following node keeps the logs that its readers wait for in an [FeedInterest], and sends them to the writer. The
+// writer keeps them in the [FeedSubscription] of that node's feed. A feed starts without any log. A slice that is not
 // sent is read from the bucket.
 package feedslices
 
@@ -17,23 +17,23 @@ import (
 )
 
 const (
-	// BytesMax bounds the slices of one fragment in one feed. At list prices, that many bytes between two zones
+	// FeedSliceBytesMax bounds the slices of one fragment in one feed. At list prices, that many bytes between two zones
 	// cost as much as a GET.
-	BytesMax = 20_000
-	// LogsMax bounds the logs of one subscription.
-	LogsMax = 16_384
+	FeedSliceBytesMax = 20_000
+	// FeedLogsMax bounds the logs of one subscription.
+	FeedLogsMax = 16_384
 )
 
-// Subscription has the logs whose slices one feed carries. Safe for concurrent use.
-type Subscription struct {
+// FeedSubscription has the logs whose slices one feed carries. Safe for concurrent use.
+type FeedSubscription struct {
 	node  string
 	epoch fragment.Epoch
 	logs  atomic.Pointer[map[fragment.LogID]bool] // the map is never changed
 }
 
-// Choose returns the positions in all of the slices to send, which have at most BytesMax together. The smallest go
-// first, so that a busy log does not crowd out a quiet one. A nil Subscription chooses none.
-func (s *Subscription) Choose(all []fragment.Slice) []int {
+// Choose returns the positions in all of the slices to send, which have at most FeedSliceBytesMax together. The smallest go
+// first, so that a busy log does not crowd out a quiet one. A nil FeedSubscription chooses none.
+func (s *FeedSubscription) Choose(all []fragment.Slice) []int {
 	if s == nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (s *Subscription) Choose(all []fragment.Slice) []int {
 	}
 	var chosen []int
 	for i := range all {
-		if all[i].Length <= BytesMax && (*logs)[all[i].Log] {
+		if all[i].Length <= FeedSliceBytesMax && (*logs)[all[i].Log] {
 			chosen = append(chosen, i)
 		}
 	}
@@ -51,26 +51,26 @@ func (s *Subscription) Choose(all []fragment.Slice) []int {
 	var bytes uint32
 	for n, i := range chosen {
 		bytes += all[i].Length
-		if bytes > BytesMax {
+		if bytes > FeedSliceBytesMax {
 			return chosen[:n]
 		}
 	}
 	return chosen
 }
 
-// Registry has the subscriptions of the feeds that a node sends. The zero value is empty. Safe for concurrent use.
-type Registry struct {
+// FeedRegistry has the subscriptions of the feeds that a node sends. The zero value is empty. Safe for concurrent use.
+type FeedRegistry struct {
 	mu   sync.Mutex
-	open map[*Subscription]struct{}
+	open map[*FeedSubscription]struct{}
 }
 
 // Open returns the subscription for a feed of a chain to a node. The caller must call done when the feed has ended.
-func (r *Registry) Open(node string, epoch fragment.Epoch) (_ *Subscription, done func()) {
-	s := &Subscription{node: node, epoch: epoch}
+func (r *FeedRegistry) Open(node string, epoch fragment.Epoch) (_ *FeedSubscription, done func()) {
+	s := &FeedSubscription{node: node, epoch: epoch}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.open == nil {
-		r.open = make(map[*Subscription]struct{})
+		r.open = make(map[*FeedSubscription]struct{})
 	}
 	r.open[s] = struct{}{}
 	return s, func() {
@@ -82,9 +82,9 @@ func (r *Registry) Open(node string, epoch fragment.Epoch) (_ *Subscription, don
 
 // Set replaces the logs of a node's feeds of a chain. There are two such feeds while a broken one is not yet
 // detected. Errors: *api.LimitError; api.ErrMoved if there is none.
-func (r *Registry) Set(node string, epoch fragment.Epoch, ids []uint64) error {
-	if len(ids) > LogsMax {
-		return &api.LimitError{What: "logs of a feed's subscription", Limit: LogsMax, Value: uint64(len(ids))}
+func (r *FeedRegistry) Set(node string, epoch fragment.Epoch, ids []uint64) error {
+	if len(ids) > FeedLogsMax {
+		return &api.LimitError{What: "logs of a feed's subscription", Limit: FeedLogsMax, Value: uint64(len(ids))}
 	}
 	logs := make(map[fragment.LogID]bool, len(ids))
 	for _, id := range ids {

@@ -11,14 +11,14 @@ import (
 )
 
 type metrics struct {
-	set     *metricset.Set
+	set     *metricset.Metrics
 	fsync   prometheus.Histogram
 	damaged prometheus.Counter
 	recent  atomic.Int64 // moving average of fsync, in nanoseconds
 }
 
 func newMetrics() *metrics {
-	s := &metricset.Set{Prefix: "wpd_journal_"}
+	s := &metricset.Metrics{Prefix: "wpd_journal_"}
 	return &metrics{
 		set:     s,
 		fsync:   s.Histogram("fsync_seconds", "Time to write and sync one group of records. A rise slows the appends to journal logs.", prometheus.ExponentialBuckets(50e-6, 2, 16)),

@@ -20,7 +20,7 @@ import (
 )
 
 func startedWithBudget(t *testing.T, dollars int) *process {
-	prices, _ := price.OrS3("s3://bucket")
+	prices, _ := price.PricesOrS3("s3://bucket")
 	p := connect(t, blobtest.NewMem())
 	p.budget = requestbudget.NewBudget(dollars, prices)
 	require.NoError(t, p.start(1, nextBoot))

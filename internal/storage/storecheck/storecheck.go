@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-// Key names the object that holds the verdict.
-const Key = "probe/unsafe"
+// UnsafeKey names the object that holds the verdict.
+const UnsafeKey = "probe/unsafe"
 
 const (
 	// recordTimeout bounds the create of the verdict. It is as long as a bucket retries a read.
@@ -30,16 +30,16 @@ const (
 	howToClear = "once the store is repaired, run wpd doctor --clear-verdict or delete that object"
 )
 
-// Store is what the check needs of a bucket.
-type Store interface {
+// CheckedStore is what the check needs of a bucket.
+type CheckedStore interface {
 	Probe(ctx context.Context) error
 	Create(ctx context.Context, key string, parts ...[]byte) error
 	ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
 }
 
-// Run probes a store. It returns a *blobcore.ProbeError if the store breaks a promise now, or
+// Check probes a store. It returns a *blobcore.ProbeError if the store breaks a promise now, or
 // did so before and the verdict has not been cleared.
-func Run(ctx context.Context, s Store) error {
+func Check(ctx context.Context, s CheckedStore) error {
 	err := s.Probe(ctx)
 	if broken, ok := errors.AsType[*blobcore.ProbeError](err); ok {
 		return record(ctx, s, broken)
@@ -48,29 +48,29 @@ func Run(ctx context.Context, s Store) error {
 		return err
 	}
 	// After the probe, to see the verdict of a node that starts at the same time.
-	verdict, err := Recorded(ctx, s)
+	verdict, err := RecordedFailure(ctx, s)
 	if verdict != nil {
 		return verdict
 	}
 	return err
 }
 
-func record(ctx context.Context, s Store, broken *blobcore.ProbeError) error {
+func record(ctx context.Context, s CheckedStore, broken *blobcore.ProbeError) error {
 	ctx, stop := retry.Outlast(ctx, recordGrace)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	text := fmt.Sprintf("%s\n%s, at %s\n", broken.Promise, broken.Saw, time.Now().UTC().Format(time.RFC3339))
-	note := fmt.Sprintf("recorded in the object %s; %s", Key, howToClear)
-	if err := s.Create(ctx, Key, []byte(text)); err != nil && !errors.Is(err, fs.ErrExist) {
+	note := fmt.Sprintf("recorded in the object %s; %s", UnsafeKey, howToClear)
+	if err := s.Create(ctx, UnsafeKey, []byte(text)); err != nil && !errors.Is(err, fs.ErrExist) {
 		note = fmt.Sprintf("this could not be recorded, so a later check may pass by chance: %v", err)
 	}
 	return &blobcore.ProbeError{Promise: broken.Promise, Saw: fmt.Sprintf("%s (%s)", broken.Saw, note)}
 }
 
-// Recorded returns the verdict of an earlier check; nil if there is none.
-func Recorded(ctx context.Context, s Store) (*blobcore.ProbeError, error) {
-	text, _, err := s.ReadRange(ctx, Key, 0, textBytesMax)
+// RecordedFailure returns the verdict of an earlier check; nil if there is none.
+func RecordedFailure(ctx context.Context, s CheckedStore) (*blobcore.ProbeError, error) {
+	text, _, err := s.ReadRange(ctx, UnsafeKey, 0, textBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -80,6 +80,6 @@ func Recorded(ctx context.Context, s Store) (*blobcore.ProbeError, error) {
 	promise, saw, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	return &blobcore.ProbeError{
 		Promise: promise,
-		Saw:     fmt.Sprintf("%s (an earlier check recorded this in the object %s; %s)", saw, Key, howToClear),
+		Saw:     fmt.Sprintf("%s (an earlier check recorded this in the object %s; %s)", saw, UnsafeKey, howToClear),
 	}, nil
 }

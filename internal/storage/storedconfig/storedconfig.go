@@ -14,9 +14,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Config converts settings that have passed logsettings.Check. The caller adds the attributes, which hold the content
+// StoredConfig converts settings that have passed logsettings.Check. The caller adds the attributes, which hold the content
 // type, and the key.
-func Config(c api.LogConfig) fsm.LogConfig {
+func StoredConfig(c api.LogConfig) fsm.LogConfig {
 	c.EntryBytesMax = cmp.Or(c.EntryBytesMax, fragment.EntryBytesDefault)
 	config := fsm.LogConfig{Journal: c.Durability == api.DurabilityJournal}
 	for _, s := range logsettings.All {
@@ -33,8 +33,8 @@ func Config(c api.LogConfig) fsm.LogConfig {
 	return config
 }
 
-// Settings returns the settings of a log that has a configuration in the metadata.
-func Settings(config fsm.LogConfig) api.LogConfig {
+// SettingsOf returns the settings of a log that has a configuration in the metadata.
+func SettingsOf(config fsm.LogConfig) api.LogConfig {
 	var info api.LogInfo
 	streams.Describe(config.Attributes, &info)
 	c := api.LogConfig{ContentType: info.Config.ContentType, Encrypt: !config.Key.IsZero()}

@@ -21,8 +21,8 @@ func TestConversions(t *testing.T) {
 		EntryBytesMax: 1, Dedicated: true, Zone: "east", RetentionAge: 2e6, RetentionBytes: 3, Journal: true, ProducerExpiry: 4e6,
 		Compaction: fragment.Compaction{Enabled: true, TombstoneAge: 5e6, MinLag: 6e6, MaxLag: 7e6, DirtyRatio: 0.25},
 	}
-	require.Equal(t, config, Config(c))
-	require.Equal(t, c, Settings(config))
+	require.Equal(t, config, StoredConfig(c))
+	require.Equal(t, c, SettingsOf(config))
 
-	require.Equal(t, fsm.LogConfig{EntryBytesMax: fragment.EntryBytesDefault, RetentionAge: 1}, Config(api.LogConfig{RetentionAge: time.Nanosecond}))
+	require.Equal(t, fsm.LogConfig{EntryBytesMax: fragment.EntryBytesDefault, RetentionAge: 1}, StoredConfig(api.LogConfig{RetentionAge: time.Nanosecond}))
 }

@@ -6,12 +6,12 @@ package versions
 
 import "strings"
 
-// Advice comes before any advice to accept a loss in a bucket for which Possible is true.
-const Advice = "look for the store's earlier versions of the lost objects, which a bucket with versioning or soft delete keeps; " +
+// VersionsAdvice comes before any advice to accept a loss in a bucket for which VersionsPossible is true.
+const VersionsAdvice = "look for the store's earlier versions of the lost objects, which a bucket with versioning or soft delete keeps; " +
 	"restore those, and verify again (docs/operations/repair.md#restore-an-earlier-version)"
 
-// Possible reports whether the store of a bucket can keep objects that were deleted or replaced.
-func Possible(bucketURL string) bool {
+// VersionsPossible reports whether the store of a bucket can keep objects that were deleted or replaced.
+func VersionsPossible(bucketURL string) bool {
 	scheme, _, _ := strings.Cut(bucketURL, "://")
 	return scheme == "s3" || scheme == "gs" || scheme == "azblob"
 }

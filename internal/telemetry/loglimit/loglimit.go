@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// interval is the least time between two messages of one Limiter.
+// interval is the least time between two messages of one LogLimiter.
 const interval = time.Second
 
-// Limiter allows one message a second and counts the others. The zero value is
+// LogLimiter allows one message a second and counts the others. The zero value is
 // ready to use. It is safe for concurrent use.
-type Limiter struct {
+type LogLimiter struct {
 	mu      sync.Mutex
 	last    time.Time // when Allow last reported true
 	skipped int       // messages refused since then
@@ -20,7 +20,7 @@ type Limiter struct {
 
 // Allow reports whether the caller may log now. If so, skipped is the number of
 // messages refused since the last one that was allowed.
-func (l *Limiter) Allow() (skipped int, ok bool) {
+func (l *LogLimiter) Allow() (skipped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()

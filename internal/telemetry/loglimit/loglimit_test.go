@@ -12,7 +12,7 @@ import (
 
 func TestAllow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var l loglimit.Limiter
+		var l loglimit.LogLimiter
 		for i, step := range []struct {
 			after   time.Duration
 			skipped int

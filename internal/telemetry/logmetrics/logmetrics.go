@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// LimitMax bounds the limit of a Collector.
-const LimitMax = 10_000
+// LogMetricsMax bounds the limit of a LogCollector.
+const LogMetricsMax = 10_000
 
 // halfLife is how fast past appends lose their weight in the ranking. It is much longer than a
 // scrape interval, so that bursts do not make series come and go.
@@ -32,8 +32,8 @@ var (
 	omittedDesc = prometheus.NewDesc("wpd_log_omitted", "Logs that this node writes and that have no series, because of the limit log_metrics.", nil, nil)
 )
 
-// Collector is a prometheus.Collector. Its exported fields must be set before its first use.
-type Collector struct {
+// LogCollector is a prometheus.Collector. Its exported fields must be set before its first use.
+type LogCollector struct {
 	// Logs yields the logs that the node writes. No two may have the same name.
 	Logs iter.Seq[wal.Owned]
 	// Limit is how many logs get series.
@@ -52,14 +52,14 @@ type ranked struct {
 }
 
 // Describe implements prometheus.Collector.
-func (c *Collector) Describe(out chan<- *prometheus.Desc) {
+func (c *LogCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{tailDesc, entriesDesc, bytesDesc, omittedDesc} {
 		out <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (c *Collector) Collect(out chan<- prometheus.Metric) {
+func (c *LogCollector) Collect(out chan<- prometheus.Metric) {
 	logs := c.rank()
 	shown := min(len(logs), c.Limit)
 	for _, l := range logs[:shown] {
@@ -75,7 +75,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // rank returns the logs, the busiest first.
-func (c *Collector) rank() (logs []ranked) {
+func (c *LogCollector) rank() (logs []ranked) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, before := time.Now(), c.ranked

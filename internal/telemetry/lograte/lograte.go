@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// Every is the time between two samples.
-	Every = 10 * time.Second
-	// BusiestMax bounds the logs that Sample returns.
-	BusiestMax = 32
+	// RateEvery is the time between two samples.
+	RateEvery = 10 * time.Second
+	// BusiestLogsMax bounds the logs that Sample returns.
+	BusiestLogsMax = 32
 
 	// A log is steady if, between its last samples, it never took less than 1/spread of its most.
 	samples = 5
@@ -24,20 +24,20 @@ const (
 	busyMin = 1 << 10
 )
 
-// Rate is the steady traffic of a log.
-type Rate struct {
+// TrackedRate is the steady traffic of a log.
+type TrackedRate struct {
 	Log         fragment.LogID
 	BytesPerSec uint64
 }
 
-// Tracker remembers the recent samples. The zero value is ready. Not safe for concurrent use.
-type Tracker struct {
+// RateTracker remembers the recent samples. The zero value is ready. Not safe for concurrent use.
+type RateTracker struct {
 	logs map[fragment.LogID][]uint64 // the oldest first
 }
 
 // Sample takes the byte counters of the logs that had appends lately, and forgets all others.
 // It returns the busiest steady logs in descending order, and the sum of all steady logs.
-func (t *Tracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []Rate, sum uint64) {
+func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []TrackedRate, sum uint64) {
 	next := make(map[fragment.LogID][]uint64)
 	for log, bytes := range counters {
 		seen := t.logs[log]
@@ -50,14 +50,14 @@ func (t *Tracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []
 		seen = append(seen, bytes)
 		next[log] = seen
 		if rate := steady(seen); rate >= busyMin {
-			busiest, sum = append(busiest, Rate{log, rate}), sum+rate
+			busiest, sum = append(busiest, TrackedRate{log, rate}), sum+rate
 		}
 	}
 	t.logs = next
-	slices.SortFunc(busiest, func(a, b Rate) int {
+	slices.SortFunc(busiest, func(a, b TrackedRate) int {
 		return cmp.Or(cmp.Compare(b.BytesPerSec, a.BytesPerSec), cmp.Compare(a.Log, b.Log))
 	})
-	return busiest[:min(len(busiest), BusiestMax)], sum
+	return busiest[:min(len(busiest), BusiestLogsMax)], sum
 }
 
 // steady returns the mean rate between the samples, or 0 if it is not steady.
@@ -72,5 +72,5 @@ func steady(seen []uint64) uint64 {
 	if slices.Min(steps[:]) < slices.Max(steps[:])/spread {
 		return 0
 	}
-	return (seen[samples-1] - seen[0]) / uint64((samples-1)*Every/time.Second)
+	return (seen[samples-1] - seen[0]) / uint64((samples-1)*RateEvery/time.Second)
 }

@@ -18,9 +18,9 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 		4: {mb, mb, mb, mb, 50 * mb, mb},           // a burst on top
 		5: {900, 900, 900, 900, 900, 900},          // a trickle
 	}
-	var tracker Tracker
+	var tracker RateTracker
 	counters := make(map[fragment.LogID]uint64)
-	var busiest []Rate
+	var busiest []TrackedRate
 	var sum uint64
 	for i := range 6 {
 		for log, s := range steps {
@@ -29,7 +29,7 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 		busiest, sum = tracker.Sample(maps.All(counters))
 		require.Equal(t, i < samples-1, len(busiest) == 0, "sample %d", i)
 	}
-	require.Equal(t, []Rate{{2, 3_000_000}, {1, 1_000_000}}, busiest)
+	require.Equal(t, []TrackedRate{{2, 3_000_000}, {1, 1_000_000}}, busiest)
 	require.EqualValues(t, 4_000_000, sum)
 
 	busiest, _ = tracker.Sample(maps.All(map[fragment.LogID]uint64{1: mb}))
@@ -38,15 +38,15 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 }
 
 func TestBusiestAreBounded(t *testing.T) {
-	var tracker Tracker
+	var tracker RateTracker
 	for i := range uint64(samples) {
 		busiest, sum := tracker.Sample(func(yield func(fragment.LogID, uint64) bool) {
 			for log := uint64(1); log <= 100 && yield(fragment.LogID(log), i*log*100_000); log++ {
 			}
 		})
 		if i == samples-1 {
-			require.Len(t, busiest, BusiestMax)
-			require.Equal(t, Rate{100, 1_000_000}, busiest[0])
+			require.Len(t, busiest, BusiestLogsMax)
+			require.Equal(t, TrackedRate{100, 1_000_000}, busiest[0])
 			require.EqualValues(t, 5050*10_000, sum)
 		}
 	}

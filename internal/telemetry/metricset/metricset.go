@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Set holds the metrics that it has made. It is not safe for concurrent use.
-type Set struct {
+// Metrics holds the metrics that it has made. It is not safe for concurrent use.
+type Metrics struct {
 	Prefix string // of each name
 	// Shared, if not nil, gets each metric at once and for good. If it has one of that name
 	// already, as after a node was opened again, that one is used.
@@ -20,7 +20,7 @@ type Set struct {
 	registered int
 }
 
-func add[C prometheus.Collector](s *Set, c C) C {
+func add[C prometheus.Collector](s *Metrics, c C) C {
 	if s.Shared == nil {
 		s.All = append(s.All, c)
 	} else if err := s.Shared.Register(c); err != nil {
@@ -33,32 +33,32 @@ func add[C prometheus.Collector](s *Set, c C) C {
 	return c
 }
 
-func (s *Set) Counter(name, help string) prometheus.Counter {
+func (s *Metrics) Counter(name, help string) prometheus.Counter {
 	return add(s, prometheus.NewCounter(prometheus.CounterOpts{Name: s.Prefix + name, Help: help}))
 }
 
-func (s *Set) CounterVec(name, help string, labels ...string) *prometheus.CounterVec {
+func (s *Metrics) CounterVec(name, help string, labels ...string) *prometheus.CounterVec {
 	return add(s, prometheus.NewCounterVec(prometheus.CounterOpts{Name: s.Prefix + name, Help: help}, labels))
 }
 
-func (s *Set) CounterFunc(name, help string, value func() uint64) {
+func (s *Metrics) CounterFunc(name, help string, value func() uint64) {
 	add(s, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: s.Prefix + name, Help: help}, func() float64 { return float64(value()) }))
 }
 
-func (s *Set) Gauge(name, help string) prometheus.Gauge {
+func (s *Metrics) Gauge(name, help string) prometheus.Gauge {
 	return add(s, prometheus.NewGauge(prometheus.GaugeOpts{Name: s.Prefix + name, Help: help}))
 }
 
-func (s *Set) GaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
+func (s *Metrics) GaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
 	return add(s, prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: s.Prefix + name, Help: help}, labels))
 }
 
-func (s *Set) GaugeFunc(name, help string, value func() float64) {
+func (s *Metrics) GaugeFunc(name, help string, value func() float64) {
 	add(s, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: s.Prefix + name, Help: help}, value))
 }
 
 // Flag makes a gauge that is 1 while value is true, and otherwise 0.
-func (s *Set) Flag(name, help string, value func() bool) {
+func (s *Metrics) Flag(name, help string, value func() bool) {
 	s.GaugeFunc(name, help, func() float64 {
 		if value() {
 			return 1
@@ -67,16 +67,16 @@ func (s *Set) Flag(name, help string, value func() bool) {
 	})
 }
 
-func (s *Set) Histogram(name, help string, buckets []float64) prometheus.Histogram {
+func (s *Metrics) Histogram(name, help string, buckets []float64) prometheus.Histogram {
 	return add(s, prometheus.NewHistogram(prometheus.HistogramOpts{Name: s.Prefix + name, Help: help, Buckets: buckets}))
 }
 
-func (s *Set) HistogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
+func (s *Metrics) HistogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	return add(s, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: s.Prefix + name, Help: help, Buckets: buckets}, labels))
 }
 
 // Register exports all metrics until Unregister, or none if it fails. r may be nil.
-func (s *Set) Register(r prometheus.Registerer) error {
+func (s *Metrics) Register(r prometheus.Registerer) error {
 	for s.registerer = r; r != nil && s.registered < len(s.All); s.registered++ {
 		if err := r.Register(s.All[s.registered]); err != nil {
 			s.Unregister()
@@ -87,7 +87,7 @@ func (s *Set) Register(r prometheus.Registerer) error {
 }
 
 // Unregister undoes Register.
-func (s *Set) Unregister() {
+func (s *Metrics) Unregister() {
 	for ; s.registered > 0; s.registered-- {
 		s.registerer.Unregister(s.All[s.registered-1])
 	}

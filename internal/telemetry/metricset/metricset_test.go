@@ -16,7 +16,7 @@ func TestRegisterAllOrNone(t *testing.T) {
 		require.NoError(t, err)
 		return len(all)
 	}
-	var first, second metricset.Set
+	var first, second metricset.Metrics
 	first.Counter("b", "help")
 	second.Counter("a", "help")
 	second.Counter("b", "help")
@@ -31,7 +31,7 @@ func TestRegisterAllOrNone(t *testing.T) {
 
 func TestSharedTakesTheRegisteredMetric(t *testing.T) {
 	r := prometheus.NewRegistry()
-	first, second := metricset.Set{Shared: r}, metricset.Set{Shared: r}
+	first, second := metricset.Metrics{Shared: r}, metricset.Metrics{Shared: r}
 	require.Same(t, first.Counter("a", "help"), second.Counter("a", "help"))
 	require.Panics(t, func() { second.CounterVec("a", "help", "label") })
 }

@@ -14,8 +14,8 @@ import (
 // HoursPerMonth is the length of a month of 30 days.
 const HoursPerMonth = 30 * 24
 
-// List is what a provider charges, in US dollars. Traffic costs extra.
-type List struct {
+// Prices is what a provider charges, in US dollars. Traffic costs extra.
+type Prices struct {
 	Source                     string  // whose prices, and of which year
 	Create, Read, List, Delete float64 // per 1,000 requests
 	Storage                    float64 // per GiB and month
@@ -24,29 +24,29 @@ type List struct {
 
 // lists are the public prices of each provider's first region, by the scheme of a bucket's
 // URL. docs/operations/cost.md has the same ones.
-var lists = map[string]List{
+var lists = map[string]Prices{
 	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023, 0},
 	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018, 0},
 	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020, 0},
 }
 
 // express is the list of a directory bucket, whose name ends in --x-s3.
-var express = List{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11, 0.0032}
+var express = Prices{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11, 0.0032}
 
 // FlagSet is a *pflag.FlagSet. Nodes link this package, and should link no command-line library.
 type FlagSet interface {
 	StringSliceVar(p *[]string, name string, value []string, usage string)
 }
 
-// AddFlag adds --prices, whose value is for [Of].
-func AddFlag(f FlagSet, overrides *[]string) {
+// AddPricesFlag adds --prices, whose value is for [PricesOf].
+func AddPricesFlag(f FlagSet, overrides *[]string) {
 	f.StringSliceVar(overrides, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests (storage: per GiB and month), "+
 		"for example create=0.0054,read=0.00043; journal_KIND is for journal buckets (default: those of the bucket's provider)")
 }
 
-// Of returns the prices of a bucket's provider, changed by each override in turn. An override
+// PricesOf returns the prices of a bucket's provider, changed by each override in turn. An override
 // names a provider, or is KIND=USD. The result is nil if no price is known.
-func Of(bucket string, overrides []string) (*List, error) {
+func PricesOf(bucket string, overrides []string) (*Prices, error) {
 	scheme := ""
 	if u, err := url.Parse(bucket); err == nil {
 		scheme = u.Scheme
@@ -62,7 +62,7 @@ func Of(bucket string, overrides []string) (*List, error) {
 		}
 		target := &p
 		if strings.HasPrefix(kind, journalPrefix) {
-			target = &List{} // only to check it
+			target = &Prices{} // only to check it
 		}
 		if err := target.set(kind, price); err != nil {
 			return nil, err
@@ -79,7 +79,7 @@ func Of(bucket string, overrides []string) (*List, error) {
 const journalPrefix = "journal_"
 
 // set overrides one price.
-func (p *List) set(kind, text string) error {
+func (p *Prices) set(kind, text string) error {
 	of := map[string]*float64{
 		"create": &p.Create, "read": &p.Read, "list": &p.List, "delete": &p.Delete, "storage": &p.Storage,
 		"journal_create": &p.Create, "journal_read": &p.Read, "journal_list": &p.List, "journal_delete": &p.Delete, "journal_write": &p.Write,
@@ -97,10 +97,10 @@ func (p *List) set(kind, text string) error {
 	return nil
 }
 
-// OfJournal is Of for a journal bucket, which only the overrides journal_KIND change. With any override, a bucket without
+// JournalPricesOf is PricesOf for a journal bucket, which only the overrides journal_KIND change. With any override, a bucket without
 // list prices gets those of S3 Express One Zone, because the user asks what it would cost in a cloud.
-func OfJournal(bucket string, overrides []string) (*List, error) {
-	p, assumed := OrExpress(bucket)
+func JournalPricesOf(bucket string, overrides []string) (*Prices, error) {
+	p, assumed := PricesOrExpress(bucket)
 	if assumed && len(overrides) == 0 {
 		return nil, nil
 	}
@@ -114,20 +114,20 @@ func OfJournal(bucket string, overrides []string) (*List, error) {
 	return p, nil
 }
 
-// OrS3 returns the list prices of a bucket's provider. For a bucket without any it assumes S3's.
-func OrS3(bucket string) (p *List, assumed bool) {
-	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
+// PricesOrS3 returns the list prices of a bucket's provider. For a bucket without any it assumes S3's.
+func PricesOrS3(bucket string) (p *Prices, assumed bool) {
+	if p, _ = PricesOf(bucket, nil); p != nil { // only an override can be wrong
 		return p, false
 	}
 	return new(lists["s3"]), true
 }
 
-// OrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
-func OrExpress(bucket string) (p *List, assumed bool) {
+// PricesOrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
+func PricesOrExpress(bucket string) (p *Prices, assumed bool) {
 	if u, err := url.Parse(bucket); err == nil && isExpress(u) {
 		return new(express), false
 	}
-	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
+	if p, _ = PricesOf(bucket, nil); p != nil { // only an override can be wrong
 		return p, false
 	}
 	return new(express), true
@@ -139,21 +139,21 @@ func isExpress(u *url.URL) bool {
 }
 
 // Requests returns what so many requests of each kind cost.
-func (p *List) Requests(create, read, list, delete float64) float64 {
+func (p *Prices) Requests(create, read, list, delete float64) float64 {
 	return (p.Create*create + p.Read*read + p.List*list + p.Delete*delete) / 1000
 }
 
 // Written returns what it costs to write so many bytes, beside the requests.
-func (p *List) Written(bytes float64) float64 { return p.Write * bytes / (1 << 30) }
+func (p *Prices) Written(bytes float64) float64 { return p.Write * bytes / (1 << 30) }
 
 // StoragePerMonth returns what it costs to keep so many bytes for a month.
-func (p *List) StoragePerMonth(bytes uint64) float64 { return p.Storage * float64(bytes) / (1 << 30) }
+func (p *Prices) StoragePerMonth(bytes uint64) float64 { return p.Storage * float64(bytes) / (1 << 30) }
 
-// Round rounds dollars to a thousandth of a cent.
-func Round(dollars float64) float64 { return math.Round(dollars*1e5) / 1e5 }
+// RoundDollars rounds dollars to a thousandth of a cent.
+func RoundDollars(dollars float64) float64 { return math.Round(dollars*1e5) / 1e5 }
 
-// Text shows dollars to the cent. An amount that is not zero never looks like zero.
-func Text(dollars float64) string {
+// DollarsText shows dollars to the cent. An amount that is not zero never looks like zero.
+func DollarsText(dollars float64) string {
 	if dollars > 0 && dollars < 0.005 {
 		return "<$0.01"
 	}

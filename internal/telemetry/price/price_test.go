@@ -28,7 +28,7 @@ func TestPrices(t *testing.T) {
 		{"", []string{"create=1"}, 2, 0, "--prices"},
 		{"gs://x", []string{"storage=0.5"}, 0.0154, 50, "--prices"},
 	} {
-		p, err := Of(c.bucket, c.overrides)
+		p, err := PricesOf(c.bucket, c.overrides)
 		require.NoError(t, err, c)
 		if c.source == "" {
 			require.Nil(t, p, c)
@@ -39,7 +39,7 @@ func TestPrices(t *testing.T) {
 		require.InDelta(t, c.storage, p.StoragePerMonth(100<<30), 1e-9, c)
 	}
 	for override, why := range map[string]string{"oss": "no provider", "put=1": "no kind", "create=-1": "no price", "create=x": "no price", "create=NaN": "no price"} {
-		_, err := Of("s3://x", []string{override})
+		_, err := PricesOf("s3://x", []string{override})
 		require.ErrorContains(t, err, why, override)
 	}
 }
@@ -57,17 +57,17 @@ func TestJournalPrices(t *testing.T) {
 		{"file:///a", []string{"s3"}, 0.00433},
 		{"azblob://a", []string{"journal_create=0.003", "journal_write=1"}, 1.003},
 	} {
-		p, err := OfJournal(c.bucket, c.overrides)
+		p, err := JournalPricesOf(c.bucket, c.overrides)
 		require.NoError(t, err, c)
 		require.Equal(t, c.dollars == 0, p == nil, c)
 		if p != nil {
 			require.InDelta(t, c.dollars, p.Requests(1000, 0, 0, 0)+p.Written(1<<30), 1e-9, c)
 		}
 	}
-	main, err := Of("file:///x", []string{"journal_create=1"})
+	main, err := PricesOf("file:///x", []string{"journal_create=1"})
 	require.NoError(t, err)
 	require.Nil(t, main)
-	_, err = Of("", []string{"journal_create=x"})
+	_, err = PricesOf("", []string{"journal_create=x"})
 	require.ErrorContains(t, err, "no price")
 }
 
@@ -89,7 +89,7 @@ func TestPricesDocumented(t *testing.T) {
 }
 
 // sizing returns the rows of the sizing table, and the assumptions that they follow from.
-func sizing(p List) (texts []string) {
+func sizing(p Prices) (texts []string) {
 	const (
 		month, day                = HoursPerMonth * 3600, 24 * 3600
 		mb, mib, gib              = 1e6, 1 << 20, 1 << 30
@@ -139,6 +139,6 @@ func sizing(p List) (texts []string) {
 
 func TestText(t *testing.T) {
 	for dollars, want := range map[float64]string{0: "$0.00", 1e-9: "<$0.01", 0.0051: "$0.01", 855.364: "$855.36"} {
-		require.Equal(t, want, Text(dollars))
+		require.Equal(t, want, DollarsText(dollars))
 	}
 }

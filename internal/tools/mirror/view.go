@@ -46,7 +46,7 @@ type view struct {
 type sides struct {
 	source   *kmsg.MetadataResponseTopic
 	origin   origin // of source
-	settings topicconfig.Described
+	settings topicconfig.DescribedConfig
 	uncopied []string     // the warnings of topicconfig.Uncopied, from when the mirror found the topic
 	copy     *logv1.Topic // what has the name in wpd, which need not be a mirror's
 }
@@ -210,7 +210,7 @@ func (m *Mirror) addSettings(ctx context.Context, v, old *view) error {
 			names = append(names, name)
 		}
 	}
-	described, err := topicconfig.Describe(ctx, m.source, names)
+	described, err := topicconfig.DescribeConfigs(ctx, m.source, names)
 	if err != nil {
 		return &SourceError{err}
 	}
@@ -228,7 +228,7 @@ func (m *Mirror) addUncopied(ctx context.Context, v, old *view) error {
 	if old != nil {
 		known = old.topics
 	}
-	found := make(map[string]topicconfig.Described)
+	found := make(map[string]topicconfig.DescribedConfig)
 	for name, s := range v.topics {
 		if was := known[name]; was.origin == s.origin && was.settings.Err == nil {
 			s.uncopied = was.uncopied

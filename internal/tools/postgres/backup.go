@@ -230,7 +230,7 @@ func (c *catalog) storeBackup(ctx context.Context, s *server, log *wpd.Log, b *B
 	}
 	defer func() { err = cmp.Or(err, w.Close()) }()
 	file := ""
-	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
+	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.PendingChunk {
 		pending := w.AppendAsync(ctx, wpd.Entry{Headers: []wpd.Header{{Key: fileHeader, Value: []byte(file)}}, Data: chunk})
 		b.Entries++
 		b.Bytes += int64(len(chunk))

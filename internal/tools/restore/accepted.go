@@ -20,7 +20,7 @@ func markAccepted(meta *fsm.State, err error) error {
 		return err
 	}
 	covers := func(r api.LostRange) bool { return r.From <= loss.From && loss.To <= r.To }
-	if slices.ContainsFunc(lost.Describe(meta, loss.Log), covers) {
+	if slices.ContainsFunc(lost.DescribeLosses(meta, loss.Log), covers) {
 		return fmt.Errorf("%w; %w", err, ErrLossAccepted)
 	}
 	return err

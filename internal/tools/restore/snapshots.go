@@ -44,7 +44,7 @@ func (r *restore) bringSnapshot(ctx context.Context, p int, x fsm.LogSnapshot) e
 	}
 	next, stop := iter.Pull2(r.run.Entries(ctx, x.Data, 1, fragment.LSN(x.Chunks)+1))
 	defer stop()
-	data := chunks.NewReader(chunks.Sum{Bytes: int64(x.Bytes), Chunks: x.Chunks, CRC: x.Checksum}, func() ([]byte, error) {
+	data := chunks.NewChunkReader(chunks.Sum{Bytes: int64(x.Bytes), Chunks: x.Chunks, CRC: x.Checksum}, func() ([]byte, error) {
 		e, err, more := next()
 		if !more {
 			err = io.EOF

@@ -21,9 +21,9 @@ import (
 // metadataKey has the identity of the node that a call is meant for.
 const metadataKey = "wpd-callee"
 
-// Check returns the status that refuses a call which is meant for another node than self. If self is empty, every
+// CheckCallee returns the status that refuses a call which is meant for another node than self. If self is empty, every
 // call passes.
-func Check(md metadata.MD, self string) error {
+func CheckCallee(md metadata.MD, self string) error {
 	named := md.Get(metadataKey)
 	if self == "" || len(named) == 0 || named[0] == self {
 		return nil
@@ -40,9 +40,9 @@ func Check(md metadata.MD, self string) error {
 	return s.Err()
 }
 
-// Is reports whether err is a status of Check. Converted to an error of wal/api, it is a plain ErrUnavailable. So a
+// IsWrongNode reports whether err is a status of CheckCallee. Converted to an error of wal/api, it is a plain ErrUnavailable. So a
 // node that passes it on to its own caller is not taken for the wrong one.
-func Is(err error) bool {
+func IsWrongNode(err error) bool {
 	s, ok := status.FromError(err)
 	if !ok || s.Code() != codes.Unavailable {
 		return false
@@ -55,8 +55,8 @@ func Is(err error) bool {
 	return false
 }
 
-// Guard names the node in every call of one connection.
-type Guard struct {
+// CalleeGuard names the node in every call of one connection.
+type CalleeGuard struct {
 	// Callee returns the identity of the node that a call is meant for; empty: any node may serve it.
 	Callee func() string
 	// Drop is called for each call that the wrong node has refused, before that call returns. Later calls must use
@@ -65,15 +65,15 @@ type Guard struct {
 }
 
 // DialOptions returns the options that put the guard on a connection.
-func (g Guard) DialOptions() []grpc.DialOption {
+func (g CalleeGuard) DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(g.unary), grpc.WithChainStreamInterceptor(g.stream)}
 }
 
-func (g Guard) unary(ctx context.Context, method string, request, response any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (g CalleeGuard) unary(ctx context.Context, method string, request, response any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	return g.inspect(invoke(g.name(ctx), method, request, response, cc, opts...))
 }
 
-func (g Guard) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (g CalleeGuard) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, err := open(g.name(ctx), d, cc, method, opts...)
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (g Guard) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientCo
 	return guardedStream{ClientStream: s, guard: g}, nil
 }
 
-func (g Guard) name(ctx context.Context) context.Context {
+func (g CalleeGuard) name(ctx context.Context) context.Context {
 	if identity := g.Callee(); identity != "" {
 		return metadata.AppendToOutgoingContext(ctx, metadataKey, identity)
 	}
@@ -89,8 +89,8 @@ func (g Guard) name(ctx context.Context) context.Context {
 }
 
 // inspect returns err, and drops the connection if err shows that it leads to the wrong node.
-func (g Guard) inspect(err error) error {
-	if err != nil && Is(err) {
+func (g CalleeGuard) inspect(err error) error {
+	if err != nil && IsWrongNode(err) {
 		g.Drop()
 	}
 	return err
@@ -98,7 +98,7 @@ func (g Guard) inspect(err error) error {
 
 type guardedStream struct {
 	grpc.ClientStream
-	guard Guard
+	guard CalleeGuard
 }
 
 // RecvMsg implements grpc.ClientStream. It is the only method that returns the server's status.

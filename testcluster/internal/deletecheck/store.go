@@ -19,8 +19,8 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
-// Config connects a Store to a test.
-type Config struct {
+// DeleteCheckConfig connects a DeleteCheck to a test.
+type DeleteCheckConfig struct {
 	// States calls f with the metadata of each running node.
 	States func(f func(*fsm.State))
 	// Needed reports a delete of an object that is needed. The delete goes ahead.
@@ -30,10 +30,10 @@ type Config struct {
 	Unchecked func(err error)
 }
 
-// Store is a store that checks its deletes. Use [New].
-type Store struct {
+// DeleteCheck is a store that checks its deletes. Use [NewDeleteCheck].
+type DeleteCheck struct {
 	blobcore.Raw
-	cfg     Config
+	cfg     DeleteCheckConfig
 	written atomic.Bool // a checkpoint was created since the last listing
 
 	// turn guards what follows. It is a channel because the store may sleep in fake time.
@@ -44,15 +44,15 @@ type Store struct {
 	deleted     map[string]bool // keys under chains/ and metadata/
 }
 
-// New wraps a store.
-func New(raw blobcore.Raw, c Config) *Store {
-	s := &Store{Raw: raw, cfg: c, turn: make(chan struct{}, 1), deleted: make(map[string]bool)}
+// NewDeleteCheck wraps a store.
+func NewDeleteCheck(raw blobcore.Raw, c DeleteCheckConfig) *DeleteCheck {
+	s := &DeleteCheck{Raw: raw, cfg: c, turn: make(chan struct{}, 1), deleted: make(map[string]bool)}
 	s.written.Store(true)
 	return s
 }
 
 // Create implements [blobstore.Raw].
-func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
+func (s *DeleteCheck) Create(ctx context.Context, key string, parts [][]byte) error {
 	if strings.HasPrefix(key, checkpoint.Prefix) {
 		defer s.written.Store(true)
 	}
@@ -60,7 +60,7 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 }
 
 // Delete implements [blobstore.Raw].
-func (s *Store) Delete(ctx context.Context, key string) error {
+func (s *DeleteCheck) Delete(ctx context.Context, key string) error {
 	if !temporary(key) {
 		select {
 		case s.turn <- struct{}{}:
@@ -86,7 +86,7 @@ func temporary(key string) bool {
 }
 
 // check returns why an object is needed, or "".
-func (s *Store) check(ctx context.Context, key string) (why string, err error) {
+func (s *DeleteCheck) check(ctx context.Context, key string) (why string, err error) {
 	body, err := s.read(ctx, key)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -99,7 +99,7 @@ func (s *Store) check(ctx context.Context, key string) (why string, err error) {
 		s.deleted[key] = true
 	}
 	// A listing for every delete would take quadratic time. An old listing is not enough to
-	// object, though: a recovery writes its checkpoint past this Store.
+	// object, though: a recovery writes its checkpoint past this DeleteCheck.
 	if !s.written.Swap(false) {
 		if why, err := s.needs(ctx, o); why == "" && err == nil {
 			return "", nil
@@ -113,7 +113,7 @@ func (s *Store) check(ctx context.Context, key string) (why string, err error) {
 }
 
 // list finds the two newest checkpoints, and drops what was cached for earlier ones.
-func (s *Store) list(ctx context.Context) error {
+func (s *DeleteCheck) list(ctx context.Context) error {
 	all, err := checkpoint.List(ctx, s.bucket())
 	s.checkpoints = all[max(len(all)-2, 0):]
 	s.states, s.indexes = make(map[checkpoint.ID]*fsm.State), make(map[fsm.Ref]*index)
@@ -121,7 +121,7 @@ func (s *Store) list(ctx context.Context) error {
 }
 
 // needsInterim says why an interim checkpoint is needed, if it is.
-func (s *Store) needsInterim(ctx context.Context, id checkpoint.ID) (why string, err error) {
+func (s *DeleteCheck) needsInterim(ctx context.Context, id checkpoint.ID) (why string, err error) {
 	all, err := checkpoint.List(ctx, checkpoint.Interim(s.bucket()))
 	if err != nil {
 		return "", err
@@ -135,7 +135,7 @@ func (s *Store) needsInterim(ctx context.Context, id checkpoint.ID) (why string,
 }
 
 // needs asks the two newest checkpoints and the current metadata.
-func (s *Store) needs(ctx context.Context, o object) (why string, err error) {
+func (s *DeleteCheck) needs(ctx context.Context, o object) (why string, err error) {
 	if id, ok := checkpoint.ParseKey(o.key); ok {
 		if strings.HasPrefix(o.key, checkpoint.InterimPrefix) {
 			return s.needsInterim(ctx, id)
@@ -186,9 +186,9 @@ func (s *Store) needs(ctx context.Context, o object) (why string, err error) {
 	return "", errors.Join(errs...)
 }
 
-func (s *Store) read(ctx context.Context, key string) ([]byte, error) {
+func (s *DeleteCheck) read(ctx context.Context, key string) ([]byte, error) {
 	b, _, err := s.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
 	return b, err
 }
 
-func (s *Store) bucket() *blobcore.Bucket { return blobcore.New(s.Raw, blobcore.Options{}) }
+func (s *DeleteCheck) bucket() *blobcore.Bucket { return blobcore.New(s.Raw, blobcore.Options{}) }

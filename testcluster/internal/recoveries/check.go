@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-func (r *Recovered) check(ctx context.Context, checks []Check) (err error) {
+func (r *RecoveredCluster) check(ctx context.Context, checks []CheckRecovery) (err error) {
 	if r.logs, err = r.read(ctx); err != nil {
 		return err
 	}
@@ -27,9 +27,9 @@ func (r *Recovered) check(ctx context.Context, checks []Check) (err error) {
 }
 
 // OneMoment reports whether the copy promises to hold the causes of all that it holds.
-func (c Copy) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
+func (c CopyBucket) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
 
-func (r *Recovered) checkCauses() error {
+func (r *RecoveredCluster) checkCauses() error {
 	if !r.OneMoment() {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (r *Recovered) checkCauses() error {
 }
 
 // read reads the logs of the ledger. A log that the copy does not know is empty.
-func (r *Recovered) read(ctx context.Context) (all []testcluster.Contents, _ error) {
+func (r *RecoveredCluster) read(ctx context.Context) (all []testcluster.Contents, _ error) {
 	scratch := testcluster.NewLedger(r.Ledger.Run, nil) // the copy's reads are no part of the original's history
 	for _, name := range r.Ledger.Logs() {
 		log, err := r.Client().Log(ctx, name)
@@ -66,11 +66,11 @@ func (r *Recovered) read(ctx context.Context) (all []testcluster.Contents, _ err
 }
 
 // LastSent returns the ledger's moment at which the copy's newest append was sent.
-func (r *Recovered) LastSent() int { return r.Ledger.LastSent(r.logs) }
+func (r *RecoveredCluster) LastSent() int { return r.Ledger.LastSent(r.logs) }
 
 // HoldsAllUntil checks that the copy has every entry that was acknowledged until a moment of the
 // ledger, except for what the reports of the backup and the recovery admit.
-func (r *Recovered) HoldsAllUntil(moment int) error {
+func (r *RecoveredCluster) HoldsAllUntil(moment int) error {
 	expect := testcluster.Expect{Lost: make(map[string][]testcluster.Range)}
 	for _, lost := range r.Report.Lost {
 		given := testcluster.Range{From: lost.From, To: cmp.Or(lost.To, math.MaxUint64)}

@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// Copy is what is left of a cluster after a disaster, and what its recovery must bring back.
-type Copy struct {
+// CopyBucket is what is left of a cluster after a disaster, and what its recovery must bring back.
+type CopyBucket struct {
 	Bucket        blobcore.Raw
 	Keys          node.EncryptionConfig
 	DataDir       string // for the recovered node
@@ -35,20 +35,20 @@ type Copy struct {
 	Backup *backup.Report
 }
 
-// Recovered is the cluster that was recovered from a Copy. It has one node.
-type Recovered struct {
+// RecoveredCluster is the cluster that was recovered from a CopyBucket. It has one node.
+type RecoveredCluster struct {
 	*node.Node
-	Copy
+	CopyBucket
 	Report *adopt.Report
 
 	logs []testcluster.Contents // those of the ledger, as the node had them at its start
 }
 
-// A Check compares a recovered cluster with a part of the history that the ledger does not know.
-type Check func(context.Context, *Recovered) error
+// A CheckRecovery compares a recovered cluster with a part of the history that the ledger does not know.
+type CheckRecovery func(context.Context, *RecoveredCluster) error
 
 // Recover recovers the copy, starts a node on it, and checks that node. It uses the copy up.
-func (c Copy) Recover(ctx context.Context, checks ...Check) (*adopt.Report, error) {
+func (c CopyBucket) Recover(ctx context.Context, checks ...CheckRecovery) (*adopt.Report, error) {
 	store := blobcore.New(c.Bucket, blobcore.Options{})
 	report, err := c.run(ctx, store, false)
 	if errs.Has[*recovery.JournalLossError](err) && len(c.MayLose) > 0 {
@@ -61,11 +61,11 @@ func (c Copy) Recover(ctx context.Context, checks ...Check) (*adopt.Report, erro
 	if err != nil {
 		return nil, fmt.Errorf("start the recovered node: %w", err)
 	}
-	r := &Recovered{Node: n, Copy: c, Report: report}
+	r := &RecoveredCluster{Node: n, CopyBucket: c, Report: report}
 	return report, errors.Join(r.check(ctx, checks), n.Close())
 }
 
-func (c Copy) run(ctx context.Context, store *blobcore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
+func (c CopyBucket) run(ctx context.Context, store *blobcore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
 	r, err := node.OpenRecovery(ctx, node.RecoverConfig{
 		Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, JournalStores: c.JournalStores, AcceptJournalLoss: acceptLoss,
 	})
@@ -94,7 +94,7 @@ func (c Copy) run(ctx context.Context, store *blobcore.Bucket, acceptLoss bool) 
 }
 
 // checkReport allows only losses for lack of journals: a log's end, and what a hole in its chain stands for.
-func (c Copy) checkReport(report *adopt.Report) error {
+func (c CopyBucket) checkReport(report *adopt.Report) error {
 	for _, lost := range report.Lost {
 		notUploaded := lost.To == 0 || slices.Contains(c.WithHole, lost.ID)
 		if !notUploaded || !slices.Contains(c.MayLose, lost.ID) {
@@ -108,6 +108,6 @@ func (c Copy) checkReport(report *adopt.Report) error {
 }
 
 // HasLost reports whether the recovery has given up entries of a log.
-func (r *Recovered) HasLost(log string) bool {
+func (r *RecoveredCluster) HasLost(log string) bool {
 	return slices.ContainsFunc(r.Report.Lost, func(lost adopt.LostRange) bool { return lost.Name == log })
 }

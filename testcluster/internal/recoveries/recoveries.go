@@ -1,6 +1,6 @@
 // Package recoveries checks what the random tests recover.
 //
-// A [Copy] of a cluster is recovered, started, and compared with the original's history. A [Store]
+// A [CopyBucket] of a cluster is recovered, started, and compared with the original's history. A [RecoveryStore]
 // knows which logs depend on journals, and which chains were sealed from them. It watches what is
 // created in the bucket, because collection may delete the evidence later.
 package recoveries
@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
-// Store is a store that notes the objects of chains. Safe for concurrent use.
-type Store struct {
+// RecoveryStore is a store that notes the objects of chains. Safe for concurrent use.
+type RecoveryStore struct {
 	blobcore.Raw
 
 	mu       sync.Mutex
@@ -32,9 +32,9 @@ type object struct {
 	attached []fragment.Attached
 }
 
-// Watch wraps a store that has no chains yet.
-func Watch(raw blobcore.Raw) *Store {
-	return &Store{
+// RecoveryWatch wraps a store that has no chains yet.
+func RecoveryWatch(raw blobcore.Raw) *RecoveryStore {
+	return &RecoveryStore{
 		Raw: raw, writers: make(map[fragment.Epoch]fragment.Opening),
 		journals: make(map[fragment.Epoch]bool), memory: make(map[fragment.Epoch]bool),
 		chains: make(map[fragment.Epoch]map[uint64]object),
@@ -42,7 +42,7 @@ func Watch(raw blobcore.Raw) *Store {
 }
 
 // Create implements blobstore.Raw.
-func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
+func (s *RecoveryStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	if err := s.Raw.Create(ctx, key, parts); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	return nil
 }
 
-func (s *Store) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
+func (s *RecoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o, err := fragment.Decode(bytes.Join(parts, nil))
@@ -80,7 +80,7 @@ func (s *Store) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
 
 // Exposed returns the logs that may have entries only in journals, each with its chain: the last
 // attach record of such a log is on a journal chain without a seal.
-func (s *Store) Exposed() map[fragment.LogID]fragment.Epoch {
+func (s *RecoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[fragment.LogID]fragment.Attachment)
@@ -109,7 +109,7 @@ func (s *Store) Exposed() map[fragment.LogID]fragment.Epoch {
 }
 
 // HasHole reports whether the upload of a chain's object has overtaken that of an earlier one.
-func (s *Store) HasHole(epoch fragment.Epoch) bool {
+func (s *RecoveryStore) HasHole(epoch fragment.Epoch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n := range s.chains[epoch] {
@@ -122,7 +122,7 @@ func (s *Store) HasHole(epoch fragment.Epoch) bool {
 
 // Chains returns how many chains got entries from their journals at a seal, and how many from
 // the memory of a writer that sealed its own chain.
-func (s *Store) Chains() (fromJournals, fromMemory int) {
+func (s *RecoveryStore) Chains() (fromJournals, fromMemory int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.journals), len(s.memory)

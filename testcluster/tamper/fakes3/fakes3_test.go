@@ -33,12 +33,12 @@ type client struct {
 }
 
 func newClient(t *testing.T, handler http.Handler) *client {
-	return &client{t: t, handler: handler, keys: aws.Credentials{AccessKeyID: fakeexpress.AccessKey, SecretAccessKey: fakeexpress.Secret}}
+	return &client{t: t, handler: handler, keys: aws.Credentials{AccessKeyID: fakeexpress.ExpressAccessKey, SecretAccessKey: fakeexpress.ExpressSecret}}
 }
 
 // request takes what follows the bucket in the URL, and headers as "name: value".
 func (c *client) request(method, target, body string, headers ...string) *http.Request {
-	r := httptest.NewRequest(method, "http://127.0.0.1:1/"+fakeexpress.Bucket+target, strings.NewReader(body))
+	r := httptest.NewRequest(method, "http://127.0.0.1:1/"+fakeexpress.ExpressBucket+target, strings.NewReader(body))
 	r.Header.Set("X-Amz-Content-Sha256", fmt.Sprintf("%x", sha256.Sum256([]byte(body))))
 	if c.session != "" {
 		r.Header.Set("X-Amz-S3session-Token", c.session)
@@ -107,7 +107,7 @@ func (c *client) page(prefix, token string) (keys []string, next string) {
 func forEachKind(t *testing.T, test func(t *testing.T, c *client, express bool)) {
 	t.Run("plain", func(t *testing.T) { test(t, newClient(t, fakes3.New()), false) })
 	t.Run("express", func(t *testing.T) {
-		c := newClient(t, fakeexpress.New(fakeexpress.Options{}))
+		c := newClient(t, fakeexpress.NewExpress(fakeexpress.ExpressOptions{}))
 		c.beginSession()
 		test(t, c, true)
 	})
@@ -229,7 +229,7 @@ func TestListings(t *testing.T) {
 
 func TestExpressRefusesAndRecords(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := fakeexpress.New(fakeexpress.Options{})
+		s := fakeexpress.NewExpress(fakeexpress.ExpressOptions{})
 		c := newClient(t, s)
 		c.keys.SecretAccessKey = "wrong"
 		require.Equal(t, "403 SignatureDoesNotMatch", c.do(http.MethodPut, "/unsigned", ""))
@@ -249,7 +249,7 @@ func TestExpressRefusesAndRecords(t *testing.T) {
 
 func TestExpressCreatesConflict(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newClient(t, fakeexpress.New(fakeexpress.Options{PutLatency: time.Second}))
+		c := newClient(t, fakeexpress.NewExpress(fakeexpress.ExpressOptions{PutLatency: time.Second}))
 		r := c.request(http.MethodPut, "/k", "first", ifAbsent)
 		first := make(chan *httptest.ResponseRecorder, 1)
 		go func() { first <- c.send(r) }()

@@ -98,7 +98,7 @@ func (s *Set) Upload(ctx context.Context, epoch fragment.Epoch) error {
 }
 
 // Feed is wal.Service.Feed.
-func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, subscription *feedslices.Subscription, send func(message []byte) error) error {
+func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, subscription *feedslices.FeedSubscription, send func(message []byte) error) error {
 	c := s.Get(epoch)
 	switch {
 	case s.tasks.Closed():

@@ -15,16 +15,16 @@ import (
 // EvictedLog is what a node keeps of an attached log that it has evicted from its table. The chain's Writer and the
 // metadata have the rest.
 type EvictedLog struct {
-	Producers idlelogs.Producers
+	Producers idlelogs.IdleProducers
 	Term      uint64          // in the attach record
 	Renewed   fragment.Micros // the last use that counts for its time to live; 0: none in this attachment
 	Importing bool            // the attach record says so
-	Idle      bool            // see idlelogs.Policy.Idle
+	Idle      bool            // see idlelogs.IdlePolicy.Idle
 
 	round uint32 // Evicted.round at the eviction
 }
 
-// idleRounds is how often in idlelogs.Policy.Idle the evicted logs are checked for their age.
+// idleRounds is how often in idlelogs.IdlePolicy.Idle the evicted logs are checked for their age.
 const idleRounds = 24
 
 // Evicted holds the evicted logs of a chain. It is safe for concurrent use, and the zero value is empty.
@@ -78,7 +78,7 @@ func (e *Evicted) Len() int {
 func (e *Evicted) countIdle() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if time.Since(e.roundAt) < idlelogs.Limits.Idle/idleRounds {
+	if time.Since(e.roundAt) < idlelogs.IdleLimits.Idle/idleRounds {
 		return e.idle
 	}
 	e.round++
@@ -139,7 +139,7 @@ func (s *Set) CheckIdle() {
 // its indexes and its seal do no work for the idle logs.
 func (s *Set) replaceIfMostlyIdle(c *Chain) {
 	idle := c.Evicted.countIdle()
-	if idle < max(idlelogs.Limits.PerChain, c.Attached()-idle) || !c.Alive() {
+	if idle < max(idlelogs.IdleLimits.PerChain, c.Attached()-idle) || !c.Alive() {
 		return
 	}
 	// A node that takes no logs could not attach the others again.

@@ -46,7 +46,7 @@ type journals struct {
 	room     *semaphore.Weighted
 	backlog  *fairqueue.Queue // as large as room, since entries are acknowledged before their upload
 	inUse    func()           // reports room to Config.OnJournalBuffer
-	failures members.Failures
+	failures members.KeeperFailures
 
 	admitting sync.Mutex // makes the check of the bucket's headroom and a reservation one step
 
@@ -79,7 +79,7 @@ func (j *journals) openFailed(err error) error {
 // replication is the journal of one chain. It implements segment.Journal.
 type replication struct {
 	*journal.Sender
-	members []members.Node
+	members []members.Keeper
 	pool    journal.Buckets // nil unless the members are buckets
 
 	warnedSlow time.Time // only tendJournals uses it
@@ -120,11 +120,11 @@ func (s *Set) SlotFor(m *fsm.Log) Slot {
 }
 
 // candidates lists the nodes of the cluster.
-func (s *Set) candidates() (nodes []members.Node) {
+func (s *Set) candidates() (nodes []members.Keeper) {
 	s.meta.View(func(m *fsm.State) {
 		for n := range m.Nodes() {
 			if !n.Removed {
-				nodes = append(nodes, members.Node{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
+				nodes = append(nodes, members.Keeper{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
 			}
 		}
 	})
@@ -135,13 +135,13 @@ func (s *Set) candidates() (nodes []members.Node) {
 	for i, n := range nodes {
 		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
 		verdict, sick := verdicts[n.Identity]
-		nodes[i].Slow = sick && members.Slows(verdict.Cause)
+		nodes[i].Slow = sick && members.SlowsJournals(verdict.Cause)
 	}
 	return nodes
 }
 
 // chooseMembers returns the members that a new journal chain would get, or why there can be none.
-func (s *Set) chooseMembers() ([]members.Node, error) {
+func (s *Set) chooseMembers() ([]members.Keeper, error) {
 	if s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
@@ -156,9 +156,9 @@ func (s *Set) chooseMembers() ([]members.Node, error) {
 		return nil, failed
 	}
 	if s.usesBuckets() {
-		return members.ChooseBuckets(s.cfg.Journals.Buckets.Status())
+		return members.ChooseBucketKeepers(s.cfg.Journals.Buckets.Status())
 	}
-	return members.Choose(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
+	return members.ChooseKeepers(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
 }
 
 // grant gets the epoch of a new chain, and the members of a journal chain.
@@ -218,7 +218,7 @@ func (s *Set) membersOf(c *Chain) []journal.Member {
 }
 
 // noteFailure keeps a member out of new chains for a while.
-func (s *Set) noteFailure(n members.Node, cause error) {
+func (s *Set) noteFailure(n members.Keeper, cause error) {
 	if s.usesBuckets() {
 		s.cfg.Journals.Buckets.Failed(n.Identity, cause)
 		return
@@ -286,7 +286,7 @@ func (s *Set) tendJournals(c *Chain) {
 		}
 		s.checkSpeed(c, status)
 		next, err := s.chooseMembers()
-		if err != nil || !members.Better(next, working) || s.uploadsAreLate() {
+		if err != nil || !members.BetterKeepers(next, working) || s.uploadsAreLate() {
 			best = time.Now()
 		} else if time.Since(best) >= journalReplace && c.Alive() {
 			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.Epoch)
@@ -296,11 +296,11 @@ func (s *Set) tendJournals(c *Chain) {
 }
 
 // noteFailures records the members that have failed since the last call, and returns those that work.
-func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []members.Node) {
+func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []members.Keeper) {
 	nodes := s.candidates()
 	for i, m := range status {
 		n := c.journal.members[i]
-		if at := slices.IndexFunc(nodes, func(x members.Node) bool { return x.Identity == n.Identity }); at >= 0 {
+		if at := slices.IndexFunc(nodes, func(x members.Keeper) bool { return x.Identity == n.Identity }); at >= 0 {
 			n = nodes[at]
 		}
 		was := failed[i]

@@ -18,9 +18,9 @@ func (r *replication) uploaded(began time.Time) {
 	r.uploads = r.uploads.With(began)
 }
 
-func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) members.Speed {
+func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) members.KeeperSpeed {
 	r := c.journal
-	speed := members.Speed{Members: r.members}
+	speed := members.KeeperSpeed{Members: r.members}
 	speed.Commits, speed.Writes = r.Timings()
 	speed.Pace = max(s.cfg.FlushInterval, s.cfg.Budget.Every())
 	for i, m := range status {

@@ -18,7 +18,7 @@ import (
 // Of describes a log. It leaves out what needs the log's chains: its writer, tail, extents and sizes.
 func Of(m *fsm.Log) api.LogInfo {
 	info := api.LogInfo{
-		Name: m.Name, ID: m.ID, Config: storedconfig.Settings(m.Config), ConfigVersion: m.ConfigVersion,
+		Name: m.Name, ID: m.ID, Config: storedconfig.SettingsOf(m.Config), ConfigVersion: m.ConfigVersion,
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
 		Term: m.Term(), Keys: m.Keys(), Snapshots: snapshots.Describe(m),
 	}

@@ -24,7 +24,7 @@ func bucketsOf(letters string) (buckets []journal.BucketStatus) {
 
 // chosenBuckets returns the ids of the chosen buckets, or the error.
 func chosenBuckets(letters string) (ids string) {
-	chosen, err := ChooseBuckets(bucketsOf(letters))
+	chosen, err := ChooseBucketKeepers(bucketsOf(letters))
 	if err != nil {
 		return err.Error()
 	}
@@ -46,10 +46,10 @@ func TestChooseBucketsNeedsAMajority(t *testing.T) {
 }
 
 func TestChainOfTwoBucketsIsReplaced(t *testing.T) {
-	two, err := ChooseBuckets(bucketsOf("aBc"))
+	two, err := ChooseBucketKeepers(bucketsOf("aBc"))
 	require.NoError(t, err)
-	three, err := ChooseBuckets(bucketsOf("abc"))
+	three, err := ChooseBucketKeepers(bucketsOf("abc"))
 	require.NoError(t, err)
-	require.True(t, Better(three, two))
-	require.False(t, Better(three, three))
+	require.True(t, BetterKeepers(three, two))
+	require.False(t, BetterKeepers(three, three))
 }

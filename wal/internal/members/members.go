@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/internal/storage/journal"
 )
 
-// Node is a node of the cluster, or a journal bucket.
-type Node struct {
+// Keeper is a node of the cluster, or a journal bucket.
+type Keeper struct {
 	Identity string
 	Boot     uint64
 	Zone     string
@@ -22,31 +22,33 @@ type Node struct {
 	Slow     bool   // the leader has found it sick in a way that delays a journal
 }
 
-func (n Node) String() string {
+func (n Keeper) String() string {
 	if n.URL != "" {
 		return "journal bucket " + n.URL
 	}
 	return "node " + n.Identity
 }
 
-// Slows reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
+// SlowsJournals reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
 // neither the bucket nor the cache, and such a node may be the only one in its zone.
-func Slows(cause health.Cause) bool { return cause != health.Bucket && cause != health.CacheDisk }
+func SlowsJournals(cause health.Cause) bool {
+	return cause != health.Bucket && cause != health.CacheDisk
+}
 
-// Choose returns the members of a new chain, the writer first. nodes must be in a fixed order
+// ChooseKeepers returns the members of a new chain, the writer first. nodes must be in a fixed order
 // and include the writer. It prefers nodes that are up, then those that are not slow, then further
 // zones, then those that follow the writer in nodes, which spreads the journals evenly. A node that
 // is down is chosen only if there is no other, and catches up when it returns.
-func Choose(nodes []Node, writer string, copies int) ([]Node, error) {
-	at := slices.IndexFunc(nodes, func(n Node) bool { return n.Identity == writer })
+func ChooseKeepers(nodes []Keeper, writer string, copies int) ([]Keeper, error) {
+	at := slices.IndexFunc(nodes, func(n Keeper) bool { return n.Identity == writer })
 	if at < 0 || len(nodes) < copies {
 		return nil, fmt.Errorf("journals need %d nodes, the cluster has %d; a single node needs journal_copies 1", copies, len(nodes))
 	}
-	chosen, rest := []Node{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
+	chosen, rest := []Keeper{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
 	for len(chosen) < copies {
 		best := 0
 		for i := range rest {
-			if Better(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
+			if BetterKeepers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
 				best = i
 			}
 		}
@@ -66,16 +68,16 @@ func soManyDo(n int) string {
 	return fmt.Sprintf("%d do", n)
 }
 
-// Better reports whether a has more nodes that are up than b. If they have as many, it compares how
+// BetterKeepers reports whether a has more nodes that are up than b. If they have as many, it compares how
 // many of those are not slow, and then in how many zones these are.
-func Better(a, b []Node) bool {
+func BetterKeepers(a, b []Keeper) bool {
 	x, y := scoreOf(a), scoreOf(b)
 	return cmp.Or(x.up-y.up, x.quick-y.quick, x.zones-y.zones) > 0
 }
 
 type score struct{ up, quick, zones int }
 
-func scoreOf(nodes []Node) (s score) {
+func scoreOf(nodes []Keeper) (s score) {
 	var seen []string
 	for _, n := range nodes {
 		if !n.Up {
@@ -94,9 +96,9 @@ func scoreOf(nodes []Node) (s score) {
 	return s
 }
 
-// Failures remembers the nodes whose journals have failed. A restart of a node clears its
+// KeeperFailures remembers the nodes whose journals have failed. A restart of a node clears its
 // record. The zero value is ready. Safe for concurrent use.
-type Failures struct {
+type KeeperFailures struct {
 	mu    sync.Mutex
 	nodes map[string]failure
 }
@@ -107,7 +109,7 @@ type failure struct {
 }
 
 // Add records that a node's journal has failed.
-func (f *Failures) Add(n Node) {
+func (f *KeeperFailures) Add(n Keeper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.nodes == nil {
@@ -122,7 +124,7 @@ func (f *Failures) Add(n Node) {
 }
 
 // Recent reports whether a node is to be avoided now.
-func (f *Failures) Recent(n Node) bool {
+func (f *KeeperFailures) Recent(n Keeper) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old, ok := f.nodes[n.Identity]

@@ -8,23 +8,23 @@ import (
 )
 
 // Unstored returns what the table knows beyond the chain's state, which must have all of the log's batches.
-func (p *Table) Unstored(stored fragment.LogState) idlelogs.Producers {
-	u := idlelogs.Producers{Given: p.given}
+func (p *Table) Unstored(stored fragment.LogState) idlelogs.IdleProducers {
+	u := idlelogs.IdleProducers{Given: p.given}
 	for _, id := range p.closed {
 		if s := p.byID[id]; s != nil {
-			u.Reused = append(u.Reused, idlelogs.Reused{ID: id, Epoch: s.Epoch, Closed: true})
+			u.Reused = append(u.Reused, idlelogs.IdleReused{ID: id, Epoch: s.Epoch, Closed: true})
 		}
 	}
 	for _, old := range stored.Producers {
 		if s := p.byID[old.ID]; s != nil && s.Epoch > old.Epoch && !slices.Contains(p.closed, s.ID) {
-			u.Reused = append(u.Reused, idlelogs.Reused{ID: s.ID, Epoch: s.Epoch})
+			u.Reused = append(u.Reused, idlelogs.IdleReused{ID: s.ID, Epoch: s.Epoch})
 		}
 	}
 	return u
 }
 
 // Resume continues an attachment in a table that was made from the chain's state.
-func (p *Table) Resume(u idlelogs.Producers) {
+func (p *Table) Resume(u idlelogs.IdleProducers) {
 	p.given = u.Given
 	for _, r := range u.Reused {
 		s := p.byID[r.ID]

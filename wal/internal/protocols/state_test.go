@@ -11,26 +11,26 @@ import (
 )
 
 func TestChangeCountsOnceApplied(t *testing.T) {
-	var s State
+	var s ProtocolState
 	producer := topics.Producer{ID: 7}
 	at := api.Ack{From: 1, To: 3, Time: 100}
-	change := Change{
+	change := ProtocolChange{
 		Stream: &fragment.StreamState{Closed: 3},
 		Kafka:  &producer,
 		Txns:   s.Txns().Begin(fragment.OpenTxn{First: 1, Producer: 7}),
 	}
 	var record fragment.LogState
 	s.Record(&change, at, &record)
-	require.Equal(t, State{}, s, "the chain may still refuse the record")
+	require.Equal(t, ProtocolState{}, s, "the chain may still refuse the record")
 	require.True(t, s.AddsProducer(&change))
 
-	require.Equal(t, Effects{Closed: true}, s.Apply(&record))
+	require.Equal(t, ProtocolEffects{Closed: true}, s.Apply(&record))
 
 	var attach fragment.LogState
 	s.Store(&attach)
-	var next State
+	var next ProtocolState
 	next.Load(attach)
-	for _, s := range []*State{&s, &next} {
+	for _, s := range []*ProtocolState{&s, &next} {
 		require.True(t, s.Closed())
 		require.Len(t, s.Txns().AllOpen(), 1)
 		original, err := s.CheckKafka(producer, 2)
@@ -41,12 +41,12 @@ func TestChangeCountsOnceApplied(t *testing.T) {
 }
 
 func TestPlainWriteAllocatesNothing(t *testing.T) {
-	var s State
+	var s ProtocolState
 	allocations := testing.AllocsPerRun(10, func() {
 		var record fragment.LogState
-		s.Record(&Change{}, api.Ack{From: 1, To: 2}, &record)
+		s.Record(&ProtocolChange{}, api.Ack{From: 1, To: 2}, &record)
 		s.Apply(&record)
 	})
 	require.Zero(t, allocations)
-	require.Equal(t, State{}, s)
+	require.Equal(t, ProtocolState{}, s)
 }

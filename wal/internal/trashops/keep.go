@@ -15,35 +15,35 @@ import (
 // keepTimeout bounds how long the trash delays a change. The change must not fail for the trash's sake.
 const keepTimeout = 5 * time.Second
 
-// Options says how the trash treats a change.
-type Options struct {
+// TrashOptions says how the trash treats a change.
+type TrashOptions struct {
 	// Routine marks a program's trim, or a deletion that the log's own settings ask for. The trash keeps nothing of it.
 	Routine bool
 	// Owner is the token whose share of the trash the change takes, if the caller has no token.
 	Owner string
-	// Expired marks an expiry after a gap in time. It takes the share of timegap.Owner, whoever has caused it.
+	// Expired marks an expiry after a gap in time. It takes the share of timegap.ExpiryOwner, whoever has caused it.
 	Expired bool
 }
 
 // ForExpiry returns the options for the deletion of a stream that has expired. The trash keeps it if it was created
 // before a recent gap in time, and there is room.
-func (s *Service) ForExpiry(l *fsm.Log) Options {
+func (s *Trash) ForExpiry(l *fsm.Log) TrashOptions {
 	var keep bool
 	s.Meta.View(func(m *fsm.State) {
 		gap := s.GapWatch.Look(m)
-		keep = gap.Recent && l.Created < gap.Time && timegap.Room(m) > 0
+		keep = gap.Recent && l.Created < gap.Time && timegap.ExpiryRoom(m) > 0
 	})
-	return Options{Routine: !keep, Expired: keep}
+	return TrashOptions{Routine: !keep, Expired: keep}
 }
 
 // Propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
 // a trim, the trash keeps the logs as they were.
-func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
-	return s.ProposeWith(ctx, c, Options{})
+func (s *Trash) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	return s.ProposeWith(ctx, c, TrashOptions{})
 }
 
 // ProposeWith is Propose with options.
-func (s *Service) ProposeWith(ctx context.Context, c *fsmpb.Command, o Options) (fsm.Result, error) {
+func (s *Trash) ProposeWith(ctx context.Context, c *fsmpb.Command, o TrashOptions) (fsm.Result, error) {
 	// The state machine decides whether the trash is on, because another node may just have turned it on.
 	if !o.Routine {
 		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: o.owner(ctx)})
@@ -56,15 +56,15 @@ func (s *Service) ProposeWith(ctx context.Context, c *fsmpb.Command, o Options) 
 }
 
 // owner returns whose share of the trash a change takes.
-func (o Options) owner(ctx context.Context) string {
+func (o TrashOptions) owner(ctx context.Context) string {
 	if o.Expired {
-		return timegap.Owner
+		return timegap.ExpiryOwner
 	}
 	return cmp.Or(auth.From(ctx).Creator(), o.Owner)
 }
 
 // kept logs what a command did to the trash, and keeps the positions in the new item.
-func (s *Service) kept(ctx context.Context, change *fsm.TrashChange) {
+func (s *Trash) kept(ctx context.Context, change *fsm.TrashChange) {
 	logger := s.Meta.Logger
 	for _, item := range change.Removed {
 		logger.Warn("removed an item from the trash", "name", item.Name(), "item", item.ID, "why", "its owner's share of the trash is full", "token", item.Owner)
@@ -76,7 +76,7 @@ func (s *Service) kept(ctx context.Context, change *fsm.TrashChange) {
 	if item == nil {
 		return
 	}
-	logger.Info("kept in the trash", "name", item.Name(), "item", item.ID, "reason", reasons[item.Reason])
+	logger.Info("kept in the trash", "name", item.Name(), "item", item.ID, "reason", trashReasons[item.Reason])
 	if s.Node.Positions == nil {
 		return
 	}

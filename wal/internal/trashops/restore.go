@@ -35,22 +35,22 @@ const (
 
 // restore is one call of RestoreTrash.
 type restore struct {
-	*Service
+	*Trash
 	item *fsm.TrashItem
 	// copies says that the item stays. A caller that may not purge it must not take it from its owner by a restore.
 	// It also stays if the restore leaves out groups.
 	copies     bool
 	answer     api.TrashRestored
-	remembered []logEnd // see Service.ends
+	remembered []logEnd // see Trash.ends
 }
 
 // RestoreTrash implements logservice.Trash. The caller must have checked the permissions.
-func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.TrashRestored, error) {
+func (s *Trash) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.TrashRestored, error) {
 	items, err := s.named(ctx, q.Name, q.ID)
 	if err != nil {
 		return api.TrashRestored{}, err
 	}
-	r := &restore{Service: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
+	r := &restore{Trash: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
 	defer r.forgetEnds()
 	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
 	r.copies = r.answer.Name != q.Name && !r.answer.Item.MayPurge
@@ -78,8 +78,8 @@ func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Tra
 }
 
 // FinishRestore implements trash.Finisher.
-func (s *Service) FinishRestore(ctx context.Context, item *fsm.TrashItem) error {
-	r := &restore{Service: s, item: item, copies: true}
+func (s *Trash) FinishRestore(ctx context.Context, item *fsm.TrashItem) error {
+	r := &restore{Trash: s, item: item, copies: true}
 	s.Meta.View(func(m *fsm.State) { r.answer.Name = restoredAs(m, item) })
 	if r.answer.Name == "" {
 		return nil

@@ -30,13 +30,13 @@ type logEnd struct {
 }
 
 // Inherited returns the state with which a fork begins. It is empty unless an unfinished restore has made the fork.
-func (s *Service) Inherited(ctx context.Context, m *fsm.Log) (fragment.LogState, error) {
+func (s *Trash) Inherited(ctx context.Context, m *fsm.Log) (fragment.LogState, error) {
 	state, _, err := s.inherited(ctx, m)
 	return state, err
 }
 
 // inherited also reports whether the state has all producers; see producers.Before.
-func (s *Service) inherited(ctx context.Context, m *fsm.Log) (_ fragment.LogState, exact bool, _ error) {
+func (s *Trash) inherited(ctx context.Context, m *fsm.Log) (_ fragment.LogState, exact bool, _ error) {
 	item, source := s.sourceOf(m)
 	if item == nil {
 		return fragment.LogState{}, true, nil
@@ -74,7 +74,7 @@ func hasCommitted(item *fsm.TrashItem, source *fsm.Log, o fragment.OpenTxn, rest
 }
 
 // sourceOf returns the item whose unfinished restore has made a fork, and the fork's source in it; nil if there is none.
-func (s *Service) sourceOf(m *fsm.Log) (found *fsm.TrashItem, source *fsm.Log) {
+func (s *Trash) sourceOf(m *fsm.Log) (found *fsm.TrashItem, source *fsm.Log) {
 	s.Meta.View(func(state *fsm.State) {
 		for item, p := range state.TrashSharing(m.Fork.Ancestors[0].Log) {
 			if item.Restored != 0 && item.Restored+fragment.LogID(p) == m.ID {

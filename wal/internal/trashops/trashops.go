@@ -25,12 +25,12 @@ import (
 // pageMax keeps a page of items within one message.
 const pageMax = 500
 
-// Service implements logservice.Trash. Safe for concurrent use.
-type Service struct {
+// Trash implements logservice.Trash. Safe for concurrent use.
+type Trash struct {
 	Meta     *metadata.Client
 	Keys     *encryption.Keys
 	Node     trash.Node // may be zero; set before the first call
-	GapWatch *timegap.Watch
+	GapWatch *timegap.GapWatch
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
 	// Record attaches a log, which puts its state into the bucket. Errors: *api.ElsewhereError.
@@ -50,14 +50,14 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 func duration(m fragment.Micros) time.Duration { return time.Duration(m) * time.Microsecond }
 
 // TrashWindow implements logservice.Trash.
-func (s *Service) TrashWindow(ctx context.Context) (window time.Duration, _ error) {
+func (s *Trash) TrashWindow(ctx context.Context) (window time.Duration, _ error) {
 	s.Meta.CatchUp(ctx)
 	s.Meta.View(func(m *fsm.State) { window = duration(m.TrashWindow()) })
 	return window, nil
 }
 
 // SetTrashWindow implements logservice.Trash.
-func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) error {
+func (s *Trash) SetTrashWindow(ctx context.Context, window time.Duration) error {
 	if err := trash.CheckWindow(window); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) erro
 }
 
 // ListTrash implements logservice.Trash. It leaves out the items that the caller may not see.
-func (s *Service) ListTrash(ctx context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
+func (s *Trash) ListTrash(ctx context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
 	if r.AllowStale {
 		s.Meta.CatchUp(ctx)
 	} else if err := s.Meta.ConfirmListing(ctx); err != nil {
@@ -81,7 +81,7 @@ func (s *Service) ListTrash(ctx context.Context, r logservice.TrashListing) ([]a
 	return s.page(auth.From(ctx), r.Prefix, r.After), nil
 }
 
-func (s *Service) page(caller *auth.Call, prefix string, after uint64) (page []api.TrashItem) {
+func (s *Trash) page(caller *auth.Call, prefix string, after uint64) (page []api.TrashItem) {
 	s.Meta.View(func(m *fsm.State) {
 		for item := range m.Trash() {
 			if len(page) == pageMax {
@@ -95,15 +95,15 @@ func (s *Service) page(caller *auth.Call, prefix string, after uint64) (page []a
 	return page
 }
 
-var reasons = map[fsm.TrashReason]api.TrashReason{
+var trashReasons = map[fsm.TrashReason]api.TrashReason{
 	fsm.TrashDeleted: api.TrashDeleted, fsm.TrashTrimmed: api.TrashTrimmed,
 	fsm.TrashRetention: api.TrashRetention, fsm.TrashCompaction: api.TrashCompaction,
 }
 
-func (s *Service) describe(m *fsm.State, item *fsm.TrashItem, caller *auth.Call) api.TrashItem {
+func (s *Trash) describe(m *fsm.State, item *fsm.TrashItem, caller *auth.Call) api.TrashItem {
 	at := time.UnixMicro(int64(item.Time))
 	return api.TrashItem{
-		ID: uint64(item.ID), Name: item.Name(), Partitions: len(item.Logs), Reason: reasons[item.Reason], By: item.Owner,
+		ID: uint64(item.ID), Name: item.Name(), Partitions: len(item.Logs), Reason: trashReasons[item.Reason], By: item.Owner,
 		Time: at, Expires: time.UnixMicro(int64(m.TrashExpiry(item))), Config: s.InfoOf(item.Logs[0].Log).Config, RestoredAs: restoredAs(m, item),
 		MayRestore: caller.WouldAllow(auth.Read, item.Name()) == nil, MayPurge: caller.WouldAllow(auth.Delete, item.Name()) == nil,
 	}
@@ -120,7 +120,7 @@ func restoredAs(m *fsm.State, item *fsm.TrashItem) string {
 }
 
 // named returns the items of a name, the oldest first. Unless id is 0, it returns only that one. Errors: api.ErrNotFound.
-func (s *Service) named(ctx context.Context, name string, id uint64) (items []*fsm.TrashItem, err error) {
+func (s *Trash) named(ctx context.Context, name string, id uint64) (items []*fsm.TrashItem, err error) {
 	if err := s.Meta.Writable(); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func missing(m *fsm.State, name string, id uint64) error {
 }
 
 // PurgeTrash implements logservice.Trash.
-func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
+func (s *Trash) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
 	items, err := s.named(ctx, name, id)
 	if err != nil {
 		return 0, err
@@ -166,7 +166,7 @@ func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, 
 }
 
 // EmptyTrash implements logservice.Trash.
-func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
+func (s *Trash) EmptyTrash(ctx context.Context) (int, error) {
 	if err := s.Meta.Writable(); err != nil {
 		return 0, err
 	}
@@ -178,7 +178,7 @@ func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
 	return s.purge(ctx, items, "the trash was emptied")
 }
 
-func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string) (int, error) {
+func (s *Trash) purge(ctx context.Context, items []*fsm.TrashItem, why string) (int, error) {
 	for _, item := range items {
 		if err := s.FinishRestore(ctx, item); err != nil {
 			return 0, err
@@ -189,10 +189,10 @@ func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string)
 }
 
 // Gaps implements retention.Trash.
-func (s *Service) Gaps() *timegap.Watch { return s.GapWatch }
+func (s *Trash) Gaps() *timegap.GapWatch { return s.GapWatch }
 
 // TrimExpired implements retention.Trash.
-func (s *Service) TrimExpired(ctx context.Context, x fsm.Expiry) error {
-	_, err := s.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), Options{Expired: true})
+func (s *Trash) TrimExpired(ctx context.Context, x fsm.Expiry) error {
+	_, err := s.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), TrashOptions{Expired: true})
 	return err
 }

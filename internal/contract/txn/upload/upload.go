@@ -20,11 +20,11 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Piece is one message of a stream.
-type Piece = logv1.AppendAtomicStreamRequest
+// UploadPiece is one message of a stream.
+type UploadPiece = logv1.AppendAtomicStreamRequest
 
 const (
-	// memoryMax bounds the requests of one Receiver, and has room for the largest. A node that also stores
+	// memoryMax bounds the requests of one UploadReceiver, and has room for the largest. A node that also stores
 	// the entries has them a second time, as batches.
 	memoryMax = 16 << 20
 	// itemMemory is what a decoded entry or header counts besides its content.
@@ -33,10 +33,10 @@ const (
 	reserveBytes = 512 << 10
 )
 
-// Split returns the messages of a request that has passed txn.CheckAtomic. They share its bytes.
-func Split(q *logv1.AppendAtomicRequest) []*Piece {
+// SplitUpload returns the messages of a request that has passed txn.CheckAtomic. They share its bytes.
+func SplitUpload(q *logv1.AppendAtomicRequest) []*UploadPiece {
 	head := &logv1.AtomicHead{Request: &logv1.AppendAtomicRequest{Id: q.GetId(), Sequence: q.GetSequence()}}
-	pieces := []*Piece{{Head: head}}
+	pieces := []*UploadPiece{{Head: head}}
 	for i, p := range q.GetParts() {
 		head.Request.Parts = append(head.Request.Parts, &logv1.AtomicPart{Log: p.GetLog(), LogId: p.GetLogId(), IfTail: p.GetIfTail(), Generation: p.GetGeneration()})
 		size := sizeOf(p.GetEntries()...)
@@ -48,11 +48,11 @@ func Split(q *logv1.AppendAtomicRequest) []*Piece {
 }
 
 // splitPart cuts the data of entries where a piece is full. Headers stay whole, so a piece can be a little larger.
-func splitPart(part uint32, entries []*logv1.Entry) (pieces []*Piece) {
+func splitPart(part uint32, entries []*logv1.Entry) (pieces []*UploadPiece) {
 	room := 0
 	for _, e := range entries {
 		if room <= 0 {
-			pieces = append(pieces, &Piece{Part: part})
+			pieces = append(pieces, &UploadPiece{Part: part})
 			room = rpc.AppendFrameBytes
 		}
 		n := min(room, len(e.GetData()))
@@ -62,7 +62,7 @@ func splitPart(part uint32, entries []*logv1.Entry) (pieces []*Piece) {
 		room -= sizeOf(start).Bytes()
 		for rest := e.GetData()[n:]; len(rest) > 0; rest = rest[n:] {
 			n = min(rpc.AppendFrameBytes, len(rest))
-			pieces = append(pieces, &Piece{Part: part, MoreData: rest[:n]})
+			pieces = append(pieces, &UploadPiece{Part: part, MoreData: rest[:n]})
 			room = rpc.AppendFrameBytes - n
 		}
 	}
@@ -80,12 +80,12 @@ func sizeOf(entries ...*logv1.Entry) (s txn.Size) {
 	return s
 }
 
-func malformed(format string, args ...any) error {
+func malformedUpload(format string, args ...any) error {
 	return fmt.Errorf("%w stream of an atomic append: %s", api.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// Announced returns the size that the first message of a stream gives. Errors: api.ErrInvalid, *api.LimitError.
-func Announced(first *Piece) (txn.Size, error) {
+// AnnouncedSize returns the size that the first message of a stream gives. Errors: api.ErrInvalid, *api.LimitError.
+func AnnouncedSize(first *UploadPiece) (txn.Size, error) {
 	head := first.GetHead()
 	size := txn.Size{Items: int(head.GetItems()), Content: int(head.GetContentBytes())}
 	hasEntries := len(first.GetEntries()) > 0 || len(first.GetMoreData()) > 0
@@ -94,31 +94,31 @@ func Announced(first *Piece) (txn.Size, error) {
 	}
 	switch {
 	case hasEntries:
-		return size, malformed("the first message has entries; want only the head")
+		return size, malformedUpload("the first message has entries; want only the head")
 	case size.Items == 0:
-		return size, malformed("the first message has no head that announces items")
+		return size, malformedUpload("the first message has no head that announces items")
 	}
 	return size, size.Check()
 }
 
-// Receiver assembles requests, and bounds their memory. Safe for concurrent use.
-type Receiver struct {
+// UploadReceiver assembles requests, and bounds their memory. Safe for concurrent use.
+type UploadReceiver struct {
 	memory   *listenerbudget.Pool
 	patience time.Duration
 }
 
-// NewReceiver returns a Receiver whose requests wait so long for memory.
-func NewReceiver(patience time.Duration) *Receiver {
-	return &Receiver{memory: NewPool(memoryMax), patience: patience}
+// NewUploadReceiver returns a UploadReceiver whose requests wait so long for memory.
+func NewUploadReceiver(patience time.Duration) *UploadReceiver {
+	return &UploadReceiver{memory: NewUploadPool(memoryMax), patience: patience}
 }
 
-// NewPool returns a pool for the memory of atomic appends. Its reserves come on top, so that one log can have all bytes.
-func NewPool(bytes int64) *listenerbudget.Pool {
+// NewUploadPool returns a pool for the memory of atomic appends. Its reserves come on top, so that one log can have all bytes.
+func NewUploadPool(bytes int64) *listenerbudget.Pool {
 	return listenerbudget.NewPool(bytes+2*reserveBytes, listenerbudget.Exact).Reserving(reserveBytes)
 }
 
-// OwnerOf returns whose memory a tenant's request takes. Its first log stands for all.
-func OwnerOf(tenant string, q *logv1.AppendAtomicRequest) listenerbudget.Owner {
+// UploadOwner returns whose memory a tenant's request takes. Its first log stands for all.
+func UploadOwner(tenant string, q *logv1.AppendAtomicRequest) listenerbudget.Owner {
 	owner := listenerbudget.Owner{Tenant: tenant}
 	if parts := q.GetParts(); len(parts) > 0 {
 		owner.Flow = parts[0].GetLog() + "#" + strconv.FormatUint(parts[0].GetLogId(), 10)
@@ -127,9 +127,9 @@ func OwnerOf(tenant string, q *logv1.AppendAtomicRequest) listenerbudget.Owner {
 }
 
 // Receive reads a tenant's stream to its end. The caller must call release when it no longer needs the request.
-// Errors: those of Announced and of next; *api.BusyError.
-func (r *Receiver) Receive(ctx context.Context, tenant string, first *Piece, next func() (*Piece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
-	size, err := Announced(first)
+// Errors: those of AnnouncedSize and of next; *api.BusyError.
+func (r *UploadReceiver) Receive(ctx context.Context, tenant string, first *UploadPiece, next func() (*UploadPiece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
+	size, err := AnnouncedSize(first)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -140,7 +140,7 @@ func (r *Receiver) Receive(ctx context.Context, tenant string, first *Piece, nex
 		return nil, nil, err
 	}
 	q := first.GetHead().GetRequest()
-	hold := r.memory.HoldFor(OwnerOf(tenant, q), nil)
+	hold := r.memory.HoldFor(UploadOwner(tenant, q), nil)
 	if hold.Take(ctx, int(memory)) != nil {
 		return nil, nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
@@ -152,7 +152,7 @@ func (r *Receiver) Receive(ctx context.Context, tenant string, first *Piece, nex
 }
 
 // fill adds the entries of a stream to their parts.
-func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*Piece, error)) error {
+func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*UploadPiece, error)) error {
 	var have txn.Size
 	for {
 		piece, err := next()
@@ -165,7 +165,7 @@ func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*Piece, er
 		have.Content += size.Content + len(piece.GetMoreData())
 		tooMuch := have.Items > announced.Items || have.Content > announced.Content
 		if tooMuch || ended && have != announced {
-			return malformed("it has %d items and %d bytes of content, but its head announces %d and %d", have.Items, have.Content, announced.Items, announced.Content)
+			return malformedUpload("it has %d items and %d bytes of content, but its head announces %d and %d", have.Items, have.Content, announced.Items, announced.Content)
 		}
 		if ended {
 			return nil
@@ -176,17 +176,17 @@ func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*Piece, er
 	}
 }
 
-func add(parts []*logv1.AtomicPart, piece *Piece) error {
+func add(parts []*logv1.AtomicPart, piece *UploadPiece) error {
 	if piece.GetHead() != nil {
-		return malformed("it has a second head")
+		return malformedUpload("it has a second head")
 	}
 	if int(piece.GetPart()) >= len(parts) {
-		return malformed("a message is for the part with index %d, but the head has %d parts", piece.GetPart(), len(parts))
+		return malformedUpload("a message is for the part with index %d, but the head has %d parts", piece.GetPart(), len(parts))
 	}
 	p := parts[piece.GetPart()]
 	if more := piece.GetMoreData(); len(more) > 0 {
 		if len(p.Entries) == 0 {
-			return malformed("more_data comes before the first entry of the part with index %d", piece.GetPart())
+			return malformedUpload("more_data comes before the first entry of the part with index %d", piece.GetPart())
 		}
 		last := p.Entries[len(p.Entries)-1]
 		last.Data = append(last.Data, more...)

@@ -17,9 +17,9 @@ import (
 )
 
 // receive passes copies of the pieces to r, as a connection would.
-func receive(t *testing.T, r *Receiver, pieces []*Piece) (*logv1.AppendAtomicRequest, func(), error) {
+func receive(t *testing.T, r *UploadReceiver, pieces []*UploadPiece) (*logv1.AppendAtomicRequest, func(), error) {
 	rest := pieces[1:]
-	return r.Receive(t.Context(), "", proto.CloneOf(pieces[0]), func() (*Piece, error) {
+	return r.Receive(t.Context(), "", proto.CloneOf(pieces[0]), func() (*UploadPiece, error) {
 		if len(rest) == 0 {
 			return nil, io.EOF
 		}
@@ -45,11 +45,11 @@ func TestRequestArrivesWholeInSmallMessages(t *testing.T) {
 	const frame = rpc.AppendFrameBytes
 	for _, lengths := range [][]int{{0}, {frame, 0, frame - 27, 1}, {5, 2*frame - 31, frame + 1, 0, 9}, make([]int, 12_000)} {
 		q := request(lengths...)
-		pieces := Split(q)
+		pieces := SplitUpload(q)
 		for _, piece := range pieces {
 			require.Less(t, proto.Size(piece), frame+100)
 		}
-		got, release, err := receive(t, NewReceiver(time.Minute), pieces)
+		got, release, err := receive(t, NewUploadReceiver(time.Minute), pieces)
 		require.NoError(t, err)
 		require.True(t, proto.Equal(q, got))
 		release()
@@ -57,16 +57,16 @@ func TestRequestArrivesWholeInSmallMessages(t *testing.T) {
 }
 
 func TestMalformedStreamIsRefused(t *testing.T) {
-	r := NewReceiver(time.Minute)
-	for says, change := range map[string]func([]*Piece) []*Piece{
-		"has 2 items and 12 bytes": func(p []*Piece) []*Piece { return p[:2] },
-		"has 6 items and 36 bytes": func(p []*Piece) []*Piece { return append(p, p[2]) },
-		"a second head":            func(p []*Piece) []*Piece { return append(p, p[0]) },
-		"want only the head":       func(p []*Piece) []*Piece { return p[1:] },
-		"the head has 2 parts":     func(p []*Piece) []*Piece { return append(p, &Piece{Part: 2}) },
-		"before the first entry":   func(p []*Piece) []*Piece { return []*Piece{p[0], {MoreData: []byte("x")}} },
+	r := NewUploadReceiver(time.Minute)
+	for says, change := range map[string]func([]*UploadPiece) []*UploadPiece{
+		"has 2 items and 12 bytes": func(p []*UploadPiece) []*UploadPiece { return p[:2] },
+		"has 6 items and 36 bytes": func(p []*UploadPiece) []*UploadPiece { return append(p, p[2]) },
+		"a second head":            func(p []*UploadPiece) []*UploadPiece { return append(p, p[0]) },
+		"want only the head":       func(p []*UploadPiece) []*UploadPiece { return p[1:] },
+		"the head has 2 parts":     func(p []*UploadPiece) []*UploadPiece { return append(p, &UploadPiece{Part: 2}) },
+		"before the first entry":   func(p []*UploadPiece) []*UploadPiece { return []*UploadPiece{p[0], {MoreData: []byte("x")}} },
 	} {
-		_, _, err := receive(t, r, change(Split(request(10))))
+		_, _, err := receive(t, r, change(SplitUpload(request(10))))
 		require.ErrorIs(t, err, api.ErrInvalid, says)
 		require.ErrorContains(t, err, says)
 	}
@@ -74,19 +74,19 @@ func TestMalformedStreamIsRefused(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	r := NewReceiver(time.Minute)
+	r := NewUploadReceiver(time.Minute)
 	largest := &logv1.AtomicHead{Items: txn.AtomicItemsMax, ContentBytes: uint32(txn.AtomicBytesMax - txn.Size{Items: txn.AtomicItemsMax}.Bytes())}
 	var second error
-	_, _, err := r.Receive(t.Context(), "", &Piece{Head: largest}, func() (*Piece, error) {
+	_, _, err := r.Receive(t.Context(), "", &UploadPiece{Head: largest}, func() (*UploadPiece, error) {
 		r.patience = time.Millisecond
-		_, _, second = receive(t, r, []*Piece{{Head: largest}})
+		_, _, second = receive(t, r, []*UploadPiece{{Head: largest}})
 		return nil, io.ErrUnexpectedEOF
 	})
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "the largest request is let in")
 	require.ErrorAs(t, second, new(*api.BusyError))
 
 	largest.ContentBytes++
-	_, _, err = r.Receive(t.Context(), "", &Piece{Head: largest}, nil)
+	_, _, err = r.Receive(t.Context(), "", &UploadPiece{Head: largest}, nil)
 	require.ErrorAs(t, err, new(*api.LimitError), "it is refused before its entries come")
 }
 
@@ -94,12 +94,12 @@ func TestRequestMustFitTheMemoryLimit(t *testing.T) {
 	refusals := 0
 	memlimit.Set(&memlimit.Limit{Total: 512 << 20, InUseMax: 324 << 20, InUse: func() int64 { return 320 << 20 }, Refused: func() { refusals++ }})
 	defer memlimit.Set(nil)
-	r := NewReceiver(time.Minute)
-	_, _, err := receive(t, r, Split(request(3<<20)))
+	r := NewUploadReceiver(time.Minute)
+	_, _, err := receive(t, r, SplitUpload(request(3<<20)))
 	var busy *api.BusyError
 	require.ErrorAs(t, err, &busy)
 	require.ErrorContains(t, err, "memory_limit of 512 MiB")
-	_, release, err := receive(t, r, Split(request(1<<20)))
+	_, release, err := receive(t, r, SplitUpload(request(1<<20)))
 	require.NoError(t, err)
 	release()
 	require.Equal(t, 1, refusals)

@@ -27,54 +27,54 @@ import (
 // workers is how many partitions a call reads at once.
 const workers = 32
 
-// Logs reads partitions. It checks no permissions.
-type Logs interface {
+// BrowseLogs reads partitions. It checks no permissions.
+type BrowseLogs interface {
 	filter.Logs
 	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 }
 
-// Position is the place before a record. With only a Time, it is before all records of that time.
-type Position struct {
+// BrowsePosition is the place before a record. With only a Time, it is before all records of that time.
+type BrowsePosition struct {
 	Time      fragment.Micros `json:"timeMicros,string"`
 	Partition int             `json:"partition"`
 	LSN       fragment.LSN    `json:"lsn,string"`
 }
 
-func (p Position) compare(q Position) int {
+func (p BrowsePosition) compare(q BrowsePosition) int {
 	return cmp.Or(cmp.Compare(p.Time, q.Time), cmp.Compare(p.Partition, q.Partition), cmp.Compare(p.LSN, q.LSN))
 }
 
-// Range is the LSNs [From, To) of a partition.
-type Range struct {
+// BrowseRange is the LSNs [From, To) of a partition.
+type BrowseRange struct {
 	Partition int          `json:"partition"`
 	From      fragment.LSN `json:"from,string"`
 	To        fragment.LSN `json:"to,string"`
 }
 
-// End is where a partition's committed records ended.
-type End struct {
+// BrowseEnd is where a partition's committed records ended.
+type BrowseEnd struct {
 	LSN fragment.LSN `json:"lsn,string"`
 }
 
-// Query selects a page.
-type Query struct {
+// BrowseQuery selects a page.
+type BrowseQuery struct {
 	Partition *int   `json:"partition"` // nil: all
 	Key       []byte `json:"key"`       // nil: any. It is sought in all partitions, because producers choose their own partitioners.
 	Where     string `json:"where"`
 
-	Backward bool      `json:"backward"` // the last records before At, and not the first from At on
-	At       *Position `json:"at"`       // nil: the topic's start or end
+	Backward bool            `json:"backward"` // the last records before At, and not the first from At on
+	At       *BrowsePosition `json:"at"`       // nil: the topic's start or end
 	// Since are the Ends of an earlier page. Only later records count, and all those of new partitions.
-	Since []End `json:"since"`
+	Since []BrowseEnd `json:"since"`
 
 	// Rest and Cutoff continue a search. At and Since are then ignored.
-	Rest   []Range   `json:"rest"`
-	Cutoff *Position `json:"cutoff"`
+	Rest   []BrowseRange   `json:"rest"`
+	Cutoff *BrowsePosition `json:"cutoff"`
 }
 
-// Read returns the page. It begins no further work after scanning for that long, but always makes progress.
+// Browse returns the page. It begins no further work after scanning for that long, but always makes progress.
 // A search by key or filter counts against the read quota of the context's caller.
-func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, scanTime time.Duration) (*Page, error) {
+func Browse(ctx context.Context, logs BrowseLogs, partitions []fragment.LogID, q BrowseQuery, scanTime time.Duration) (*BrowsePage, error) {
 	var quota *readquota.Quota
 	if q.Where != "" || q.Key != nil {
 		quota = auth.From(ctx).ReadQuota()
@@ -83,7 +83,7 @@ func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, 
 	if err := q.check(len(partitions)); err != nil {
 		return nil, err
 	}
-	s := &search{logs: logs, partitions: partitions, Query: q, page: newPage(q), quota: quota}
+	s := &search{logs: logs, partitions: partitions, BrowseQuery: q, page: newPage(q), quota: quota}
 	ranges := q.Rest
 	if len(ranges) == 0 {
 		var err error
@@ -93,7 +93,7 @@ func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, 
 	}
 	step, cancel := context.WithTimeout(ctx, scanTime)
 	defer cancel()
-	rest := make([][]Range, len(ranges))
+	rest := make([][]BrowseRange, len(ranges))
 	var taken atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)
 	for range min(workers, len(ranges)) {
@@ -115,13 +115,13 @@ func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, 
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	s.page.Rest = slices.DeleteFunc(slices.Concat(rest...), Range.empty)
+	s.page.Rest = slices.DeleteFunc(slices.Concat(rest...), BrowseRange.empty)
 	return s.page, nil
 }
 
-func (r Range) empty() bool { return r.From >= r.To }
+func (r BrowseRange) empty() bool { return r.From >= r.To }
 
-func (q Query) check(partitions int) error {
+func (q BrowseQuery) check(partitions int) error {
 	var named []int
 	if q.Partition != nil {
 		named = append(named, *q.Partition)
@@ -138,21 +138,21 @@ func (q Query) check(partitions int) error {
 	return err
 }
 
-// search is one call of Read.
+// search is one call of Browse.
 type search struct {
-	Query
-	logs       Logs
+	BrowseQuery
+	logs       BrowseLogs
 	partitions []fragment.LogID
-	page       *Page
+	page       *BrowsePage
 	quota      *readquota.Quota // nil: none
 
 	unconfirmed atomic.Bool // the confirmation of a tail has failed
 }
 
 // plan returns the ranges that may hold records of the page.
-func (s *search) plan(ctx context.Context) ([]Range, error) {
-	ranges := make([]Range, len(s.partitions))
-	s.page.Ends = make([]End, len(s.partitions))
+func (s *search) plan(ctx context.Context) ([]BrowseRange, error) {
+	ranges := make([]BrowseRange, len(s.partitions))
+	s.page.Ends = make([]BrowseEnd, len(s.partitions))
 	var undecided atomic.Uint64
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
@@ -184,7 +184,7 @@ func (s *search) plan(ctx context.Context) ([]Range, error) {
 	if s.Backward { // among records of one time, those of the last partitions come first
 		slices.Reverse(ranges)
 	}
-	return slices.DeleteFunc(ranges, Range.empty), err
+	return slices.DeleteFunc(ranges, BrowseRange.empty), err
 }
 
 // tailOf returns a partition's confirmed tail. After one failure, the other partitions do not wait for theirs.
@@ -208,8 +208,8 @@ func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, 
 	return tail, err
 }
 
-func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r Range, err error) {
-	r = Range{Partition: p, From: 1, To: stable}
+func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r BrowseRange, err error) {
+	r = BrowseRange{Partition: p, From: 1, To: stable}
 	switch {
 	case p < len(s.Since):
 		r.From = s.Since[p].LSN
@@ -227,7 +227,7 @@ func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r Ran
 }
 
 // lsnAt returns a partition's first LSN that is not before the position.
-func (s *search) lsnAt(ctx context.Context, partition int, at Position) (fragment.LSN, error) {
+func (s *search) lsnAt(ctx context.Context, partition int, at BrowsePosition) (fragment.LSN, error) {
 	if partition == at.Partition && at.LSN != 0 {
 		return at.LSN, nil
 	}

@@ -18,23 +18,23 @@ const (
 	headerOverhead = 64
 )
 
-// Page is the result of one call.
-type Page struct {
-	Records []*Record `json:"records"` // in the direction of the query
+// BrowsePage is the result of one call.
+type BrowsePage struct {
+	Records []*BrowseRecord `json:"records"` // in the direction of the query
 	// Cutoff is the nearest match that did not fit. Nothing beyond it was sought.
-	Cutoff *Position `json:"cutoff,omitempty"`
+	Cutoff *BrowsePosition `json:"cutoff,omitempty"`
 	// Rest was not scanned, and may hold records that belong to the page.
-	Rest []Range `json:"rest,omitempty"`
-	Gaps []Gap   `json:"gaps,omitempty"`
+	Rest []BrowseRange `json:"rest,omitempty"`
+	Gaps []BrowseGap   `json:"gaps,omitempty"`
 
 	// A call that continues a search sets none of these.
-	Ends      []End  `json:"ends,omitempty"` // by partition
-	Undecided uint64 `json:"undecided"`      // LSNs in or behind open transactions
+	Ends      []BrowseEnd `json:"ends,omitempty"` // by partition
+	Undecided uint64      `json:"undecided"`      // LSNs in or behind open transactions
 	// Unconfirmed says that a partition may have acknowledged records beyond its end.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 
-	Counts   Counts   `json:"counts"`
-	Warnings []string `json:"warnings,omitempty"` // about the filter
+	Counts   BrowseCounts `json:"counts"`
+	Warnings []string     `json:"warnings,omitempty"` // about the filter
 
 	mu       sync.Mutex
 	backward bool
@@ -42,14 +42,14 @@ type Page struct {
 	sample   uint64 // records that Warnings rest on
 }
 
-// Gap is a range that the query covers, and that was trimmed or is lost.
-type Gap struct {
-	Range
+// BrowseGap is a range that the query covers, and that was trimmed or is lost.
+type BrowseGap struct {
+	BrowseRange
 	Lost bool `json:"lost"`
 }
 
-// Counts are those of api.FilterCounts.
-type Counts struct {
+// BrowseCounts are those of api.FilterCounts.
+type BrowseCounts struct {
 	Scanned      uint64 `json:"scanned"`
 	Matched      uint64 `json:"matched"`
 	MissingField uint64 `json:"missingField"`
@@ -57,38 +57,38 @@ type Counts struct {
 	Failed       uint64 `json:"failed"`
 }
 
-// Record has the JSON form of wpd.log.v1.Entry, and a partition.
-type Record struct {
-	Position
-	Headers []Header `json:"headers"`
-	Data    []byte   `json:"data"`
+// BrowseRecord has the JSON form of wpd.log.v1.Entry, and a partition.
+type BrowseRecord struct {
+	BrowsePosition
+	Headers []BrowseHeader `json:"headers"`
+	Data    []byte         `json:"data"`
 	// ValueBytes is the size of the large value that the record stands for; 0: it is none.
 	ValueBytes int64 `json:"valueBytes,string,omitzero"`
 
 	bytes int
 }
 
-// Header has BinaryKey in place of a key that is not UTF-8.
-type Header struct {
+// BrowseHeader has BinaryKey in place of a key that is not UTF-8.
+type BrowseHeader struct {
 	Key       string `json:"key"`
 	BinaryKey []byte `json:"binaryKey,omitempty"`
 	Value     []byte `json:"value"`
 }
 
-func newPage(q Query) *Page {
-	return &Page{Records: []*Record{}, Cutoff: q.Cutoff, backward: q.Backward}
+func newPage(q BrowseQuery) *BrowsePage {
+	return &BrowsePage{Records: []*BrowseRecord{}, Cutoff: q.Cutoff, backward: q.Backward}
 }
 
 // Bytes estimates the memory of the records.
-func (p *Page) Bytes() int { return p.bytes }
+func (p *BrowsePage) Bytes() int { return p.bytes }
 
-func (p *Page) cutoff() *Position {
+func (p *BrowsePage) cutoff() *BrowsePosition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.Cutoff
 }
 
-func (p *Page) order(a, b Position) int {
+func (p *BrowsePage) order(a, b BrowsePosition) int {
 	if p.backward {
 		return b.compare(a)
 	}
@@ -97,30 +97,30 @@ func (p *Page) order(a, b Position) int {
 
 // offer adds a match, and drops the furthest ones that exceed the limits. So the page always has
 // every offered record that is nearer than Cutoff.
-func (p *Page) offer(partition int, e api.Match) {
-	at := Position{e.Time, partition, e.LSN}
+func (p *BrowsePage) offer(partition int, e api.Match) {
+	at := BrowsePosition{e.Time, partition, e.LSN}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.Cutoff != nil && p.order(at, *p.Cutoff) >= 0 {
 		return
 	}
-	i, _ := slices.BinarySearchFunc(p.Records, at, func(r *Record, at Position) int { return p.order(r.Position, at) })
+	i, _ := slices.BinarySearchFunc(p.Records, at, func(r *BrowseRecord, at BrowsePosition) int { return p.order(r.BrowsePosition, at) })
 	p.Records = slices.Insert(p.Records, i, copyOf(at, e))
 	p.bytes += p.Records[i].bytes
 	for n := len(p.Records); n > recordsMax || n > 1 && p.bytes > bytesMax; n-- {
 		last := p.Records[n-1]
-		p.Cutoff, p.bytes = new(last.Position), p.bytes-last.bytes
+		p.Cutoff, p.bytes = new(last.BrowsePosition), p.bytes-last.bytes
 		p.Records = slices.Delete(p.Records, n-1, n)
 	}
 }
 
 // copyOf copies the entry's bytes, which would keep their whole fragment in memory.
-func copyOf(at Position, e api.Match) *Record {
+func copyOf(at BrowsePosition, e api.Match) *BrowseRecord {
 	value, large := largevalue.Of(e.Headers)
 	if large {
 		e.Headers = largevalue.OwnHeaders(e.Headers)
 	}
-	r := &Record{Position: at, Headers: make([]Header, len(e.Headers)), Data: append([]byte{}, e.Data...), ValueBytes: value.Bytes, bytes: len(e.Data)}
+	r := &BrowseRecord{BrowsePosition: at, Headers: make([]BrowseHeader, len(e.Headers)), Data: append([]byte{}, e.Data...), ValueBytes: value.Bytes, bytes: len(e.Data)}
 	for i, h := range e.Headers {
 		r.Headers[i].Value = append([]byte{}, h.Value...)
 		if utf8.ValidString(h.Key) {
@@ -133,7 +133,7 @@ func copyOf(at Position, e api.Match) *Record {
 	return r
 }
 
-func (p *Page) addGap(g Gap) {
+func (p *BrowsePage) addGap(g BrowseGap) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, old := range slices.Backward(p.Gaps) {
@@ -147,11 +147,11 @@ func (p *Page) addGap(g Gap) {
 }
 
 // count adds what a worker has scanned. The warnings are those of the largest sample.
-func (p *Page) count(scanned uint64, f *filter.Filter) {
+func (p *BrowsePage) count(scanned uint64, f *filter.Filter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	sum, c := p.Counts, f.Counts()
-	p.Counts = Counts{sum.Scanned + scanned, sum.Matched + c.Matched, sum.MissingField + c.MissingField, sum.NotJSON + c.NotJSON, sum.Failed + c.Failed}
+	p.Counts = BrowseCounts{sum.Scanned + scanned, sum.Matched + c.Matched, sum.MissingField + c.MissingField, sum.NotJSON + c.NotJSON, sum.Failed + c.Failed}
 	if c.Scanned > p.sample {
 		p.sample, p.Warnings = c.Scanned, f.Warnings()
 	}

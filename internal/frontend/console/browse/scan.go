@@ -33,7 +33,7 @@ type scanner struct {
 func (w *scanner) timedOut() bool { return w.advanced && w.step.Err() != nil }
 
 // scan offers a range's matches to the page, and returns what it had no time for.
-func (w *scanner) scan(ctx context.Context, r Range) ([]Range, error) {
+func (w *scanner) scan(ctx context.Context, r BrowseRange) ([]BrowseRange, error) {
 	for size := fragment.LSN(partMin); !r.empty() && !w.timedOut(); size = min(size*partGrowth, partMax) {
 		if err := w.narrow(ctx, &r); err != nil || r.empty() {
 			w.advanced = true
@@ -51,15 +51,15 @@ func (w *scanner) scan(ctx context.Context, r Range) ([]Range, error) {
 			}
 			w.advanced = true
 			if w.timedOut() {
-				return []Range{part, r}, nil
+				return []BrowseRange{part, r}, nil
 			}
 		}
 	}
-	return []Range{r}, nil
+	return []BrowseRange{r}, nil
 }
 
 // narrow drops the LSNs beyond the cutoff. The indexes usually tell those, so most partitions of a large topic are never read.
-func (w *scanner) narrow(ctx context.Context, r *Range) error {
+func (w *scanner) narrow(ctx context.Context, r *BrowseRange) error {
 	cutoff := w.page.cutoff()
 	if cutoff == nil {
 		return nil
@@ -74,8 +74,8 @@ func (w *scanner) narrow(ctx context.Context, r *Range) error {
 }
 
 // skipMissing moves r past the records that err reports as trimmed or lost, and tells the page. It returns any other error.
-func (w *scanner) skipMissing(r *Range, err error) error {
-	gap := Gap{Range: *r}
+func (w *scanner) skipMissing(r *BrowseRange, err error) error {
+	gap := BrowseGap{BrowseRange: *r}
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok && trimmed.First > r.From {
 		gap.To = min(r.To, trimmed.First)
 	} else if lost, ok := errors.AsType[*api.DataLossError](err); ok && lost.To > r.From {
@@ -89,7 +89,7 @@ func (w *scanner) skipMissing(r *Range, err error) error {
 }
 
 // read advances r.From to r.To, unless the time is over first.
-func (w *scanner) read(ctx context.Context, r *Range) error {
+func (w *scanner) read(ctx context.Context, r *BrowseRange) error {
 	scan, err := filter.Open(ctx, w.logs, api.FilterRequest{
 		ReadRequest: api.ReadRequest{Log: w.partitions[r.Partition], From: api.FromLSN, Value: uint64(r.From), To: r.To},
 	})

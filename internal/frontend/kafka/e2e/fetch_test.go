@@ -113,7 +113,7 @@ func TestFetchWaits(t *testing.T) {
 		req := kafkatest.FetchRequest("t", 0, make([]int64, 100)...)
 		req.MaxWaitMillis = 3000
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)
-		var requests idletest.Requests
+		var requests idletest.RequestCounter
 		c.Node(0).Faults.Hook(requests.Hook)
 		began := time.Now()
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)

@@ -24,7 +24,7 @@ func (w *world) lags(at int, group string) []int64 {
 // requireIdle lets the nodes take two samples.
 func (w *world) requireIdle() {
 	w.Helper()
-	var requests idletest.Requests
+	var requests idletest.RequestCounter
 	for _, i := range w.Up() {
 		w.Node(i).Faults.Hook(requests.Hook)
 	}

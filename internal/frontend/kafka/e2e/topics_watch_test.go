@@ -66,7 +66,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				_, err := watcher.Bounds(w.Context(), p.Log)
 				require.NoError(w, err)
 			}
-			var requests idletest.Requests
+			var requests idletest.RequestCounter
 			w.Node(0).Faults.Hook(requests.Hook)
 			select {
 			case <-watcher.Changed():

@@ -25,16 +25,16 @@ import (
 // readBytesMax bounds the slices that one stream reads, so that a long search lets others have their turn.
 const readBytesMax = 64 << 20
 
-// Index looks up the slices of logs.
-type Index interface {
+// TimeIndex looks up the slices of logs.
+type TimeIndex interface {
 	// RowsByRecordTime is that of wal.Service.
 	RowsByRecordTime(ctx context.Context, log fragment.LogID, from, to fragment.LSN, millis int64) (next fragment.LSN, _ []fragment.Row, _ error)
 }
 
-// Searcher searches logs. Safe for concurrent use.
-type Searcher struct {
+// TimeSearcher searches logs. Safe for concurrent use.
+type TimeSearcher struct {
 	Logs  logservice.Logs
-	Index Index
+	Index TimeIndex
 	// Enter waits until one more stream may be open, and Leave follows when that is closed.
 	Enter func(context.Context) error
 	Leave func()
@@ -42,8 +42,8 @@ type Searcher struct {
 	learned learnedBounds
 }
 
-// Record is the result of a search. LSN 0 means that there is none.
-type Record struct {
+// TimedRecord is the result of a search. LSN 0 means that there is none.
+type TimedRecord struct {
 	LSN    fragment.LSN
 	Millis int64
 }
@@ -57,48 +57,48 @@ type span struct {
 
 // search is the state of one call.
 type search struct {
-	*Searcher
+	*TimeSearcher
 	log     fragment.LogID
 	tail    fragment.LSN
 	largest bool  // go on after a hit, and look for a larger timestamp
 	millis  int64 // the smallest timestamp that is still of interest
-	found   Record
+	found   TimedRecord
 	done    bool
 }
 
-func (x *Searcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
+func (x *TimeSearcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
 	tail, _, err := x.Logs.Tail(ctx, log, api.Level{Linearizable: true})
-	return &search{Searcher: x, log: log, tail: tail}, err
+	return &search{TimeSearcher: x, log: log, tail: tail}, err
 }
 
 // First returns the first record with a timestamp of at least millis. If entries before it are lost
 // that were appended at that time or later, it returns the first of those, so that a fetch reports them.
-func (x *Searcher) First(ctx context.Context, log fragment.LogID, millis int64) (Record, error) {
+func (x *TimeSearcher) First(ctx context.Context, log fragment.LogID, millis int64) (TimedRecord, error) {
 	s, err := x.begin(ctx, log)
 	if err != nil {
-		return Record{}, err
+		return TimedRecord{}, err
 	}
 	s.millis = millis
 	err = s.eachSpan(ctx, s.read)
 	if lost, ok := errors.AsType[*api.DataLossError](err); ok {
-		return Record{lost.From, millis}, nil
+		return TimedRecord{lost.From, millis}, nil
 	}
 	return s.found, err
 }
 
 // Largest returns the first record with the largest timestamp. A negative timestamp counts as none.
 // Errors: *api.DataLossError if a lost record may have it.
-func (x *Searcher) Largest(ctx context.Context, log fragment.LogID) (Record, error) {
+func (x *TimeSearcher) Largest(ctx context.Context, log fragment.LogID) (TimedRecord, error) {
 	s, err := x.begin(ctx, log)
 	if err != nil || s.tail <= 1 {
-		return Record{}, err
+		return TimedRecord{}, err
 	}
 	s.largest = true
 	// Two guesses keep the search from reading every slice whose timestamps exceed those before it:
 	// the last record, and the slice with the highest bound.
 	highest := span{from: s.tail - 1, to: s.tail}
 	if err := s.guess(ctx, highest); err != nil {
-		return Record{}, err
+		return TimedRecord{}, err
 	}
 	err = s.eachSpan(ctx, func(_ context.Context, next span) error {
 		if next.bound != 0 && !next.trimmed {
@@ -237,7 +237,7 @@ func (s *search) stream(ctx context.Context, in *span) error {
 
 // examine looks for hits in a chunk. Unless the search is done then, it returns a bound of the chunk's timestamps.
 func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _ error) {
-	var turn largebatch.Turn
+	var turn largebatch.LargeBatchTurn
 	defer turn.Release()
 	core := auth.From(ctx).ReadQuota().Core()
 	defer core.Release()
@@ -256,7 +256,7 @@ func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _
 		err := records.Range{Batch: b, From: max(b.From(), chunk.From), To: min(b.To(), chunk.To)}.Times(func(lsn fragment.LSN, millis int64) bool {
 			largest = max(largest, millis)
 			if millis >= s.millis {
-				s.found = Record{lsn, millis}
+				s.found = TimedRecord{lsn, millis}
 				s.done = !s.largest || millis == math.MaxInt64
 				if !s.done {
 					s.millis = millis + 1

@@ -37,8 +37,8 @@ const (
 	setBackMin = fragment.Micros(time.Minute / time.Microsecond)
 )
 
-// Meta is the replicated metadata. The contracts are those of cluster.Member.
-type Meta interface {
+// AgendaMeta is the replicated metadata. The contracts are those of cluster.Member.
+type AgendaMeta interface {
 	FreezeApplied() (*fsm.Frozen, error)
 	Identity() string
 	Leads() bool
@@ -48,9 +48,9 @@ type Meta interface {
 // entries already. Unless complete is set, any other log that the node writes may have grown too.
 type Grown func() (logs []fragment.LogID, complete bool)
 
-// Config is what an Agenda works with.
-type Config struct {
-	Meta  Meta
+// AgendaConfig is what an Agenda works with.
+type AgendaConfig struct {
+	Meta  AgendaMeta
 	Grown Grown
 	// Match reports whether the task concerns a log. It must depend only on the record.
 	Match func(*fsm.Log) bool
@@ -61,7 +61,7 @@ type Config struct {
 // Agenda has the due times of one task on one node, and the task's notes of type T about each log.
 // Only one round may be active at a time, apart from previews.
 type Agenda[T any] struct {
-	cfg  Config
+	cfg  AgendaConfig
 	pace *rate.Limiter
 
 	mu       sync.Mutex
@@ -77,41 +77,41 @@ type seen struct {
 	time     fragment.Micros
 }
 
-// New returns an Agenda on which every log is due.
-func New[T any](c Config) *Agenda[T] {
+// NewAgenda returns an Agenda on which every log is due.
+func NewAgenda[T any](c AgendaConfig) *Agenda[T] {
 	if c.Left == nil {
 		c.Left = func(fragment.LogID) {}
 	}
 	return &Agenda[T]{cfg: c, pace: rate.NewLimiter(logsPerSec, logsBurst), schedule: schedule[T]{}}
 }
 
-// Scope widens a round. The zero value has the logs that the node handles, and that are due.
-type Scope struct {
+// AgendaScope widens a round. The zero value has the logs that the node handles, and that are due.
+type AgendaScope struct {
 	Others  bool // also all logs that it does not handle
 	Early   bool // also those that are not due
 	Preview bool // the logs stay due
 }
 
-// Round is one pass of the task.
-type Round[T any] struct {
+// AgendaRound is one pass of the task.
+type AgendaRound[T any] struct {
 	State *fsm.State // a private copy of the metadata
 
 	agenda *Agenda[T]
-	scope  Scope
+	scope  AgendaScope
 	node   string
 	leads  bool
 	ids    []fragment.LogID
 }
 
 // Begin returns the next round. It does not hold the metadata's lock.
-func (a *Agenda[T]) Begin(now fragment.Micros, scope Scope) (*Round[T], error) {
+func (a *Agenda[T]) Begin(now fragment.Micros, scope AgendaScope) (*AgendaRound[T], error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	frozen, err := a.cfg.Meta.FreezeApplied()
 	if err != nil {
 		return nil, err
 	}
-	r := &Round[T]{State: frozen.Copy(), agenda: a, scope: scope, node: a.cfg.Meta.Identity(), leads: a.cfg.Meta.Leads()}
+	r := &AgendaRound[T]{State: frozen.Copy(), agenda: a, scope: scope, node: a.cfg.Meta.Identity(), leads: a.cfg.Meta.Leads()}
 	a.follow(r, now)
 	for _, id := range a.schedule.dueAt(now) {
 		if l, _ := r.State.Log(id); r.Handles(l) {
@@ -139,7 +139,7 @@ func (a *Agenda[T]) Begin(now fragment.Micros, scope Scope) (*Round[T], error) {
 
 // follow makes the logs due that something has happened to since the last round. Afterwards the schedule has only
 // logs that match in r.State.
-func (a *Agenda[T]) follow(r *Round[T], now fragment.Micros) {
+func (a *Agenda[T]) follow(r *AgendaRound[T], now fragment.Micros) {
 	was := a.seen
 	if r.leads != was.leads || now < was.time-setBackMin {
 		was.mark = fsm.Mark{}
@@ -169,7 +169,7 @@ func (a *Agenda[T]) follow(r *Round[T], now fragment.Micros) {
 }
 
 // wake makes a log due if the node handles it. l is nil if the log is deleted.
-func (a *Agenda[T]) wake(r *Round[T], id fragment.LogID, l *fsm.Log) {
+func (a *Agenda[T]) wake(r *AgendaRound[T], id fragment.LogID, l *fsm.Log) {
 	switch {
 	case l == nil || !a.cfg.Match(l):
 		a.schedule.remove(id)
@@ -181,31 +181,33 @@ func (a *Agenda[T]) wake(r *Round[T], id fragment.LogID, l *fsm.Log) {
 	}
 }
 
-func (a *Agenda[T]) wakeIDs(r *Round[T], ids []fragment.LogID) {
+func (a *Agenda[T]) wakeIDs(r *AgendaRound[T], ids []fragment.LogID) {
 	for _, id := range ids {
 		l, _ := r.State.Log(id)
 		a.wake(r, id, l)
 	}
 }
 
-func (a *Agenda[T]) wakeChain(r *Round[T], e fragment.Epoch) {
+func (a *Agenda[T]) wakeChain(r *AgendaRound[T], e fragment.Epoch) {
 	for l := range r.State.LogsOn(e) {
 		a.wake(r, l.ID, l)
 	}
 }
 
 // Handles reports whether the node writes a log, or leads while the log has no writer.
-func (r *Round[T]) Handles(l *fsm.Log) bool {
+func (r *AgendaRound[T]) Handles(l *fsm.Log) bool {
 	if _, c, attached := r.State.Attached(l); attached {
 		return r.writes(c)
 	}
 	return r.leads
 }
 
-func (r *Round[T]) writes(c *fsm.Chain) bool { return c.State == fsm.ChainOpen && c.Node == r.node }
+func (r *AgendaRound[T]) writes(c *fsm.Chain) bool {
+	return c.State == fsm.ChainOpen && c.Node == r.node
+}
 
 // inScope yields the logs of the round by id, whether they are due or not.
-func (r *Round[T]) inScope() iter.Seq[*fsm.Log] {
+func (r *AgendaRound[T]) inScope() iter.Seq[*fsm.Log] {
 	return func(yield func(*fsm.Log) bool) {
 		logs, _, _ := fsm.ChangedLogs(r.State, fsm.Mark{})
 		for _, l := range logs {
@@ -217,7 +219,7 @@ func (r *Round[T]) inScope() iter.Seq[*fsm.Log] {
 }
 
 // Any reports whether a log of the round's scope meets a condition, even if it is not due. It may look at every log.
-func (r *Round[T]) Any(condition func(*fsm.Log) bool) bool {
+func (r *AgendaRound[T]) Any(condition func(*fsm.Log) bool) bool {
 	for l := range r.inScope() {
 		if condition(l) {
 			return true
@@ -228,7 +230,7 @@ func (r *Round[T]) Any(condition func(*fsm.Log) bool) bool {
 
 // Logs yields the logs to examine with their notes, at a bounded rate, until ctx ends. They come by id, so that
 // consecutive lookups need the same parts of an index.
-func (r *Round[T]) Logs(ctx context.Context) iter.Seq2[*fsm.Log, T] {
+func (r *AgendaRound[T]) Logs(ctx context.Context) iter.Seq2[*fsm.Log, T] {
 	a := r.agenda
 	return func(yield func(*fsm.Log, T) bool) {
 		for _, id := range r.ids {
@@ -246,7 +248,7 @@ func (r *Round[T]) Logs(ctx context.Context) iter.Seq2[*fsm.Log, T] {
 }
 
 // Done says when a log is due again, and replaces its notes. Without it the log stays due. It is safe for concurrent use.
-func (r *Round[T]) Done(l *fsm.Log, due fragment.Micros, notes T) {
+func (r *AgendaRound[T]) Done(l *fsm.Log, due fragment.Micros, notes T) {
 	a := r.agenda
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -254,7 +256,7 @@ func (r *Round[T]) Done(l *fsm.Log, due fragment.Micros, notes T) {
 		return
 	}
 	if !r.Handles(l) {
-		due = Always // for Config.Left
+		due = Always // for AgendaConfig.Left
 	}
 	a.schedule.put(entry[T]{log: l.ID, due: due, notes: notes})
 }

@@ -158,7 +158,7 @@ func TestUnreadableObjects(t *testing.T) {
 			return op.Key <= fragment.ChainKey(epoch, 40)
 		}})
 		s := state(t, w)
-		plan, err := survey.Plan(t.Context(), survey.Source{Store: w.Store, State: s, Copied: checkpoint.Of(s)}, func(api.Garbage) error { return nil })
+		plan, err := survey.Survey(t.Context(), survey.SurveySource{Store: w.Store, State: s, Copied: checkpoint.Of(s)}, func(api.Garbage) error { return nil })
 		require.NoError(t, err)
 		require.EqualValues(t, 160, plan.Objects)
 		require.Len(t, plan.Skipped, 40)

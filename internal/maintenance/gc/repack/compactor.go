@@ -149,7 +149,7 @@ func (c *Compactor) visit(ctx context.Context, e fragment.Epoch, eager, cached b
 		}
 	}
 	p.resume(last)
-	p.indexes = readahead.New(ctx, c.cfg.Store, slices.Values(newIndexes(chain)))
+	p.indexes = readahead.NewReadAhead(ctx, c.cfg.Store, slices.Values(newIndexes(chain)))
 	defer p.indexes.Close()
 	// New cuts first: the second round then joins their results with their neighbours.
 	err := p.round(ctx, false)
@@ -228,8 +228,8 @@ type pass struct {
 
 	cached bool // see Recent
 
-	indexes *readahead.Store // for reading those of the cuts
-	hasTurn bool             // see takeTurn
+	indexes *readahead.ReadAhead // for reading those of the cuts
+	hasTurn bool                 // see takeTurn
 
 	wasFutile, futile map[fragment.ObjectID]uint64
 	due               time.Time

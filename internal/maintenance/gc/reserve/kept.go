@@ -36,7 +36,7 @@ func (b *ballast) keep(free int64) {
 	if !b.shared || b.named || free <= b.size {
 		return
 	}
-	file, err := dirowner.File(os.CreateTemp(b.dir, namePrefix))
+	file, err := dirowner.GiveFile(os.CreateTemp(b.dir, namePrefix))
 	if err != nil {
 		b.log.Debug("cannot create a file for the reserve", "err", err)
 		return

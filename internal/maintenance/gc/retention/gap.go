@@ -18,7 +18,7 @@ const trimsAtOnce = 64
 
 // Trash keeps what expires after a gap in time.
 type Trash interface {
-	Gaps() *timegap.Watch
+	Gaps() *timegap.GapWatch
 	// TrimExpired trims a log, and keeps it in the trash as it was. Its errors include those of fsm.NewTrim.
 	TrimExpired(ctx context.Context, x fsm.Expiry) error
 }
@@ -33,7 +33,7 @@ func (s *Service) splitAfterGap(now fragment.Micros, expiries []fsm.Expiry) (fin
 			final = expiries
 			return
 		}
-		room := timegap.Room(m)
+		room := timegap.ExpiryRoom(m)
 		for _, x := range expiries {
 			l, ok := m.Log(x.Log)
 			if !ok || l.ConfigVersion != x.Version {
@@ -52,10 +52,10 @@ func (s *Service) splitAfterGap(now fragment.Micros, expiries []fsm.Expiry) (fin
 }
 
 // keptInTrash reports whether an expiry has left an item of a log, and that item is not about to be purged.
-func keptInTrash(m *fsm.State, id fragment.LogID, gap timegap.Gap, now fragment.Micros) bool {
+func keptInTrash(m *fsm.State, id fragment.LogID, gap timegap.TimeGap, now fragment.Micros) bool {
 	for item, p := range m.TrashSharing(id) {
 		stays := item.Time >= gap.Time || m.TrashExpiry(item) > now
-		if item.Owner == timegap.Owner && item.Logs[p].ID == id && stays {
+		if item.Owner == timegap.ExpiryOwner && item.Logs[p].ID == id && stays {
 			return true
 		}
 	}

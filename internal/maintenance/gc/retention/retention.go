@@ -26,7 +26,7 @@ import (
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
-	agenda.Meta
+	agenda.AgendaMeta
 	View(func(*fsm.State))
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
 	ClockSkew() (skew time.Duration, ok bool)
@@ -53,7 +53,7 @@ type Service struct {
 
 // New returns a Service. It does nothing by itself.
 func New(meta Meta, logs Logs, trash Trash, grown agenda.Grown) *Service {
-	return &Service{meta: meta, logs: logs, trash: trash, agenda: agenda.New[known](agenda.Config{Meta: meta, Grown: grown, Match: limited})}
+	return &Service{meta: meta, logs: logs, trash: trash, agenda: agenda.NewAgenda[known](agenda.AgendaConfig{Meta: meta, Grown: grown, Match: limited})}
 }
 
 // limited reports whether a log has a limit, and may have entries.
@@ -91,7 +91,7 @@ func (s *Service) Plan(ctx context.Context) ([]fsm.Expiry, error) {
 func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Micros, expiries []fsm.Expiry, err error) {
 	now = fragment.Micros(time.Now().UnixMicro())
 	skew, clockOK := s.meta.ClockSkew() // after now, so that a jump in between is noticed
-	round, err := s.agenda.Begin(now, agenda.Scope{Others: all, Preview: !remember})
+	round, err := s.agenda.Begin(now, agenda.AgendaScope{Others: all, Preview: !remember})
 	if err != nil {
 		return now, nil, fmt.Errorf("retention: %w", err)
 	}

@@ -269,4 +269,4 @@ func TestIdleLogsAreNotExamined(t *testing.T) {
 // noTrash is for metadata whose trash is off.
 type noTrash struct{ Trash }
 
-func (noTrash) Gaps() *timegap.Watch { return timegap.NewWatch() }
+func (noTrash) Gaps() *timegap.GapWatch { return timegap.NewGapWatch() }

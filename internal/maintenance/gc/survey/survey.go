@@ -35,8 +35,8 @@ const (
 	skippedMax = 100
 )
 
-// Source is what a survey looks at.
-type Source struct {
+// SurveySource is what a survey looks at.
+type SurveySource struct {
 	Store segment.Store
 	// State is a private copy of the metadata, in which retention has trimmed the logs and
 	// chains are retired, as at the start of a cycle.
@@ -51,8 +51,8 @@ type Source struct {
 	trashApart, merges bool // see repack.Survey
 }
 
-// Plan calls each for every object that a whole cycle would delete.
-func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
+// Survey calls each for every object that a whole cycle would delete.
+func Survey(ctx context.Context, src SurveySource, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	src.merges = true
 	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
 		if o.Fate == repack.Kept {
@@ -74,7 +74,7 @@ type object struct {
 
 // walker hands objects to visit in order, once their sizes are known.
 type walker struct {
-	Source
+	SurveySource
 	listed  sizes
 	unread  int // failed reads of objects in a row
 	visit   func(object) error
@@ -85,8 +85,8 @@ type walker struct {
 
 // walk visits the objects that hold entries or indexes, and all garbage. It returns messages
 // about what it could not judge.
-func walk(ctx context.Context, src Source, listed sizes, visit func(object) error) (skipped []string, err error) {
-	w := &walker{Source: src, listed: listed, visit: visit}
+func walk(ctx context.Context, src SurveySource, listed sizes, visit func(object) error) (skipped []string, err error) {
+	w := &walker{SurveySource: src, listed: listed, visit: visit}
 	chains := repack.Survey{
 		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip, TrashApart: src.trashApart, Merges: src.merges,
 		Visit: func(f repack.Forecast) error { return w.add(ctx, f) },

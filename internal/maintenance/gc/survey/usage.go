@@ -30,10 +30,10 @@ const unlisted fragment.LogID = 0
 // RequestsLeftOut begins the item of api.Usage.Skipped for a node that has not told its requests. Its name follows.
 const RequestsLeftOut = "the requests of node "
 
-// Usage accounts for the bucket: in total, and for the logs whose names start with prefix.
+// SurveyUsage accounts for the bucket: in total, and for the logs whose names start with prefix.
 // requests is what the nodes have counted. Its creates are attributed to logs by their appends
 // within the window that ends now. What only the trash keeps counts for its items, and is reclaimable.
-func Usage(ctx context.Context, src Source, prefix string, requests api.RequestRates, window time.Duration) (u api.Usage, err error) {
+func SurveyUsage(ctx context.Context, src SurveySource, prefix string, requests api.RequestRates, window time.Duration) (u api.Usage, err error) {
 	since := fragment.Micros(time.Now().Add(-window).UnixMicro())
 	accounts := make(map[fragment.LogID]*account)
 	trashed := make(map[fragment.LogID]uint64) // bytes by item

@@ -24,11 +24,11 @@ const (
 	oldestLogs = 1024
 )
 
-// Owner has the share of the trash that expiries take, so they push out no item of a token.
-const Owner = "(expiry)"
+// ExpiryOwner has the share of the trash that expiries take, so they push out no item of a token.
+const ExpiryOwner = "(expiry)"
 
-// Gap is the latest gap. The zero value means that there was none.
-type Gap struct {
+// TimeGap is the latest gap. The zero value means that there was none.
+type TimeGap struct {
 	Time fragment.Micros // when it was noticed
 	// Recent says that what expires now must pass through the trash.
 	Recent bool
@@ -36,8 +36,8 @@ type Gap struct {
 	Unrecorded bool
 }
 
-// Watch looks for gaps on one node. Safe for concurrent use.
-type Watch struct {
+// GapWatch looks for gaps on one node. Safe for concurrent use.
+type GapWatch struct {
 	wall    func() time.Time // without a monotonic reading
 	started time.Time        // by wall
 
@@ -48,17 +48,17 @@ type Watch struct {
 	began              time.Time // the last time known before that gap; zero: none is
 }
 
-// NewWatch returns the Watch of a node that starts now.
-func NewWatch() *Watch { return newWatch(func() time.Time { return time.Now().Round(0) }) }
+// NewGapWatch returns the GapWatch of a node that starts now.
+func NewGapWatch() *GapWatch { return newWatch(func() time.Time { return time.Now().Round(0) }) }
 
-func newWatch(wall func() time.Time) *Watch {
+func newWatch(wall func() time.Time) *GapWatch {
 	started := wall()
-	return &Watch{wall: wall, started: started, lastMono: time.Now(), lastWall: started}
+	return &GapWatch{wall: wall, started: started, lastMono: time.Now(), lastWall: started}
 }
 
 // Look returns the latest gap. Call it after reading the time by which something expires, so that a jump in between
 // counts. The first call must precede the node's first collection, which replaces the evidence of a pause.
-func (w *Watch) Look(m *fsm.State) Gap {
+func (w *GapWatch) Look(m *fsm.State) TimeGap {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	mono, now := time.Now(), w.wall()
@@ -79,13 +79,13 @@ func (w *Watch) Look(m *fsm.State) Gap {
 
 	window := time.Duration(m.TrashWindow()) * time.Microsecond
 	if window == 0 {
-		return Gap{}
+		return TimeGap{}
 	}
 	latest := restarted
 	if misdated || w.noticed.After(restarted) {
 		latest = w.noticed
 	}
-	return Gap{
+	return TimeGap{
 		Time:   fragment.Micros(latest.UnixMicro()),
 		Recent: now.Sub(latest) < aftermath,
 		// A gap within a restarted window does not extend it, or a series of gaps would keep an item for ever.
@@ -95,7 +95,7 @@ func (w *Watch) Look(m *fsm.State) Gap {
 
 // ExpiryTime returns the time by which things expire that the trash cannot keep. That is now, unless a gap is recent.
 // Then it is the start of the gap, so that a program that runs rarely still lets them expire, or 0 if that is unknown.
-func (w *Watch) ExpiryTime(m *fsm.State) fragment.Micros {
+func (w *GapWatch) ExpiryTime(m *fsm.State) fragment.Micros {
 	now := fragment.Micros(w.wall().UnixMicro())
 	if !w.Look(m).Recent {
 		return now
@@ -131,12 +131,12 @@ func LastCollection(m *fsm.State, now time.Time) time.Time {
 	return time.UnixMicro(int64(oldest))
 }
 
-// Room returns how many more items of Owner the trash takes without pushing one out.
-func Room(m *fsm.State) int {
+// ExpiryRoom returns how many more items of ExpiryOwner the trash takes without pushing one out.
+func ExpiryRoom(m *fsm.State) int {
 	own, all := fsm.TrashOwnerItemsMax, fsm.TrashItemsMax
 	for item := range m.Trash() {
 		all--
-		if item.Owner == Owner {
+		if item.Owner == ExpiryOwner {
 			own--
 		}
 	}

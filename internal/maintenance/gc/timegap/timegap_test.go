@@ -40,7 +40,7 @@ func (w *world) do(c *fsmpb.Command) {
 }
 
 // requireGap also records the gap, as a cycle does.
-func (w *world) requireGap(watch *Watch) {
+func (w *world) requireGap(watch *GapWatch) {
 	w.t.Helper()
 	gap := watch.Look(w.state)
 	require.True(w.t, gap.Recent)
@@ -48,12 +48,12 @@ func (w *world) requireGap(watch *Watch) {
 	require.WithinDuration(w.t, w.wall(), time.UnixMicro(int64(gap.Time)), time.Minute)
 
 	w.do(w.state.NewRestartTrashWindow(gap.Time))
-	recorded := Gap{Time: gap.Time, Recent: true}
+	recorded := TimeGap{Time: gap.Time, Recent: true}
 	require.Equal(w.t, recorded, watch.Look(w.state))
 	require.Equal(w.t, recorded, newWatch(w.wall).Look(w.state), "another process")
 }
 
-func (w *world) requireNoGap(watch *Watch) {
+func (w *world) requireNoGap(watch *GapWatch) {
 	w.t.Helper()
 	require.Zero(w.t, watch.Look(w.state))
 }
@@ -97,7 +97,7 @@ func TestNoGapWhileTheTrashIsOff(t *testing.T) {
 
 func TestExpiryTimeStaysBeforeARecentGap(t *testing.T) {
 	w := newWorld(t)
-	expiryTime := func(watch *Watch) time.Time { return time.UnixMicro(int64(watch.ExpiryTime(w.state))) }
+	expiryTime := func(watch *GapWatch) time.Time { return time.UnixMicro(int64(watch.ExpiryTime(w.state))) }
 	stopped := w.wall()
 	w.offset = year
 	watch := newWatch(w.wall)

@@ -12,7 +12,7 @@ import (
 
 // Walk calls f with the entries of any batch, until it returns false. f must not keep their Headers.
 func Walk(ctx context.Context, b fragment.Batch, f func(fragment.LSN, fragment.Micros, fragment.Entry) bool) error {
-	var turn largebatch.Turn
+	var turn largebatch.LargeBatchTurn
 	defer turn.Release()
 	if err := turn.TakeFor(ctx, b); err != nil {
 		return err

@@ -150,7 +150,7 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 		return false, err
 	case ours.Nonce == opening.Head.Nonce.String():
 		return true, nil
-	case bootnonce.OfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
+	case bootnonce.NoncesOfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
 		return false, otherStart(key)
 	}
 	// The bucket has lost both objects, or that start was a clone's, which names another bucket.

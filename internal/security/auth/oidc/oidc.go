@@ -82,7 +82,7 @@ func (c Config) Check() error {
 type Verifier struct {
 	cfg           Config
 	keys          *keySet
-	metrics       metricset.Set
+	metrics       metricset.Metrics
 	verifications *prometheus.CounterVec
 }
 

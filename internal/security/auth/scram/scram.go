@@ -19,8 +19,8 @@ import (
 
 // The names of the mechanisms.
 const (
-	SHA256 = "SCRAM-SHA-256"
-	SHA512 = "SCRAM-SHA-512"
+	ScramSHA256 = "SCRAM-SHA-256"
+	ScramSHA512 = "SCRAM-SHA-512"
 )
 
 // messageBytesMax bounds what an exchange keeps for a client that has not logged in.
@@ -29,8 +29,8 @@ const messageBytesMax = 4 << 10
 // errMalformed stands for the library's errors, which quote the client's message.
 var errMalformed = fmt.Errorf("%w: the SCRAM message is malformed; want one of RFC 5802 without channel binding, of up to %d bytes", api.ErrUnauthenticated, messageBytesMax)
 
-// Exchange is one login.
-type Exchange struct {
+// ScramExchange is one login.
+type ScramExchange struct {
 	authorizer   *auth.Authorizer
 	action, peer string
 	hash         scram.HashGeneratorFcn
@@ -41,10 +41,10 @@ type Exchange struct {
 	clientFirst, serverFirst string
 }
 
-// New begins an exchange with the mechanism SHA256 or SHA512. action and peer are for the audit log.
-func New(a *auth.Authorizer, mechanism, action, peer string) *Exchange {
-	x := &Exchange{authorizer: a, action: action, peer: peer, hash: scram.SHA256}
-	if mechanism == SHA512 {
+// NewSCRAMExchange begins an exchange with the mechanism ScramSHA256 or ScramSHA512. action and peer are for the audit log.
+func NewSCRAMExchange(a *auth.Authorizer, mechanism, action, peer string) *ScramExchange {
+	x := &ScramExchange{authorizer: a, action: action, peer: peer, hash: scram.SHA256}
+	if mechanism == ScramSHA512 {
 		x.hash = scram.SHA512
 	}
 	return x
@@ -52,7 +52,7 @@ func New(a *auth.Authorizer, mechanism, action, peer string) *Exchange {
 
 // Step answers a message of the client. The exchange ends with a proof or an error. Errors: those
 // of auth.PasswordLogin.Finish.
-func (x *Exchange) Step(ctx context.Context, message string) (answer string, _ *auth.PasswordProof, err error) {
+func (x *ScramExchange) Step(ctx context.Context, message string) (answer string, _ *auth.PasswordProof, err error) {
 	if len(message) > messageBytesMax {
 		return "", nil, x.deny(errMalformed)
 	}
@@ -68,12 +68,12 @@ func (x *Exchange) Step(ctx context.Context, message string) (answer string, _ *
 	return answer, proof, nil
 }
 
-func (x *Exchange) deny(err error) error {
+func (x *ScramExchange) deny(err error) error {
 	x.authorizer.Denied(x.action, x.peer, err)
 	return err
 }
 
-func (x *Exchange) first(ctx context.Context, message string) (string, error) {
+func (x *ScramExchange) first(ctx context.Context, message string) (string, error) {
 	var refusal error
 	server, err := x.hash.NewServer(func(user string) (c scram.StoredCredentials, _ error) {
 		if x.login, refusal = x.authorizer.BeginPassword(ctx, x.action, x.peer, user); refusal != nil {
@@ -102,7 +102,7 @@ func (x *Exchange) first(ctx context.Context, message string) (string, error) {
 }
 
 // verify checks the client's final message, and returns the server's.
-func (x *Exchange) verify(message string) (answer string, matched bool) {
+func (x *ScramExchange) verify(message string) (answer string, matched bool) {
 	// The library has accepted the first message, so it has these fields: two of the header, the user and the nonce.
 	first := strings.Split(x.clientFirst, ",")
 	header := base64.StdEncoding.EncodeToString([]byte(first[0] + "," + first[1] + ","))
@@ -119,7 +119,7 @@ func (x *Exchange) verify(message string) (answer string, matched bool) {
 }
 
 // verifyProof checks a ClientProof of an AuthMessage, as section 3 of RFC 5802 defines them.
-func (x *Exchange) verifyProof(authMessage, encoded string) (answer string, matched bool) {
+func (x *ScramExchange) verifyProof(authMessage, encoded string) (answer string, matched bool) {
 	digest := x.hash()
 	clientKey, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(clientKey) != digest.Size() {

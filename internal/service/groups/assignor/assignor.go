@@ -12,24 +12,24 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Member is what an assignor knows of one consumer.
-type Member struct {
+// AssignorMember is what an assignor knows of one consumer.
+type AssignorMember struct {
 	Topics []string         // that it subscribes to, each once
 	Has    []fragment.LogID // its part of the last result
 }
 
-// Func gives each partition of a topic to one subscriber, and returns each member's partitions,
-// sorted. topics has the partitions by number. Given its own result, a Func changes nothing, so a
+// Assignor gives each partition of a topic to one subscriber, and returns each member's partitions,
+// sorted. topics has the partitions by number. Given its own result, a Assignor changes nothing, so a
 // new coordinator causes no rebalance.
-type Func func(members []Member, topics map[string][]fragment.LogID) [][]fragment.LogID
+type Assignor func(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID
 
-// Default is for groups whose members name no assignor.
-const Default = "uniform"
+// DefaultAssignor is for groups whose members name no assignor.
+const DefaultAssignor = "uniform"
 
-// ByName has the values of a client's group.remote.assignor.
-var ByName = map[string]Func{Default: uniform, "range": ranges}
+// AssignorByName has the values of a client's group.remote.assignor.
+var AssignorByName = map[string]Assignor{DefaultAssignor: uniform, "range": ranges}
 
-func subscribers(members []Member) map[string][]int {
+func subscribers(members []AssignorMember) map[string][]int {
 	all := map[string][]int{}
 	for i, m := range members {
 		for _, topic := range m.Topics {
@@ -48,7 +48,7 @@ func sorted(result [][]fragment.LogID) [][]fragment.LogID {
 
 // ranges cuts each topic into consecutive ranges, in the order of the members. So a member gets
 // the same numbers of all topics that have the same size and subscribers.
-func ranges(members []Member, topics map[string][]fragment.LogID) [][]fragment.LogID {
+func ranges(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
 	result := make([][]fragment.LogID, len(members))
 	for topic, all := range subscribers(members) {
 		rest := topics[topic]
@@ -74,7 +74,7 @@ type partition struct {
 }
 
 // pools leaves each partition with the member that has it, if that still subscribes.
-func pools(members []Member, topics map[string][]fragment.LogID) (all []*pool) {
+func pools(members []AssignorMember, topics map[string][]fragment.LogID) (all []*pool) {
 	owners := map[fragment.LogID]int{}
 	for i, m := range members {
 		for _, log := range m.Has {
@@ -142,7 +142,7 @@ func (p *pool) move(load []int) bool {
 
 // uniform moves a partition only while another subscriber has at least two fewer than its owner.
 // With equal subscriptions, no balanced assignment needs fewer moves.
-func uniform(members []Member, topics map[string][]fragment.LogID) [][]fragment.LogID {
+func uniform(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
 	all, load := pools(members, topics), make([]int, len(members))
 	for _, p := range all {
 		for i, m := range p.members {

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// version begins an entry that has a Prefix. No table's entry, and no part, begins with it.
+// version begins an entry that has a KeptPrefix. No table's entry, and no part, begins with it.
 const version = 129
 
 // The flags of a record, and those of a position.
@@ -24,15 +24,15 @@ const (
 	flagMirrored = 2
 )
 
-// Prefix is what precedes the table's own entry in a shard's log.
-type Prefix struct {
-	seen    Mark
-	records []Record
+// KeptPrefix is what precedes the table's own entry in a shard's log.
+type KeptPrefix struct {
+	seen    KeptMark
+	records []KeptRecord
 }
 
 // Wrap puts the changes before a table's entry, or all records if that is a snapshot. A shard that has never
 // seen an item stores the entry as it is.
-func (k *Records) Wrap(entry []byte, snapshot bool) []byte {
+func (k *KeptRecords) Wrap(entry []byte, snapshot bool) []byte {
 	if k.Seen.ID == 0 && len(k.byItem) == 0 {
 		return entry
 	}
@@ -41,7 +41,7 @@ func (k *Records) Wrap(entry []byte, snapshot bool) []byte {
 		ids = slices.Collect(maps.Keys(k.byItem))
 	}
 	slices.Sort(ids)
-	p := Prefix{seen: k.Seen}
+	p := KeptPrefix{seen: k.Seen}
 	for _, id := range slices.Compact(ids) {
 		if r, ok := k.byItem[id]; ok {
 			p.records = append(p.records, r)
@@ -51,9 +51,9 @@ func (k *Records) Wrap(entry []byte, snapshot bool) []byte {
 }
 
 // Replay applies the prefix of a stored entry.
-func (k *Records) Replay(p Prefix, snapshot bool) {
+func (k *KeptRecords) Replay(p KeptPrefix, snapshot bool) {
 	if snapshot {
-		*k = Records{}
+		*k = KeptRecords{}
 	}
 	k.Seen = p.seen
 	for _, r := range p.records {
@@ -83,7 +83,7 @@ func flagIf(set bool, flag uint64) uint64 {
 	return 0
 }
 
-func (p Prefix) encode() []byte {
+func (p KeptPrefix) encode() []byte {
 	b := encoder{version}
 	b.numbers(uint64(p.seen.ID), uint64(p.seen.Time), uint64(len(p.records)))
 	for _, r := range p.records {
@@ -100,8 +100,8 @@ func (p Prefix) encode() []byte {
 	return b
 }
 
-// Unwrap reverses Wrap. An entry without a prefix has the zero one.
-func Unwrap(stored []byte) (p Prefix, entry []byte, _ error) {
+// UnwrapKept reverses Wrap. An entry without a prefix has the zero one.
+func UnwrapKept(stored []byte) (p KeptPrefix, entry []byte, _ error) {
 	if len(stored) == 0 || stored[0] != version {
 		return p, stored, nil
 	}
@@ -163,23 +163,23 @@ func (d *decoder) text() string {
 	return s
 }
 
-func (d *decoder) mark() Mark {
-	return Mark{ID: fragment.LogID(d.number()), Time: fragment.Micros(d.number())}
+func (d *decoder) mark() KeptMark {
+	return KeptMark{ID: fragment.LogID(d.number()), Time: fragment.Micros(d.number())}
 }
 
-func (d *decoder) record() Record {
-	r := Record{Item: d.mark(), Owner: d.text()}
+func (d *decoder) record() KeptRecord {
+	r := KeptRecord{Item: d.mark(), Owner: d.text()}
 	flags := d.upTo(flagEvicted|flagLost, "flags")
 	r.Evicted = flags&flagEvicted != 0
 	r.Restored = fragment.LogID(d.number())
-	r.Outcome = Outcome{Restored: int(d.number()), Lowered: int(d.number()), Refused: int(d.number()), Lost: flags&flagLost != 0}
+	r.Outcome = KeptOutcome{Restored: int(d.number()), Lowered: int(d.number()), Refused: int(d.number()), Lost: flags&flagLost != 0}
 	for n := d.count(); n > 0 && d.err == nil; n-- {
 		r.Positions = append(r.Positions, d.position())
 	}
 	return r
 }
 
-func (d *decoder) position() (p Position) {
+func (d *decoder) position() (p KeptPosition) {
 	p.Partition = int(d.upTo(math.MaxInt32, "partition"))
 	p.LSN = fragment.LSN(d.number())
 	flags := d.upTo(flagHold|flagMirrored, "flags")

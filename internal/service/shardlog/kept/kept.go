@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// BytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.
-	BytesMax = 8 << 20
+	// KeptBytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.
+	KeptBytesMax = 8 << 20
 	// positionBytes is what a position counts besides its strings: about its memory, and more than its stored form.
 	positionBytes = 96
 )
 
-// Position is a group's offset, or a cursor, in one partition of an item.
-type Position struct {
+// KeptPosition is a group's offset, or a cursor, in one partition of an item.
+type KeptPosition struct {
 	Partition int
 	Name      string
 	LSN       fragment.LSN // that is read next; 0 for a negative offset
@@ -33,13 +33,13 @@ type Position struct {
 	Mirrored  bool // a mirror has set it, and may replace it
 }
 
-// Compare orders positions by partition and name.
-func Compare(a, b Position) int {
+// CompareKept orders positions by partition and name.
+func CompareKept(a, b KeptPosition) int {
 	return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Name, b.Name))
 }
 
-// Outcome counts the groups or cursors of a restore.
-type Outcome struct {
+// KeptOutcome counts the groups or cursors of a restore.
+type KeptOutcome struct {
 	Restored int
 	Lowered  int  // of those restored: they had a position beyond the end of a log
 	Refused  int  // for example by a limit
@@ -48,7 +48,7 @@ type Outcome struct {
 }
 
 // Add adds the outcome in another shard.
-func (o *Outcome) Add(other Outcome) {
+func (o *KeptOutcome) Add(other KeptOutcome) {
 	o.Restored += other.Restored
 	o.Lowered += other.Lowered
 	o.Refused += other.Refused
@@ -56,78 +56,80 @@ func (o *Outcome) Add(other Outcome) {
 	o.Lost = o.Lost || other.Lost
 }
 
-// Mark names an item. Its id is not enough, because a recovery may give out ids again that a shard has seen.
-type Mark struct {
+// KeptMark names an item. Its id is not enough, because a recovery may give out ids again that a shard has seen.
+type KeptMark struct {
 	ID   fragment.LogID
 	Time fragment.Micros
 }
 
-// Record is what a shard has for one item. Its Positions are shared, and must not be changed.
-type Record struct {
-	Item      Mark
-	Owner     string     // of the item
-	Positions []Position // in the order of Compare
-	Evicted   bool       // the positions had to make room
+// KeptRecord is what a shard has for one item. Its Positions are shared, and must not be changed.
+type KeptRecord struct {
+	Item      KeptMark
+	Owner     string         // of the item
+	Positions []KeptPosition // in the order of CompareKept
+	Evicted   bool           // the positions had to make room
 
 	// Restored is partition 0 of the logs that have got their positions in this shard; 0: none have.
 	Restored fragment.LogID
-	Outcome  Outcome
+	Outcome  KeptOutcome
 }
 
-func (r Record) size() (n int) {
+func (r KeptRecord) size() (n int) {
 	for _, p := range r.Positions {
 		n += positionBytes + len(p.Name) + len(p.Metadata) + len(p.Token)
 	}
 	return n
 }
 
-// Records is the records of a shard. The zero value has none. A change cannot be taken back: if its
+// KeptRecords is the records of a shard. The zero value has none. A change cannot be taken back: if its
 // entry is not stored, the shard is loaded again.
-type Records struct {
+type KeptRecords struct {
 	// Seen has the highest id and time of the items whose positions were kept. Those without any have no record.
-	Seen Mark
+	Seen KeptMark
 
-	byItem  map[fragment.LogID]Record
+	byItem  map[fragment.LogID]KeptRecord
 	bytes   int
 	changed []fragment.LogID // since the last entry
 }
 
 // HasSeen reports whether an item's positions were kept.
-func (k *Records) HasSeen(item Mark) bool { return item.ID <= k.Seen.ID && item.Time <= k.Seen.Time }
+func (k *KeptRecords) HasSeen(item KeptMark) bool {
+	return item.ID <= k.Seen.ID && item.Time <= k.Seen.Time
+}
 
 // Get returns an item's record, or an empty one for it.
-func (k *Records) Get(item Mark) Record {
+func (k *KeptRecords) Get(item KeptMark) KeptRecord {
 	if r, ok := k.byItem[item.ID]; ok && r.Item == item {
 		return r
 	}
-	return Record{Item: item}
+	return KeptRecord{Item: item}
 }
 
 // All yields the records in no order.
-func (k *Records) All() iter.Seq[Record] { return maps.Values(k.byItem) }
+func (k *KeptRecords) All() iter.Seq[KeptRecord] { return maps.Values(k.byItem) }
 
 // Put replaces an item's record, as a change for the next entry. Call Evict once the positions have grown.
-func (k *Records) Put(r Record) {
+func (k *KeptRecords) Put(r KeptRecord) {
 	k.put(r)
 	k.changed = append(k.changed, r.Item.ID)
 }
 
-func (k *Records) put(r Record) {
+func (k *KeptRecords) put(r KeptRecord) {
 	if k.byItem == nil {
-		k.byItem = map[fragment.LogID]Record{}
+		k.byItem = map[fragment.LogID]KeptRecord{}
 	}
 	k.bytes += r.size() - k.byItem[r.Item.ID].size()
 	k.byItem[r.Item.ID] = r
 }
 
 // Changes grows with each change since the last entry, from 0.
-func (k *Records) Changes() int { return len(k.changed) }
+func (k *KeptRecords) Changes() int { return len(k.changed) }
 
 // Stored says that an entry has the changes.
-func (k *Records) Stored() { k.changed = nil }
+func (k *KeptRecords) Stored() { k.changed = nil }
 
 // Drop forgets the records of items that have left the trash. No entry records that.
-func (k *Records) Drop(gone func(Mark) bool) {
+func (k *KeptRecords) Drop(gone func(KeptMark) bool) {
 	for id, r := range k.byItem {
 		if gone(r.Item) {
 			k.bytes -= r.size()
@@ -136,13 +138,13 @@ func (k *Records) Drop(gone func(Mark) bool) {
 	}
 }
 
-// Evict gives up positions until the others are within BytesMax, and returns their items. The owner that has the
+// Evict gives up positions until the others are within KeptBytesMax, and returns their items. The owner that has the
 // most loses its oldest first, so no owner's items push out those of one that has less.
-func (k *Records) Evict() (items []fragment.LogID) {
-	if k.bytes <= BytesMax {
+func (k *KeptRecords) Evict() (items []fragment.LogID) {
+	if k.bytes <= KeptBytesMax {
 		return nil
 	}
-	evict := func(r Record) {
+	evict := func(r KeptRecord) {
 		r.Positions = nil
 		r.Evicted = true
 		k.Put(r)
@@ -150,14 +152,14 @@ func (k *Records) Evict() (items []fragment.LogID) {
 	}
 	type share struct {
 		bytes   int
-		records []Record // the oldest first
+		records []KeptRecord // the oldest first
 	}
 	var shares []*share
 	byOwner := map[string]*share{}
 	for _, id := range slices.Sorted(maps.Keys(k.byItem)) {
 		r := k.byItem[id]
 		size := r.size()
-		if size > BytesMax {
+		if size > KeptBytesMax {
 			evict(r) // giving up others would not make room for it
 			continue
 		}
@@ -172,7 +174,7 @@ func (k *Records) Evict() (items []fragment.LogID) {
 		own.bytes += size
 		own.records = append(own.records, r)
 	}
-	for k.bytes > BytesMax {
+	for k.bytes > KeptBytesMax {
 		largest := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.bytes, b.bytes) })
 		oldest := largest.records[0]
 		largest.records = largest.records[1:]

@@ -28,17 +28,17 @@ const (
 	periodMin = 100 * time.Millisecond
 )
 
-// Meta is the replicated metadata. The contracts are those of cluster.Member.
-type Meta interface {
+// KeepAliveMeta is the replicated metadata. The contracts are those of cluster.Member.
+type KeepAliveMeta interface {
 	View(func(*fsm.State))
 	Changed() <-chan struct{}
 }
 
-// Keeper renews each log that is read once in a period, however many reads it has. Safe for concurrent use.
-type Keeper struct {
+// KeepAlive renews each log that is read once in a period, however many reads it has. Safe for concurrent use.
+type KeepAlive struct {
 	life   context.Context
 	writer streams.Writer
-	meta   Meta
+	meta   KeepAliveMeta
 	logger *slog.Logger
 
 	mu      sync.Mutex
@@ -53,25 +53,25 @@ type keptLog struct {
 	period time.Duration
 	tried  chan struct{} // closed after the first renewal
 
-	// Guarded by Keeper.mu.
+	// Guarded by KeepAlive.mu.
 	readers int
 	read    bool // since the last renewal began
 }
 
-// New returns a Keeper that works until life ends.
-func New(life context.Context, w streams.Writer, meta Meta, logger *slog.Logger) *Keeper {
-	return &Keeper{life: life, writer: w, meta: meta, logger: logger, logs: make(map[fragment.LogID]*keptLog)}
+// NewKeepAlive returns a KeepAlive that works until life ends.
+func NewKeepAlive(life context.Context, w streams.Writer, meta KeepAliveMeta, logger *slog.Logger) *KeepAlive {
+	return &KeepAlive{life: life, writer: w, meta: meta, logger: logger, logs: make(map[fragment.LogID]*keptLog)}
 }
 
 // Touch counts a read of a log, and does not wait.
-func (k *Keeper) Touch(id fragment.LogID) {
+func (k *KeepAlive) Touch(id fragment.LogID) {
 	if x := k.acquireByID(id); x != nil {
 		k.release(x)
 	}
 }
 
 // Hold keeps a log alive until release is called. release is idempotent, and nil if the log has no time to live.
-func (k *Keeper) Hold(ctx context.Context, id fragment.LogID) (release func()) {
+func (k *KeepAlive) Hold(ctx context.Context, id fragment.LogID) (release func()) {
 	x := k.acquireByID(id)
 	if x == nil {
 		return nil
@@ -81,7 +81,7 @@ func (k *Keeper) Hold(ctx context.Context, id fragment.LogID) (release func()) {
 }
 
 // HoldPrefix keeps the logs of a prefix alive, also later ones, until release is called. release is idempotent.
-func (k *Keeper) HoldPrefix(ctx context.Context, prefix string) (release func()) {
+func (k *KeepAlive) HoldPrefix(ctx context.Context, prefix string) (release func()) {
 	p := &heldPrefix{keeper: k, prefix: prefix, logs: make(map[fragment.LogID]*keptLog)}
 	changed := p.update()
 	awaitRenewals(ctx, p.logs)
@@ -103,7 +103,7 @@ func (k *Keeper) HoldPrefix(ctx context.Context, prefix string) (release func())
 }
 
 type heldPrefix struct {
-	keeper *Keeper
+	keeper *KeepAlive
 	prefix string
 	mark   fsm.Mark
 	logs   map[fragment.LogID]*keptLog
@@ -166,7 +166,7 @@ func awaitRenewals(ctx context.Context, logs map[fragment.LogID]*keptLog) {
 	}
 }
 
-func (k *Keeper) acquireByID(id fragment.LogID) *keptLog {
+func (k *KeepAlive) acquireByID(id fragment.LogID) *keptLog {
 	var l *fsm.Log
 	k.meta.View(func(m *fsm.State) { l, _ = m.Log(id) })
 	if l == nil || !streams.MayExpire(l.Config.Attributes) {
@@ -176,7 +176,7 @@ func (k *Keeper) acquireByID(id fragment.LogID) *keptLog {
 }
 
 // acquire adds a reader to a log. It returns nil if the log has no time to live.
-func (k *Keeper) acquire(l *fsm.Log) *keptLog {
+func (k *KeepAlive) acquire(l *fsm.Log) *keptLog {
 	a, err := streams.ParseAttributes(l.Config.Attributes)
 	if err != nil || a.TTL == nil { // such a log does not expire for lack of use
 		return nil
@@ -200,14 +200,14 @@ func periodOf(a streams.Attributes) time.Duration {
 	return max(min(third, step), periodMin)
 }
 
-func (k *Keeper) release(x *keptLog) {
+func (k *KeepAlive) release(x *keptLog) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	x.readers--
 	x.read = true
 }
 
-func (k *Keeper) enqueueLocked(x *keptLog) {
+func (k *KeepAlive) enqueueLocked(x *keptLog) {
 	k.due = append(k.due, x)
 	if k.workers < renewalsAtOnce {
 		k.workers++
@@ -215,7 +215,7 @@ func (k *Keeper) enqueueLocked(x *keptLog) {
 	}
 }
 
-func (k *Keeper) work() {
+func (k *KeepAlive) work() {
 	for x := k.takeDue(); x != nil; x = k.takeDue() {
 		pause, exists := k.renew(x)
 		select {
@@ -228,7 +228,7 @@ func (k *Keeper) work() {
 }
 
 // takeDue returns the next log to renew. It returns nil if there is none, and the worker must end.
-func (k *Keeper) takeDue() *keptLog {
+func (k *KeepAlive) takeDue() *keptLog {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.due) == 0 {
@@ -243,7 +243,7 @@ func (k *Keeper) takeDue() *keptLog {
 }
 
 // renew returns the pause before the next renewal, and whether the log may still exist.
-func (k *Keeper) renew(x *keptLog) (pause time.Duration, exists bool) {
+func (k *KeepAlive) renew(x *keptLog) (pause time.Duration, exists bool) {
 	ctx, cancel := context.WithTimeout(k.life, streams.AdmitTimeout)
 	defer cancel()
 	_, err := k.writer.Do(ctx, streams.Request{Log: x.id, Renew: true})
@@ -257,7 +257,7 @@ func (k *Keeper) renew(x *keptLog) (pause time.Duration, exists bool) {
 	return min(x.period, retryPause), true
 }
 
-func (k *Keeper) endPeriod(x *keptLog, exists bool) {
+func (k *KeepAlive) endPeriod(x *keptLog, exists bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	inUse := x.readers > 0 || x.read

@@ -13,9 +13,9 @@ import (
 	"sync"
 )
 
-// HeadBytes is the size of a body's head: the sender's name and a newline, padded. That many bytes at the start of an
+// RaceHeadBytes is the size of a body's head: the sender's name and a newline, padded. That many bytes at the start of an
 // object identify its sender.
-const HeadBytes = 64
+const RaceHeadBytes = 64
 
 // ErrReplaced marks a create that the store accepted, but whose key held other bytes when it was read back.
 // It counts as won, or reading back would hide a store that accepts several creates of one key.
@@ -25,52 +25,52 @@ var ErrReplaced = errors.New("the store accepted the create, and has other bytes
 // so they answer the losers of a race with it.
 var ErrTooFrequent = errors.New("too many writes")
 
-// Outcome is the result of one create.
-type Outcome string
+// RaceOutcome is the result of one create.
+type RaceOutcome string
 
 // The outcomes.
 const (
-	Won     Outcome = "won"     // no error, or ErrReplaced
-	Lost    Outcome = "lost"    // fs.ErrExist
-	Limited Outcome = "limited" // ErrTooFrequent: it was not stored, and says nothing about the key
-	Unknown Outcome = "unknown" // any other error: it may have been stored, or not
+	RaceWon     RaceOutcome = "won"     // no error, or ErrReplaced
+	RaceLost    RaceOutcome = "lost"    // fs.ErrExist
+	RaceLimited RaceOutcome = "limited" // ErrTooFrequent: it was not stored, and says nothing about the key
+	RaceUnknown RaceOutcome = "unknown" // any other error: it may have been stored, or not
 )
 
-// Claim is one create's sender and result.
-type Claim struct {
-	Who     string  `json:"who"` // as in the bytes it sent; at most HeadBytes-1, no newline
-	Outcome Outcome `json:"outcome"`
-	Err     string  `json:"err,omitempty"` // of an unknown outcome
+// RaceClaim is one create's sender and result.
+type RaceClaim struct {
+	Who     string      `json:"who"` // as in the bytes it sent; at most RaceHeadBytes-1, no newline
+	Outcome RaceOutcome `json:"outcome"`
+	Err     string      `json:"err,omitempty"` // of an unknown outcome
 }
 
-// Create is that of a blobstore.Raw: one attempt.
-type Create func(ctx context.Context, key string, parts [][]byte) error
+// RaceCreate is that of a blobstore.Raw: one attempt.
+type RaceCreate func(ctx context.Context, key string, parts [][]byte) error
 
-// Run sends n concurrent creates of one key, each of size bytes but at least HeadBytes. They are identified by a number
+// Race sends n concurrent creates of one key, each of size bytes but at least RaceHeadBytes. They are identified by a number
 // and by name, which must be unique among the processes of the race. It returns when all have finished, or ctx has
 // ended.
-func Run(ctx context.Context, create Create, key, name string, n, size int) []Claim {
-	claims := make([]Claim, n)
+func Race(ctx context.Context, create RaceCreate, key, name string, n, size int) []RaceClaim {
+	claims := make([]RaceClaim, n)
 	start := make(chan struct{})
-	filler := make([]byte, max(size-HeadBytes, 0)) // only read
+	filler := make([]byte, max(size-RaceHeadBytes, 0)) // only read
 	var wg sync.WaitGroup
 	for i := range claims {
 		c := &claims[i]
 		c.Who = name + "." + strconv.Itoa(i)
-		head := make([]byte, HeadBytes)
+		head := make([]byte, RaceHeadBytes)
 		copy(head, c.Who+"\n")
 		wg.Go(func() {
 			<-start
 			err := create(ctx, key, [][]byte{head, filler})
 			switch {
 			case err == nil, errors.Is(err, ErrReplaced):
-				c.Outcome = Won
+				c.Outcome = RaceWon
 			case errors.Is(err, fs.ErrExist):
-				c.Outcome = Lost
+				c.Outcome = RaceLost
 			case errors.Is(err, ErrTooFrequent):
-				c.Outcome = Limited
+				c.Outcome = RaceLimited
 			default:
-				c.Outcome, c.Err = Unknown, err.Error()
+				c.Outcome, c.Err = RaceUnknown, err.Error()
 			}
 		})
 	}
@@ -79,8 +79,8 @@ func Run(ctx context.Context, create Create, key, name string, n, size int) []Cl
 	return claims
 }
 
-// Owner returns the sender named in the first bytes of an object.
-func Owner(head []byte) string {
+// RaceOwner returns the sender named in the first bytes of an object.
+func RaceOwner(head []byte) string {
 	who, _, _ := bytes.Cut(head, []byte("\n"))
 	return string(who)
 }
@@ -88,19 +88,19 @@ func Owner(head []byte) string {
 // namedMax is how many winners a message names. Two are already a violation.
 const namedMax = 3
 
-// Judge returns what is wrong with a race, or "". there is the owner of the object that can be read afterwards, or ""
+// JudgeRace returns what is wrong with a race, or "". there is the owner of the object that can be read afterwards, or ""
 // if there is none. A racer that was refused may still be the owner, because a proxy may have sent its create twice.
-// That is safe, and [blobstore.Bucket.Create] detects it.
-func Judge(claims []Claim, there string) string {
+// That is safe, and [blobstore.Bucket.RaceCreate] detects it.
+func JudgeRace(claims []RaceClaim, there string) string {
 	var winners []string
 	known := false
 	unknown := 0
 	for _, c := range claims {
 		known = known || c.Who == there
 		switch c.Outcome {
-		case Won:
+		case RaceWon:
 			winners = append(winners, c.Who)
-		case Unknown, Limited:
+		case RaceUnknown, RaceLimited:
 			unknown++
 		}
 	}
@@ -125,12 +125,12 @@ func Judge(claims []Claim, there string) string {
 	return ""
 }
 
-// Decided says whether a race shows anything: two creates or more were
+// RaceDecided says whether a race shows anything: two creates or more were
 // answered, and one of them was stored.
-func Decided(claims []Claim, there string) bool {
+func RaceDecided(claims []RaceClaim, there string) bool {
 	answered := 0
 	for _, c := range claims {
-		if c.Outcome != Unknown {
+		if c.Outcome != RaceUnknown {
 			answered++
 		}
 	}

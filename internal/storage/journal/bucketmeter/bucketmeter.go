@@ -15,8 +15,8 @@ import (
 // failingAfter is how long all requests must have failed before a Meter reports that.
 const failingAfter = 10 * time.Second
 
-// Counts are the attempts at one bucket, with retries and hedges.
-type Counts struct {
+// MeterCounts are the attempts at one bucket, with retries and hedges.
+type MeterCounts struct {
 	blobcore.Requests
 	CreatedBytes uint64
 	CreateTime   time.Duration // of all attempts together
@@ -27,7 +27,7 @@ type Meter struct {
 	URL string // without secrets
 
 	mu           sync.Mutex
-	counts       Counts
+	counts       MeterCounts
 	failingSince time.Time // zero if the last attempt was answered
 	failure      error
 }
@@ -38,7 +38,7 @@ func (m *Meter) Watch(b *blobcore.Bucket) *blobcore.Bucket {
 }
 
 // Counts returns the attempts that have ended.
-func (m *Meter) Counts() Counts {
+func (m *Meter) Counts() MeterCounts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.counts
@@ -53,7 +53,7 @@ func (m *Meter) Failure() error {
 }
 
 // record counts an attempt with count, and notes its outcome.
-func (m *Meter) record(ctx context.Context, err error, count func(*Counts)) {
+func (m *Meter) record(ctx context.Context, err error, count func(*MeterCounts)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	count(&m.counts)
@@ -77,7 +77,7 @@ type metered struct {
 func (s metered) Create(ctx context.Context, key string, parts [][]byte) error {
 	began := time.Now()
 	err := s.Raw.Create(ctx, key, parts)
-	s.meter.record(ctx, err, func(c *Counts) {
+	s.meter.record(ctx, err, func(c *MeterCounts) {
 		c.Create++
 		c.CreatedBytes += uint64(blobcore.Size(parts))
 		c.CreateTime += time.Since(began)
@@ -87,13 +87,13 @@ func (s metered) Create(ctx context.Context, key string, parts [][]byte) error {
 
 func (s metered) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	data, size, err := s.Raw.ReadRange(ctx, key, offset, length)
-	s.meter.record(ctx, err, func(c *Counts) { c.Read++ })
+	s.meter.record(ctx, err, func(c *MeterCounts) { c.Read++ })
 	return data, size, err
 }
 
 func (s metered) Delete(ctx context.Context, key string) error {
 	err := s.Raw.Delete(ctx, key)
-	s.meter.record(ctx, err, func(c *Counts) { c.Delete++ })
+	s.meter.record(ctx, err, func(c *MeterCounts) { c.Delete++ })
 	return err
 }
 
@@ -106,6 +106,6 @@ func (s metered) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 				break
 			}
 		}
-		s.meter.record(ctx, last, func(c *Counts) { c.List++ })
+		s.meter.record(ctx, last, func(c *MeterCounts) { c.List++ })
 	}
 }

@@ -31,7 +31,7 @@ func TestMeterCountsAndReportsLastingFailure(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, store.Delete(t.Context(), "a"))
-		require.Equal(t, Counts{Requests: blobcore.Requests{Create: 1, List: 1, Delete: 1}, CreatedBytes: 5}, m.Counts())
+		require.Equal(t, MeterCounts{Requests: blobcore.Requests{Create: 1, List: 1, Delete: 1}, CreatedBytes: 5}, m.Counts())
 
 		readFor := func(d time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), d)

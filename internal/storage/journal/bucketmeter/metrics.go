@@ -13,22 +13,22 @@ var (
 		"Time of the attempts to create an object in a journal bucket. Divide its rate by that of the creates for their mean.", []string{"bucket"}, nil)
 )
 
-// Collector exports the metrics of a node's journal buckets.
-type Collector struct {
+// MeterCollector exports the metrics of a node's journal buckets.
+type MeterCollector struct {
 	Meters []*Meter
 	// Problems returns, for each Meter, why its bucket cannot be used, or nil.
 	Problems func() []error
 }
 
 // Describe implements prometheus.Collector.
-func (*Collector) Describe(descs chan<- *prometheus.Desc) {
+func (*MeterCollector) Describe(descs chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{upDesc, requestsDesc, bytesDesc, secondsDesc} {
 		descs <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
+func (c *MeterCollector) Collect(metrics chan<- prometheus.Metric) {
 	problems := c.Problems()
 	seen := make(map[string]bool)
 	for i, m := range c.Meters {

@@ -58,9 +58,9 @@ func (b Batch) attributes() byte { return b.bytes[offAttributes+1] }
 func (b Batch) count() int64     { return int64(int32(be.Uint32(b.bytes[offCount:]))) }
 func (b Batch) maxTime() int64   { return int64(be.Uint64(b.bytes[offMaxTime:])) }
 
-// Split returns the batches in the answer to a read_committed fetch from an offset. It leaves out one that the broker
+// SplitBatches returns the batches in the answer to a read_committed fetch from an offset. It leaves out one that the broker
 // has cut off. It decompresses nothing.
-func Split(p *kmsg.FetchResponseTopicPartition, offset int64) (all []Batch, _ error) {
+func SplitBatches(p *kmsg.FetchResponseTopicPartition, offset int64) (all []Batch, _ error) {
 	aborted := newAborted(p.AbortedTransactions)
 	for rest := p.RecordBatches; len(rest) > offMagic; {
 		size := prefixLen + int64(be.Uint32(rest[offLength:]))

@@ -119,7 +119,7 @@ func (r *run) checkTopics(ctx context.Context) error {
 		partitions = append(partitions, source.PartitionsOf(t)...)
 	}
 	r.report.Topics, r.report.Partitions = len(names), len(partitions)
-	settings, err := topicconfig.Describe(ctx, r.source, names)
+	settings, err := topicconfig.DescribeConfigs(ctx, r.source, names)
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func checkPartitions(s subject, partitions []source.Partition, bounds map[source
 }
 
 // checkSettings returns the configuration that a copy would get.
-func checkSettings(s subject, described topicconfig.Described) (config topics.Config) {
+func checkSettings(s subject, described topicconfig.DescribedConfig) (config topics.Config) {
 	if described.Err != nil {
 		s.block("%v", described.Err)
 		return config

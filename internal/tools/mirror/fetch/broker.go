@@ -191,7 +191,7 @@ func (b *broker) deliverOne(s *subscription, p *kmsg.FetchResponseTopicPartition
 		b.fail(s, err)
 		return false
 	}
-	split, err := batches.Split(p, s.offset)
+	split, err := batches.SplitBatches(p, s.offset)
 	if err != nil {
 		b.fail(s, err)
 		return false

@@ -45,7 +45,7 @@ func translate(name, value string) string {
 }
 
 // keepWhereUnknown gives each setting of keeping a value.
-func (m *Mapped) keepWhereUnknown() {
+func (m *MappedConfig) keepWhereUnknown() {
 	for _, k := range keeping {
 		if _, known := m.Effective[k.name]; known {
 			continue
@@ -57,7 +57,7 @@ func (m *Mapped) keepWhereUnknown() {
 			continue
 		}
 		if reported == nil {
-			m.LeftOut = append(m.LeftOut, LeftOut{Name: k.name, Reason: "the source does not tell its value"})
+			m.LeftOut = append(m.LeftOut, LeftOutSetting{Name: k.name, Reason: "the source does not tell its value"})
 			reported = m.leftOut(k.name)
 		}
 		reported.Reason += fmt.Sprintf("; the copy gets %q, which deletes least, unless --config gives another", k.value)
@@ -68,12 +68,12 @@ func (m *Mapped) keepWhereUnknown() {
 	}
 }
 
-func (m *Mapped) set(name, value string) {
+func (m *MappedConfig) set(name, value string) {
 	m.Values[name] = value
 	m.Effective[name] = value
 }
 
-func (m *Mapped) leftOut(name string) *LeftOut {
+func (m *MappedConfig) leftOut(name string) *LeftOutSetting {
 	for i := range m.LeftOut {
 		if m.LeftOut[i].Name == name {
 			return &m.LeftOut[i]
@@ -93,13 +93,13 @@ func DecidesDeletion(name string) bool {
 }
 
 // MayCompact reports whether the source compacts the topic by key, or does not say. The copy's policy may differ.
-func (m Mapped) MayCompact() bool {
+func (m MappedConfig) MayCompact() bool {
 	policy, known := m.told[topics.CleanupPolicy]
 	return !known || strings.Contains(policy, topics.Compact)
 }
 
 // TombstoneAge returns how long the source keeps tombstones, or Kafka's default if it does not say.
-func (m Mapped) TombstoneAge() time.Duration {
+func (m MappedConfig) TombstoneAge() time.Duration {
 	const century = 100 * 365 * 24 * time.Hour
 	millis, err := strconv.ParseInt(m.told[tombstoneAge], 10, 64)
 	if err != nil {

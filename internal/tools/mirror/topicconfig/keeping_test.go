@@ -28,7 +28,7 @@ func TestUnknownValuesDeleteLeast(t *testing.T) {
 					odd = append(odd, Setting{Name: other, Value: &value})
 				}
 			}
-			m := Map(odd)
+			m := MapConfig(odd)
 			assert.Subset(t, m.Values, topics.Values{name: want}, kind)
 			assert.Subset(t, m.Effective, topics.Values{name: want}, kind)
 			require.Len(t, m.LeftOut, 1, "%s %s", kind, name)
@@ -41,7 +41,7 @@ func TestUnknownValuesDeleteLeast(t *testing.T) {
 }
 
 func TestStandInsDoNotDescribeTheSource(t *testing.T) {
-	assert.True(t, Map(nil).MayCompact())
-	assert.False(t, Map([]Setting{{Name: "cleanup.policy", Value: new("none")}}).MayCompact())
-	assert.Equal(t, 24*time.Hour, Map([]Setting{{Name: "cleanup.policy", Value: new("compact")}}).TombstoneAge())
+	assert.True(t, MapConfig(nil).MayCompact())
+	assert.False(t, MapConfig([]Setting{{Name: "cleanup.policy", Value: new("none")}}).MayCompact())
+	assert.Equal(t, 24*time.Hour, MapConfig([]Setting{{Name: "cleanup.policy", Value: new("compact")}}).TombstoneAge())
 }

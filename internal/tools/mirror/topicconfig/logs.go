@@ -12,13 +12,13 @@ import (
 )
 
 // fromWpd reports whether the source is wpd, whose topics are logs that have more than Kafka's clients see.
-func (m Mapped) fromWpd() bool {
+func (m MappedConfig) fromWpd() bool {
 	_, told := m.told["wpd.durability"]
 	return told
 }
 
 // addLogConfigs asks a wpd for what the configurations of its logs have besides Kafka's settings.
-func addLogConfigs(ctx context.Context, client kmsg.Requestor, all map[string]Described) error {
+func addLogConfigs(ctx context.Context, client kmsg.Requestor, all map[string]DescribedConfig) error {
 	var names []string
 	for name, d := range all {
 		if d.Err == nil && d.fromWpd() {
@@ -39,13 +39,13 @@ func addLogConfigs(ctx context.Context, client kmsg.Requestor, all map[string]De
 
 // keepUncleaned is for a topic that has the policy compact from before wpd cleaned logs, and so keeps every value.
 // A new topic with that policy would be cleaned.
-func (m *Mapped) keepUncleaned(policy string) {
+func (m *MappedConfig) keepUncleaned(policy string) {
 	kept := ""
 	if strings.Contains(policy, "delete") {
 		kept = "delete"
 	}
 	m.set(topics.CleanupPolicy, kept)
-	m.LeftOut = append(m.LeftOut, LeftOut{topics.CleanupPolicy, policy, fmt.Sprintf("the source does not clean this topic, so the copy gets %q", kept)})
+	m.LeftOut = append(m.LeftOut, LeftOutSetting{topics.CleanupPolicy, policy, fmt.Sprintf("the source does not clean this topic, so the copy gets %q", kept)})
 }
 
 func valueOf(r resource, name string) (value string, told bool) {
@@ -78,8 +78,8 @@ const AnyState = "an exclusive writer and its term, a close or an expiry over HT
 const partitionsPerRequest = 128
 
 // Uncopied returns, by topic, warnings about what the logs of a wpd have and their copies will lack. It passes over the
-// topics that described lacks. The source has more work with it than with Describe.
-func Uncopied(ctx context.Context, client kmsg.Requestor, selected []kmsg.MetadataResponseTopic, described map[string]Described) (map[string][]string, error) {
+// topics that described lacks. The source has more work with it than with DescribeConfigs.
+func Uncopied(ctx context.Context, client kmsg.Requestor, selected []kmsg.MetadataResponseTopic, described map[string]DescribedConfig) (map[string][]string, error) {
 	var requests [][]string
 	partitions := 0
 	for _, t := range selected {

@@ -18,22 +18,22 @@ import (
 // Setting is one setting as the source describes it.
 type Setting = kmsg.DescribeConfigsResponseResourceConfig
 
-// Mapped is a source topic's settings in wpd's terms.
-type Mapped struct {
+// MappedConfig is a source topic's settings in wpd's terms.
+type MappedConfig struct {
 	// Values are what a copy is created with.
 	Values topics.Values
 	// Effective has Values, and the settings that have wpd's default at the source.
 	Effective topics.Values
-	// LeftOut are the settings that do not carry over, or only in part, by name.
-	LeftOut []LeftOut
+	// LeftOutSetting are the settings that do not carry over, or only in part, by name.
+	LeftOut []LeftOutSetting
 	// ContentType is that of a wpd's log; empty if it has none.
 	ContentType string
 
 	told topics.Values // Effective, without the values that stand in for the source's
 }
 
-// LeftOut is a setting that does not carry over.
-type LeftOut struct {
+// LeftOutSetting is a setting that does not carry over.
+type LeftOutSetting struct {
 	Name   string `json:"name"`
 	Value  string `json:"value"`
 	Reason string `json:"reason"`
@@ -45,10 +45,10 @@ var pinned = []string{topics.CleanupPolicy, "retention.ms", "retention.bytes", t
 // local are the settings that name brokers or places of the source.
 var local = []string{"follower.replication.throttled.replicas", "leader.replication.throttled.replicas", "wpd.zone"}
 
-// Map takes the settings as they take effect at the source, whether the topic or its broker has set them. A setting
+// MapConfig takes the settings as they take effect at the source, whether the topic or its broker has set them. A setting
 // that wpd does not know is listed only if the topic has set it.
-func Map(described []Setting) Mapped {
-	m := Mapped{Values: make(topics.Values), Effective: make(topics.Values)}
+func MapConfig(described []Setting) MappedConfig {
+	m := MappedConfig{Values: make(topics.Values), Effective: make(topics.Values)}
 	for _, d := range described {
 		if d.Value == nil {
 			continue
@@ -59,17 +59,17 @@ func Map(described []Setting) Mapped {
 		switch {
 		case slices.Contains(local, d.Name):
 			if value != "" {
-				m.LeftOut = append(m.LeftOut, LeftOut{d.Name, value, "it names brokers or a zone of the source"})
+				m.LeftOut = append(m.LeftOut, LeftOutSetting{d.Name, value, "it names brokers or a zone of the source"})
 			}
 			continue
 		case err != nil:
 			if setOnTopic {
-				m.LeftOut = append(m.LeftOut, LeftOut{d.Name, value, "wpd has no such setting"})
+				m.LeftOut = append(m.LeftOut, LeftOutSetting{d.Name, value, "wpd has no such setting"})
 			}
 			continue
 		}
 		if err := m.Effective.Set(d.Name, translate(d.Name, value)); err != nil {
-			m.LeftOut = append(m.LeftOut, LeftOut{d.Name, value, err.Error()})
+			m.LeftOut = append(m.LeftOut, LeftOutSetting{d.Name, value, err.Error()})
 			continue
 		}
 		if setOnTopic || slices.Contains(pinned, d.Name) || m.Effective[d.Name] != known.Default {
@@ -79,31 +79,31 @@ func Map(described []Setting) Mapped {
 	m.told = maps.Clone(m.Effective)
 	m.keepWhereUnknown()
 	if warning := m.Values.Warning(); warning != "" {
-		m.LeftOut = append(m.LeftOut, LeftOut{topics.MessageBytes, m.Values[topics.MessageBytes], warning})
+		m.LeftOut = append(m.LeftOut, LeftOutSetting{topics.MessageBytes, m.Values[topics.MessageBytes], warning})
 	}
-	slices.SortFunc(m.LeftOut, func(a, b LeftOut) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(m.LeftOut, func(a, b LeftOutSetting) int { return strings.Compare(a.Name, b.Name) })
 	return m
 }
 
 // topicsPerRequest keeps a response at about a megabyte.
 const topicsPerRequest = 500
 
-// Described is the settings of one topic, or why the source does not give them.
-type Described struct {
-	Mapped
+// DescribedConfig is the settings of one topic, or why the source does not give them.
+type DescribedConfig struct {
+	MappedConfig
 	Err error
 }
 
-// Describe asks the source for the settings of topics. The result has an element for each name. Errors: *source.Error.
-func Describe(ctx context.Context, client kmsg.Requestor, names []string) (map[string]Described, error) {
-	all := make(map[string]Described, len(names))
+// DescribeConfigs asks the source for the settings of topics. The result has an element for each name. Errors: *source.Error.
+func DescribeConfigs(ctx context.Context, client kmsg.Requestor, names []string) (map[string]DescribedConfig, error) {
+	all := make(map[string]DescribedConfig, len(names))
 	for _, name := range names {
-		all[name] = Described{Err: fmt.Errorf("the source did not describe the settings of %s", name)}
+		all[name] = DescribedConfig{Err: fmt.Errorf("the source did not describe the settings of %s", name)}
 	}
 	err := describeEach(ctx, client, names, nil, func(r resource) {
-		d := Described{Err: errorOf(r)}
+		d := DescribedConfig{Err: errorOf(r)}
 		if d.Err == nil {
-			d.Mapped = Map(r.Configs)
+			d.MappedConfig = MapConfig(r.Configs)
 		}
 		all[r.ResourceName] = d
 	})

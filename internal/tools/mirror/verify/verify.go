@@ -296,7 +296,7 @@ func (r *run) compareSettings(ctx context.Context) error {
 	for _, t := range r.topics {
 		names = append(names, t.Name)
 	}
-	described, err := topicconfig.Describe(ctx, r.source, names)
+	described, err := topicconfig.DescribeConfigs(ctx, r.source, names)
 	if err != nil {
 		return err
 	}

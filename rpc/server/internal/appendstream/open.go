@@ -25,8 +25,8 @@ import (
 // patience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
 const patience = 30 * time.Second
 
-// Config is what the streams of a node share.
-type Config struct {
+// StreamSetConfig is what the streams of a node share.
+type StreamSetConfig struct {
 	Logs    logservice.Router
 	Cluster string // its id
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
@@ -34,21 +34,21 @@ type Config struct {
 	StreamBytes, NodeBytes int
 }
 
-// Streams opens the streams of one node. Safe for concurrent use.
-type Streams struct {
-	cfg     Config
+// StreamSet opens the streams of one node. Safe for concurrent use.
+type StreamSet struct {
+	cfg     StreamSetConfig
 	budget  *inflight.Budget // of NodeBytes; its holders are logs
 	watcher watcher
 }
 
-// New returns Streams that need no closing.
-func New(c Config) *Streams {
+// NewStreamSet returns StreamSet that need no closing.
+func NewStreamSet(c StreamSetConfig) *StreamSet {
 	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
-	return &Streams{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
+	return &StreamSet{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
 }
 
-// Opened says what is stored when a stream begins.
-type Opened struct {
+// StreamOpened says what is stored when a stream begins.
+type StreamOpened struct {
 	Log        fragment.LogID
 	Last       uint64 // the producer's last stored sequence
 	LastLSN    fragment.LSN
@@ -60,7 +60,7 @@ type Opened struct {
 var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
 
 // Open opens a named producer, which fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
-func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) {
+func (x *StreamSet) Open(ctx context.Context, r api.OpenRequest) (*AppendStream, error) {
 	if r.Name == "" {
 		return nil, errNoName
 	}
@@ -68,21 +68,21 @@ func (x *Streams) Open(ctx context.Context, r api.OpenRequest) (*Stream, error) 
 	if err != nil {
 		return nil, err
 	}
-	s := Session{
+	s := StreamSession{
 		Claim:       logservice.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
 		incarnation: x.cfg.Logs.Incarnation(),
 		first:       o.Last + 1,
 	}
-	return x.newStream(s, Opened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
+	return x.newStream(s, StreamOpened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
 }
 
 // Resume continues a session, and changes nothing in the log.
 // Errors: *api.FencedError, api.ErrUnknownProducer, api.ErrDeleted, api.ErrUnavailable.
-func (x *Streams) Resume(ctx context.Context, s Session, producer string) (*Stream, error) {
+func (x *StreamSet) Resume(ctx context.Context, s StreamSession, producer string) (*AppendStream, error) {
 	if producer == "" {
 		return nil, errNoName
 	}
-	var o Opened
+	var o StreamOpened
 	err := persist(ctx, func(ctx context.Context) (err error) {
 		o, err = x.check(ctx, s, producer)
 		return err
@@ -94,34 +94,34 @@ func (x *Streams) Resume(ctx context.Context, s Session, producer string) (*Stre
 }
 
 // check returns what is stored, if the session may still append.
-func (x *Streams) check(ctx context.Context, s Session, producer string) (Opened, error) {
+func (x *StreamSet) check(ctx context.Context, s StreamSession, producer string) (StreamOpened, error) {
 	p, lookup := x.cfg.Logs.Producer(ctx, s.Log, producer)
 	if lookup != nil && !errors.Is(lookup, api.ErrNotFound) {
-		return Opened{}, lookup
+		return StreamOpened{}, lookup
 	}
 	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
 	if now := x.cfg.Logs.Incarnation(); now != s.incarnation {
 		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
-		return Opened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
+		return StreamOpened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
 	}
 	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
 	switch {
 	case err != nil:
-		return Opened{}, err
+		return StreamOpened{}, err
 	case lookup != nil || p.ID != s.Producer:
-		return Opened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
+		return StreamOpened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
 	}
 	if err := x.checkGeneration(ctx, s); err != nil {
-		return Opened{}, err
+		return StreamOpened{}, err
 	}
 	if p.Epoch != s.Epoch {
-		return Opened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
+		return StreamOpened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
 	}
-	return Opened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
+	return StreamOpened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
 }
 
 // checkGeneration needs no confirmation of its own, because it follows a linearizable call.
-func (x *Streams) checkGeneration(ctx context.Context, s Session) error {
+func (x *StreamSet) checkGeneration(ctx context.Context, s StreamSession) error {
 	result, err := x.cfg.Logs.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (x *Streams) checkGeneration(ctx context.Context, s Session) error {
 	return result.Errors[0]
 }
 
-func (x *Streams) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
+func (x *StreamSet) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
 	err = persist(ctx, func(ctx context.Context) (err error) {
 		o, err = x.cfg.Logs.OpenProducer(ctx, r)
 		return err

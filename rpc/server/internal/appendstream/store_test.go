@@ -137,7 +137,7 @@ func TestFinalErrorIsReportedOnlyWithoutDoubt(t *testing.T) {
 }
 
 func TestRefusalWithoutACopyKeepsTheSession(t *testing.T) {
-	for _, refusal := range []error{errRefused, &api.TailError{Want: 5, Tail: 6}, api.ErrLogClosed} {
+	for _, refusal := range []error{errStreamRefused, &api.TailError{Want: 5, Tail: 6}, api.ErrLogClosed} {
 		t.Run(refusal.Error(), func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
 				c := w.run(w.open())
@@ -162,14 +162,14 @@ func TestBadBatchIsRefusedBeforeTheLogSeesIt(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
 		c.send(1)
-		c.batches <- Batch{Sequence: 2, Refusal: undecodable}
+		c.batches <- StreamBatch{Sequence: 2, Refusal: undecodable}
 		w.take(1)[0].store()
 		c.read(1)
 		require.ErrorIs(t, c.end(), undecodable)
 		require.Equal(t, c.stream.Opened.Resume, resumeOf(c.end()))
 
 		c = w.run(w.open())
-		c.batches <- Batch{Sequence: 1, Entries: entries(1, fragment.EntryBytesMax+1)}
+		c.batches <- StreamBatch{Sequence: 1, Entries: entries(1, fragment.EntryBytesMax+1)}
 		require.ErrorAs(t, c.end(), new(*fragment.LimitError))
 		w.take()
 	})
@@ -179,8 +179,8 @@ func TestBatchAboveALoweredLimitCountsOnlyAsARepeat(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func(s *state) { s.limits.EntryBytesMax = 100 })
 		c := w.run(w.open())
-		c.batches <- Batch{Sequence: 1, Entries: entries(1, 200)}
-		c.batches <- Batch{Sequence: 2, Entries: entries(1, 200)}
+		c.batches <- StreamBatch{Sequence: 1, Entries: entries(1, 200)}
+		c.batches <- StreamBatch{Sequence: 2, Entries: entries(1, 200)}
 		sent := w.take(1, 2)
 		require.Equal(t, logcall.NoTail, sent[0].IfTail)
 		sent[0].store()
@@ -193,8 +193,8 @@ func TestBatchAboveALoweredLimitCountsOnlyAsARepeat(t *testing.T) {
 func TestRefusalFencesACopyThatMayBeOnItsWay(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c, second := w.inDoubt()
-		second.fail(errRefused)
-		require.ErrorIs(t, c.end(), errRefused)
+		second.fail(errStreamRefused)
+		require.ErrorIs(t, c.end(), errStreamRefused)
 		require.EqualValues(t, 2, w.now().producer.Epoch)
 		_, err := w.tryResume(c.stream.Opened.Resume)
 		require.ErrorAs(t, err, new(*api.FencedError))
@@ -206,9 +206,9 @@ func TestRefusalFencesACopyThatMayBeOnItsWay(t *testing.T) {
 		require.EqualValues(t, 2, sent[1].Batch.ProducerEpoch())
 
 		sent[0].store()
-		sent[1].fail(errRefused)
+		sent[1].fail(errStreamRefused)
 		c.read(1)
-		require.ErrorIs(t, c.end(), errRefused)
+		require.ErrorIs(t, c.end(), errStreamRefused)
 		require.EqualValues(t, 3, w.now().producer.Epoch, "an earlier stream of a resumed session may have sent a copy")
 	})
 }
@@ -227,7 +227,7 @@ func TestRefusalAfterItsCopyWasStored(t *testing.T) {
 		require.EqualValues(t, 2, w.resume(resumeOf(c.end())).Opened.Last)
 	})
 	inWorld(t, func(t *testing.T, w *world) {
-		require.Equal(t, &api.SequenceError{Have: 2, Last: 2, Conflict: true}, refuse(w, errRefused).end())
+		require.Equal(t, &api.SequenceError{Have: 2, Last: 2, Conflict: true}, refuse(w, errStreamRefused).end())
 	})
 }
 
@@ -241,7 +241,7 @@ func TestRefusalIsUncertainIfItsCopyCannotBeFenced(t *testing.T) {
 				c, second := w.inDoubt()
 				obstacle(w)
 				epoch := w.now().producer.Epoch
-				second.fail(errRefused)
+				second.fail(errStreamRefused)
 				time.Sleep(patience)
 				require.ErrorIs(t, c.end(), api.ErrUncertain)
 				require.Empty(t, resumeOf(c.end()))

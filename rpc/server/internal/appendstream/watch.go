@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// watchEvery is the pause between two checks of all streams.
-	watchEvery = 200 * time.Millisecond
+	// streamWatchEvery is the pause between two checks of all streams.
+	streamWatchEvery = 200 * time.Millisecond
 	// cutOffMax is how long a node that cannot check keeps its idle streams. It outlasts an election.
 	cutOffMax = 10 * time.Second
 )
@@ -26,12 +26,12 @@ type watcher struct {
 	fences logservice.FenceChecker
 
 	mu      sync.Mutex
-	streams map[*Stream]struct{}
+	streams map[*AppendStream]struct{}
 	end     func() // ends the goroutine, and waits for it
 }
 
 // add watches a stream until remove is called.
-func (w *watcher) add(s *Stream) (remove func()) {
+func (w *watcher) add(s *AppendStream) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.streams) == 0 {
@@ -45,14 +45,14 @@ func (w *watcher) startLocked() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { w.run(ctx) })
-	w.streams = map[*Stream]struct{}{}
+	w.streams = map[*AppendStream]struct{}{}
 	w.end = func() {
 		cancel()
 		running.Wait()
 	}
 }
 
-func (w *watcher) remove(s *Stream) {
+func (w *watcher) remove(s *AppendStream) {
 	w.mu.Lock()
 	delete(w.streams, s)
 	last := len(w.streams) == 0
@@ -65,7 +65,7 @@ func (w *watcher) remove(s *Stream) {
 
 func (w *watcher) run(ctx context.Context) {
 	checked := time.Now()
-	for retry.Sleep(ctx, watchEvery) == nil {
+	for retry.Sleep(ctx, streamWatchEvery) == nil {
 		w.mu.Lock()
 		all := slices.Collect(maps.Keys(w.streams))
 		w.mu.Unlock()
@@ -88,7 +88,7 @@ func (w *watcher) run(ctx context.Context) {
 }
 
 // check stops the streams whose claims have failed for good. An error says that this node cannot check any.
-func (w *watcher) check(ctx context.Context, all []*Stream) error {
+func (w *watcher) check(ctx context.Context, all []*AppendStream) error {
 	for streams := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(streams))
 		for i, s := range streams {
@@ -107,7 +107,7 @@ func (w *watcher) check(ctx context.Context, all []*Stream) error {
 	return nil
 }
 
-func (s *Stream) sinceProgress() time.Duration {
+func (s *AppendStream) sinceProgress() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.progress)

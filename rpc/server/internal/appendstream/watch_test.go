@@ -13,13 +13,13 @@ func TestFenceEndsAnIdleStream(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		older := w.run(w.open())
 		newer := w.run(w.open())
-		time.Sleep(watchEvery)
+		time.Sleep(streamWatchEvery)
 		require.Equal(t, &api.FencedError{What: "producer epoch", Have: 1, Want: 2}, older.end())
 		require.True(t, newer.running())
 		require.EqualValues(t, 1, w.checks.Load(), "one call checks all streams")
 
 		w.change(func(s *state) { s.generation++ })
-		time.Sleep(watchEvery)
+		time.Sleep(streamWatchEvery)
 		require.Equal(t, &api.FencedError{What: "generation", Have: 2, Want: 3}, newer.end())
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 2, w.checks.Load(), "a node without streams checks nothing")
@@ -32,7 +32,7 @@ func TestFencedStreamAnswersWhatIsInFlight(t *testing.T) {
 		c.send(1)
 		sent := w.take(1)
 		w.open()
-		time.Sleep(watchEvery)
+		time.Sleep(streamWatchEvery)
 		require.True(t, c.running())
 		sent[0].store()
 		c.read(1)
@@ -63,7 +63,7 @@ func TestClosedNodeEndsItsStreams(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
 		w.fail(callCheckFences, api.ErrClosed)
-		time.Sleep(watchEvery)
+		time.Sleep(streamWatchEvery)
 		require.Equal(t, api.ErrClosed, c.end())
 	})
 }

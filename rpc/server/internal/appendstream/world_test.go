@@ -31,15 +31,15 @@ const (
 )
 
 var (
-	errHungUp  = errors.New("the client has hung up")
-	errRefused = &api.LimitError{What: "bytes of a log", Limit: 1, Value: 2}
+	errHungUp        = errors.New("the client has hung up")
+	errStreamRefused = &api.LimitError{What: "bytes of a log", Limit: 1, Value: 2}
 )
 
-// call names a method of the fakes that a test can make fail.
-type call int
+// streamCall names a method of the fakes that a test can make fail.
+type streamCall int
 
 const (
-	callAppend call = iota
+	callAppend streamCall = iota
 	callCharge
 	callCheckFences
 	callLimits
@@ -55,14 +55,14 @@ type state struct {
 	tail        fragment.LSN
 	limits      fragment.Limits
 	incarnation uint64
-	faults      map[call]error
+	faults      map[streamCall]error
 }
 
 // world is a node with one log. It stores nothing: the test answers each attempt.
 type world struct {
 	logservice.Router
 	t        *testing.T
-	streams  *Streams
+	streams  *StreamSet
 	attempts chan attempt
 	checks   atomic.Int64 // calls of CheckFences
 
@@ -74,15 +74,15 @@ type world struct {
 func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &world{t: t, attempts: make(chan attempt, queueMax)}
-		w.state = state{producer: api.ProducerInfo{ID: 3}, generation: 2, tail: 100, incarnation: 1, faults: make(map[call]error)}
-		w.streams = New(w.config())
+		w.state = state{producer: api.ProducerInfo{ID: 3}, generation: 2, tail: 100, incarnation: 1, faults: make(map[streamCall]error)}
+		w.streams = NewStreamSet(w.config())
 		t.Cleanup(func() { require.Zero(t, w.streams.budget.Taken(), "bytes that ended streams still hold") })
 		test(t, w)
 	})
 }
 
-func (w *world) config() Config {
-	return Config{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
+func (w *world) config() StreamSetConfig {
+	return StreamSetConfig{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
 }
 
 func (w *world) Incarnation() uint64 { return w.now().incarnation }
@@ -102,9 +102,9 @@ func (w *world) change(f func(*state)) {
 }
 
 // fail makes a call return err from now on. Nil ends the fault.
-func (w *world) fail(c call, err error) { w.change(func(s *state) { s.faults[c] = err }) }
+func (w *world) fail(c streamCall, err error) { w.change(func(s *state) { s.faults[c] = err }) }
 
-func (w *world) fault(c call) error {
+func (w *world) fault(c streamCall) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.state.faults[c]
@@ -200,36 +200,36 @@ func (w *world) awaitResend(sequence uint64) attempt {
 	return a
 }
 
-// client is the Client of a running stream. It reads answers only when the test asks for them.
+// client is the AppendClient of a running stream. It reads answers only when the test asks for them.
 type client struct {
 	w            *world
-	stream       *Stream
+	stream       *AppendStream
 	abort, leave context.CancelCauseFunc
 	hangUp       func()
 	charged      atomic.Int64
 
-	batches chan Batch
-	answers chan Answer
+	batches chan StreamBatch
+	answers chan StreamAnswer
 	hungUp  chan struct{}
 	ended   chan struct{}
 	outcome error // of Run, once ended is closed
 }
 
-func (w *world) open() *Stream {
+func (w *world) open() *AppendStream {
 	w.t.Helper()
 	s, err := w.streams.Open(w.t.Context(), api.OpenRequest{Log: testLog, Name: testProducer})
 	require.NoError(w.t, err)
 	return s
 }
 
-func (w *world) tryResume(resume string) (*Stream, error) {
+func (w *world) tryResume(resume string) (*AppendStream, error) {
 	w.t.Helper()
 	session, err := w.streams.Decode(resume)
 	require.NoError(w.t, err)
 	return w.streams.Resume(w.t.Context(), session, testProducer)
 }
 
-func (w *world) resume(resume string) *Stream {
+func (w *world) resume(resume string) *AppendStream {
 	w.t.Helper()
 	s, err := w.tryResume(resume)
 	require.NoError(w.t, err)
@@ -237,12 +237,12 @@ func (w *world) resume(resume string) *Stream {
 }
 
 // run serves a stream until it ends, or the test does.
-func (w *world) run(s *Stream) *client {
+func (w *world) run(s *AppendStream) *client {
 	ctx, abort := context.WithCancelCause(w.t.Context())
 	leaving, leave := context.WithCancelCause(ctx)
 	c := &client{
 		w: w, stream: s, abort: abort, leave: leave,
-		batches: make(chan Batch, queueMax), answers: make(chan Answer), hungUp: make(chan struct{}), ended: make(chan struct{}),
+		batches: make(chan StreamBatch, queueMax), answers: make(chan StreamAnswer), hungUp: make(chan struct{}), ended: make(chan struct{}),
 	}
 	c.hangUp = sync.OnceFunc(func() { close(c.hungUp) })
 	go func() {
@@ -257,15 +257,15 @@ func (w *world) run(s *Stream) *client {
 	return c
 }
 
-func (c *client) Receive(ctx context.Context) (Batch, error) {
+func (c *client) Receive(ctx context.Context) (StreamBatch, error) {
 	select {
 	case b, ok := <-c.batches:
 		if !ok {
-			return Batch{}, io.EOF
+			return StreamBatch{}, io.EOF
 		}
 		return b, nil
 	case <-ctx.Done():
-		return Batch{}, ctx.Err()
+		return StreamBatch{}, ctx.Err()
 	}
 }
 
@@ -276,7 +276,7 @@ func (c *client) Charge(_ context.Context, bytes int) error {
 
 func (c *client) Trace() *tracing.Span { return nil }
 
-func (c *client) Send(a Answer) error {
+func (c *client) Send(a StreamAnswer) error {
 	select {
 	case c.answers <- a:
 		return nil
@@ -295,12 +295,12 @@ func entries(count, bytes int) []fragment.Entry {
 // send sends a batch of one small entry for each sequence.
 func (c *client) send(sequences ...uint64) {
 	for _, sequence := range sequences {
-		c.batches <- Batch{Sequence: sequence, Entries: entries(1, 1)}
+		c.batches <- StreamBatch{Sequence: sequence, Entries: entries(1, 1)}
 	}
 }
 
 // read returns the new answers, which must be for exactly these sequences. No time passes.
-func (c *client) read(sequences ...uint64) (all []Answer) {
+func (c *client) read(sequences ...uint64) (all []StreamAnswer) {
 	c.w.t.Helper()
 	var got []uint64
 	for {
