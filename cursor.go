@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Cursor is a named, durable position of a consumer in a log.
@@ -45,7 +44,7 @@ type CursorReader struct {
 
 // SkipLost lets a CursorReader commit past entries that it has reported as lost. The cursor then
 // does not return them, even after a repair. Other readers ignore it.
-func SkipLost() ReadOption { return func(o *readopts.ReaderOptions) { o.SkipLost = true } }
+func SkipLost() ReadOption { return func(o *api.ReaderOptions) { o.SkipLost = true } }
 
 // CursorReader opens a reader at the cursor's position, and fences the cursor's earlier readers: their commits
 // fail from now on. A cursor that does not exist is created at start. Its name has 1 to 128 characters of A-Z

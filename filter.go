@@ -5,9 +5,8 @@ import (
 	"errors"
 	"io"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // FilterCounts counts, by outcome, the entries that a filter has scanned. Each is in at most one of
@@ -37,11 +36,11 @@ type FilterCounts = api.FilterCounts
 // Opening the reader fails with ErrInvalid if the expression is invalid. Reading fails with ErrInvalid if the
 // expression is too expensive to evaluate for the entry at Reader.Position.
 func Where(expression string) ReadOption {
-	return func(o *readopts.ReaderOptions) { o.Where = expression }
+	return func(o *api.ReaderOptions) { o.Where = expression }
 }
 
 // CountOnly returns no entries. When the reader has ended, Reader.Counts has the number of matches.
-func CountOnly() ReadOption { return func(o *readopts.ReaderOptions) { o.CountOnly = true } }
+func CountOnly() ReadOption { return func(o *api.ReaderOptions) { o.CountOnly = true } }
 
 // Counts returns the counts, by outcome, of the entries scanned so far, including matches that Next
 // has yet to return. It is zero without Where and CountOnly.
@@ -72,7 +71,7 @@ func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, er
 }
 
 // checkFilter has the service compile the expression, so that a wrong one fences no cursor.
-func (l *Log) checkFilter(ctx context.Context, o readopts.ReaderOptions) error {
+func (l *Log) checkFilter(ctx context.Context, o api.ReaderOptions) error {
 	if !o.Filters() {
 		return nil
 	}

@@ -3,8 +3,8 @@ package wpd
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // ErrGCPaused is returned when a cycle is requested while garbage collection is paused. Nothing was

@@ -11,9 +11,8 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Log is the handle of one log. It is bound to the log's id: once the log is deleted, every call
@@ -323,7 +322,7 @@ func (l *Log) Get(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, erro
 }
 
 // getEntry is Get for options that may also have LargeValues.
-func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.ReaderOptions) (Entry, error) {
+func (l *Log) getEntry(ctx context.Context, lsn LSN, given api.ReaderOptions) (Entry, error) {
 	e, err := l.get(ctx, lsn, given)
 	if !errors.Is(err, io.EOF) {
 		return e, err
@@ -343,14 +342,14 @@ func (l *Log) getEntry(ctx context.Context, lsn LSN, given readopts.ReaderOption
 }
 
 // get is one try of Get. It returns io.EOF if the LSN is the node's tail.
-func (l *Log) get(ctx context.Context, lsn LSN, given readopts.ReaderOptions) (Entry, error) {
+func (l *Log) get(ctx context.Context, lsn LSN, given api.ReaderOptions) (Entry, error) {
 	var open error
 	noteOpen := func(warning error) {
 		if errs.Has[*OpenTransactionError](warning) { // the other warnings concern only whole tables
 			open = warning
 		}
 	}
-	r, err := l.Reader(ctx, From(lsn), func(o *readopts.ReaderOptions) {
+	r, err := l.Reader(ctx, From(lsn), func(o *api.ReaderOptions) {
 		*o = given
 		o.Request.To = min(lsn, math.MaxUint64-1) + 1
 		o.AllowIncomplete = true

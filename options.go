@@ -3,7 +3,6 @@ package wpd
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -115,18 +114,18 @@ func IfTail(lsn LSN) AppendOption {
 }
 
 // A ReadOption changes what a read returns.
-type ReadOption func(*readopts.ReaderOptions)
+type ReadOption func(*api.ReaderOptions)
 
 // To ends the read before this LSN. 0 means no limit. Any read ends at the durable tail, too, unless
 // it follows. In a compacted log, a read that ends before LogInfo.Cleaning.To lacks the keys that
 // have a newer value after its end: see ReplacedValuesError.
-func To(lsn LSN) ReadOption { return func(o *readopts.ReaderOptions) { o.Request.To = lsn } }
+func To(lsn LSN) ReadOption { return func(o *api.ReaderOptions) { o.Request.To = lsn } }
 
 // Until ends the read before the first entry that was appended at t or later. A read that follows
 // ends once the service's clock has reached t and all earlier entries are returned. The zero time
 // means no limit. For compacted logs, see To.
 func Until(t time.Time) ReadOption {
-	return func(o *readopts.ReaderOptions) {
+	return func(o *api.ReaderOptions) {
 		o.Request.Until = 0
 		if !t.IsZero() {
 			o.Request.Until = max(microsOf(t), 1) // 0 would mean no end
@@ -135,16 +134,16 @@ func Until(t time.Time) ReadOption {
 }
 
 // Limit ends the read after n entries. 0 means no limit.
-func Limit(n uint64) ReadOption { return func(o *readopts.ReaderOptions) { o.Request.Limit = n } }
+func Limit(n uint64) ReadOption { return func(o *api.ReaderOptions) { o.Request.Limit = n } }
 
 // Follow waits at the durable tail, and returns new entries as they become durable. After the last
 // entry of a log that was closed over HTTP, the read ends with ErrLogClosed.
-func Follow() ReadOption { return func(o *readopts.ReaderOptions) { o.Request.Follow = true } }
+func Follow() ReadOption { return func(o *api.ReaderOptions) { o.Request.Follow = true } }
 
 // AtLeast waits until the entry at this LSN is durable and visible. Pass the LSN of an append to
 // read your own writes. 0 means not to wait.
 func AtLeast(lsn LSN) ReadOption {
-	return func(o *readopts.ReaderOptions) { o.Request.Level.AtLeast = lsn }
+	return func(o *api.ReaderOptions) { o.Request.Level.AtLeast = lsn }
 }
 
 // AllowStale accepts what the node knows, which may lack acknowledged entries. The read needs no
@@ -156,7 +155,7 @@ func AtLeast(lsn LSN) ReadOption {
 // transactions. And a read-only instance may lack the entries of the last second. Follow, AtLeast and
 // MaxLag replace the default.
 func AllowStale() ReadOption {
-	return func(o *readopts.ReaderOptions) {
+	return func(o *api.ReaderOptions) {
 		o.AllowStale = true
 		o.Request.Level.Linearizable = false
 	}
@@ -169,7 +168,7 @@ func AllowStale() ReadOption {
 // then, it waits for them, and its Position moves past their markers, unless a later entry comes
 // first.
 func Linearizable() ReadOption {
-	return func(o *readopts.ReaderOptions) {
+	return func(o *api.ReaderOptions) {
 		o.AllowStale = false
 		o.Request.Level.Linearizable = true
 	}
@@ -178,21 +177,21 @@ func Linearizable() ReadOption {
 // MaxLag refuses answers that may be older than d, with ErrUnavailable. 0
 // means any age.
 func MaxLag(d time.Duration) ReadOption {
-	return func(o *readopts.ReaderOptions) { o.Request.Level.MaxLag = d }
+	return func(o *api.ReaderOptions) { o.Request.Level.MaxLag = d }
 }
 
 // makeReadOptions adds the default level. A follower gets every entry in the end, and so needs none.
-func makeReadOptions(opts []ReadOption) readopts.ReaderOptions {
+func makeReadOptions(opts []ReadOption) api.ReaderOptions {
 	o := makeOptions(opts)
 	if !o.AllowStale && !o.Request.Follow {
-		o.Request.Level = readopts.OrDefaultLevel(o.Request.Level)
+		o.Request.Level = api.OrDefaultLevel(o.Request.Level)
 	}
 	return o
 }
 
 // onlyFreshness reports whether the options say nothing but how fresh the answer must be.
-func onlyFreshness(o readopts.ReaderOptions) bool {
-	return o == readopts.ReaderOptions{Request: api.ReadRequest{Level: o.Request.Level}, AllowStale: o.AllowStale}
+func onlyFreshness(o api.ReaderOptions) bool {
+	return o == api.ReaderOptions{Request: api.ReadRequest{Level: o.Request.Level}, AllowStale: o.AllowStale}
 }
 
 func makeOptions[O any, F ~func(*O)](opts []F) O {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -58,7 +57,7 @@ func parseOrigin(text string) (o origin, _ error) {
 
 func (l *Log) origin(ctx context.Context) (origin, error) {
 	o := origin{cluster: l.client.service.ClusterID(), log: l.id}
-	r, err := l.Reader(ctx, Tail, AllowStale(), AllowIncomplete(), readopts.WithIncarnation(&o.incarnation))
+	r, err := l.Reader(ctx, Tail, AllowStale(), AllowIncomplete(), api.WithIncarnation(&o.incarnation))
 	if err != nil {
 		return origin{}, err
 	}

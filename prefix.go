@@ -3,7 +3,7 @@ package wpd
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The values of PrefixOptions.From that are no position.
@@ -58,12 +58,12 @@ type PrefixPage struct {
 //	func (e *PrefixLossError) Error() string
 //
 //	func (e *PrefixLossError) Unwrap() error
-type PrefixLossError = prefixread.PrefixLossError
+type PrefixLossError = api.PrefixLossError
 
 // PrefixReader reads all logs under a prefix. It is not safe for concurrent use.
 type PrefixReader struct {
 	client *Client
-	stream prefixread.PrefixStream
+	stream api.PrefixStream
 	closed bool
 }
 
@@ -81,7 +81,7 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	stream, err := c.service.ReadPrefix(ctx, prefixread.PrefixRequest{Prefix: prefix, From: o.From, Follow: o.Follow, AllowStale: o.AllowStale, AllowIncomplete: o.AllowIncomplete})
+	stream, err := c.service.ReadPrefix(ctx, api.PrefixRequest{Prefix: prefix, From: o.From, Follow: o.Follow, AllowStale: o.AllowStale, AllowIncomplete: o.AllowIncomplete})
 	if err != nil {
 		return nil, c.explain(err)
 	}

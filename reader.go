@@ -11,9 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Reader reads the entries of a log in order, without a gap unless it has a filter (see Where) or
@@ -59,15 +58,15 @@ type Reader struct {
 
 	firstLoss   atomic.Pointer[DataLossError] // the first one returned; CursorReader.CommitTo reads it
 	incarnation atomic.Uint64                 // of the cluster that pos belongs to, also for CommitTo; 0: unknown
-	shared      *uint64                       // the caller's copy of incarnation: see readopts.WithIncarnation; may be nil
+	shared      *uint64                       // the caller's copy of incarnation: see api.WithIncarnation; may be nil
 	remote      logservice.Remote             // the stream, if it comes over the network; otherwise nil
 }
 
-func openReader(ctx context.Context, l *Log, p Position, o readopts.ReaderOptions) (*Reader, error) {
+func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*Reader, error) {
 	r := o.Request
 	r.Log, r.From, r.Value = l.id, p.from, p.value
 	if !o.AllowIncomplete {
-		r = readopts.WholeRead(r, l.name)
+		r = api.WholeRead(r, l.name)
 	}
 	switch p.from {
 	case api.FromLSN:
@@ -426,7 +425,7 @@ func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }
 // ones. f gets the reader's Position. It is also called if there is nothing to return, as in an empty log, but not
 // if the read ends earlier. Opening the reader takes one more call to the service, or two with Linearizable.
 func OnCaughtUp(f func(next LSN)) ReadOption {
-	return func(o *readopts.ReaderOptions) { o.OnCaughtUp = &f }
+	return func(o *api.ReaderOptions) { o.OnCaughtUp = &f }
 }
 
 // catchUp is a call of OnCaughtUp that a reader has yet to make.
@@ -438,14 +437,14 @@ type catchUp struct {
 }
 
 // newCatchUp must run before the stream is opened, or a read without Follow could end before the tail that it gets.
-func newCatchUp(ctx context.Context, l *Log, o readopts.ReaderOptions) (catchUp, error) {
+func newCatchUp(ctx context.Context, l *Log, o api.ReaderOptions) (catchUp, error) {
 	if o.OnCaughtUp == nil || *o.OnCaughtUp == nil {
 		return catchUp{}, nil
 	}
 	c := catchUp{notify: *o.OnCaughtUp}
 	level := o.Request.Level
 	if !o.AllowStale {
-		level = readopts.OrDefaultLevel(level) // also for a follower
+		level = api.OrDefaultLevel(level) // also for a follower
 	}
 	if level.ByDefault {
 		tail, err := l.awaitTail(ctx, level)
@@ -521,7 +520,7 @@ func (r *Reader) notifyCaughtUp() {
 //	}
 //
 //	func (e *ReplacedValuesError) Error() string
-type ReplacedValuesError = readopts.ReplacedValuesError
+type ReplacedValuesError = api.ReplacedValuesError
 
 // notePassed takes how many LSNs a response covers, and how many entries those have.
 func (w *warner) notePassed(lsns LSN, entries uint64, part api.CleanedPart) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A Reader never returns the bytes of a chunk that others use: an embedded node shares those with its
@@ -24,10 +24,10 @@ const (
 )
 
 // freesChunks is what all Readers tell their streams. It is never changed.
-var freesChunks = readmem.ReadMemory{FreesChunks: true, PrivateChunks: true}
+var freesChunks = api.ReadMemory{FreesChunks: true, PrivateChunks: true}
 
 // memoryOptions returns nil for a service of the program's own, which may keep the chunks that pass it.
-func (c *Client) memoryOptions() *readmem.ReadMemory {
+func (c *Client) memoryOptions() *api.ReadMemory {
 	if c.dialled || c.node != nil {
 		return &freesChunks
 	}
@@ -36,9 +36,9 @@ func (c *Client) memoryOptions() *readmem.ReadMemory {
 
 // readMemory is a Reader's state for the ownership of its entries.
 type readMemory struct {
-	copies  bool                // the entries of the open batch are copied one by one
-	copied  int                 // towards shortReadBytes
-	scratch *readmem.ReadBuffer // holds the open batch, if that is compressed and copies is set
+	copies  bool            // the entries of the open batch are copied one by one
+	copied  int             // towards shortReadBytes
+	scratch *api.ReadBuffer // holds the open batch, if that is compressed and copies is set
 }
 
 // openEntries verifies a batch of r.chunk, and starts the walk over it at r.pos.
@@ -57,7 +57,7 @@ func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err er
 	}
 	compressed := b.Codec() == CodecS2 || b.Codec() == CodecZstd
 	if m.copies && compressed {
-		m.scratch = readmem.NewReadBuffer(b.RawLen())
+		m.scratch = api.NewReadBuffer(b.RawLen())
 		entries, err = b.EntriesInto(m.scratch.Bytes())
 	} else {
 		entries, err = b.Entries()

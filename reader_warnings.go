@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -28,7 +27,7 @@ import (
 //	}
 //
 //	func (e *OpenTransactionError) Error() string
-type OpenTransactionError = readopts.OpenTransactionError
+type OpenTransactionError = api.OpenTransactionError
 
 // UnconfirmedTailError says that a read has ended at the last uploaded entry of a journal log, because the log's
 // writer did not answer. Later entries may be acknowledged already. Only a read with AllowStale or
@@ -54,7 +53,7 @@ func (e *UnconfirmedTailError) Error() string {
 //	}
 //
 //	func (e *MissedDeletionsError) Error() string
-type MissedDeletionsError = readopts.MissedDeletionsError
+type MissedDeletionsError = api.MissedDeletionsError
 
 // Strict ends a read with an *OpenTransactionError, an *UnconfirmedTailError, a *MissedDeletionsError or a
 // *ReplacedValuesError if it lacks entries. The reader's position stays before those. It is the default,
@@ -63,19 +62,19 @@ type MissedDeletionsError = readopts.MissedDeletionsError
 // A strict read also fails with ErrInvalid if the Log has the name of a topic that has grown from one partition: open
 // each partition, as in "views~0". Without Follow, so does one of a log whose restore has not finished.
 func Strict() ReadOption {
-	return func(o *readopts.ReaderOptions) { o.Strict, o.AllowIncomplete = true, false }
+	return func(o *api.ReaderOptions) { o.Strict, o.AllowIncomplete = true, false }
 }
 
 // AllowIncomplete turns the errors of Strict into warnings, and reads what there is of a grown topic's partition 0 or of an
 // unfinished restore. It is for a reader that builds no state from the log.
 // It does not shorten the wait for open transactions, or accept its failure: AllowStale does.
 func AllowIncomplete() ReadOption {
-	return func(o *readopts.ReaderOptions) { o.Strict, o.AllowIncomplete = false, true }
+	return func(o *api.ReaderOptions) { o.Strict, o.AllowIncomplete = false, true }
 }
 
 // OnWarning makes Next and NextBatch call f with each warning: see AllowIncomplete. Without
 // it, warnings are in Reader.Warnings, and are logged: see WithLogger.
-func OnWarning(f func(error)) ReadOption { return func(o *readopts.ReaderOptions) { o.OnWarning = &f } }
+func OnWarning(f func(error)) ReadOption { return func(o *api.ReaderOptions) { o.OnWarning = &f } }
 
 // TombstonesFrom returns the second argument of Resume. It is 0, except in a read that began without earlier
 // entries and has not left the cleaned part of a log: that reader holds no value which a tombstone below this LSN deletes.
@@ -128,18 +127,18 @@ type warningTimes [warningKinds]atomic.Int64
 // warner tells the caller of one read what that lacks.
 type warner struct {
 	log       *Log
-	options   readopts.ReaderOptions
-	deletions *readopts.Deletions
+	options   api.ReaderOptions
+	deletions *api.Deletions
 	last      [warningKinds]error
 
 	cleanedTo       LSN  // the end of the cleaned part, if the read has passed a removed entry
-	callerChecksEnd bool // see readopts.WithDeletions
+	callerChecksEnd bool // see api.WithDeletions
 }
 
-func newWarner(l *Log, p Position, o readopts.ReaderOptions) warner {
+func newWarner(l *Log, p Position, o api.ReaderOptions) warner {
 	deletions := o.Deletions
 	if deletions == nil {
-		deletions = &readopts.Deletions{}
+		deletions = &api.Deletions{}
 	}
 	if p.tombstonesFrom != 0 {
 		deletions.NeededFrom = p.tombstonesFrom

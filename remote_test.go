@@ -10,9 +10,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // backends are the ways to a service that the tests of this package take: the

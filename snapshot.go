@@ -10,11 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // SnapshotInfo describes a snapshot: a program's state after it has applied a log's entries before Next.
@@ -122,7 +120,7 @@ type Snapshot struct {
 	ctx     context.Context
 	log     *Log
 	entries *Reader // of the data log; nil if the snapshot is empty
-	bytes   *chunks.ChunkReader
+	bytes   *largevalue.ChunkReader
 	pin     *snapshotPin // nil once a restorer has taken it
 	err     error        // returned by every further call
 	lent    bool         // to the function of Restore, which need not close it
@@ -132,7 +130,7 @@ type Snapshot struct {
 func (s *Snapshot) Info() SnapshotInfo { return s.info }
 
 func (s *Snapshot) open() error {
-	s.bytes = chunks.NewChunkReader(chunks.Sum{Bytes: s.info.Size, Chunks: s.info.Chunks, CRC: s.info.Checksum}, s.nextChunk)
+	s.bytes = largevalue.NewChunkReader(largevalue.Sum{Bytes: s.info.Size, Chunks: s.info.Chunks, CRC: s.info.Checksum}, s.nextChunk)
 	if s.info.Chunks == 0 {
 		return nil
 	}
@@ -141,7 +139,7 @@ func (s *Snapshot) open() error {
 	ctx, cancel := context.WithTimeout(s.ctx, snapshotWait)
 	defer cancel()
 	var err error
-	s.entries, err = s.log.dataLog(s.info.ID).Reader(ctx, From(1), func(o *readopts.ReaderOptions) { o.Request = request })
+	s.entries, err = s.log.dataLog(s.info.ID).Reader(ctx, From(1), func(o *api.ReaderOptions) { o.Request = request })
 	if s.ctx.Err() != nil && err != nil {
 		return s.ctx.Err()
 	}
@@ -217,7 +215,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 }
 
 func (s *Snapshot) noteMismatch(err error) error {
-	if !errs.Has[*chunks.MismatchError](err) {
+	if !errs.Has[*largevalue.MismatchError](err) {
 		return err
 	}
 	s.err = s.lost(err)

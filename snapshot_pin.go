@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // snapshotPin keeps a snapshot from being replaced, from one logservice.PinInterval after its start until stop. It

@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/eof"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -33,18 +32,18 @@ import (
 // Earliest and From fail with ErrInvalid, and so do Until, Limit, filters and cursors.
 func Restore(load func(*Snapshot) error) ReadOption {
 	erased := func(s any) error { return load(s.(*Snapshot)) }
-	return func(o *readopts.ReaderOptions) { o.Restore = &erased }
+	return func(o *api.ReaderOptions) { o.Restore = &erased }
 }
 
 // restorer is the part of a Reader that has the option Restore.
 type restorer struct {
 	log     *Log
-	options readopts.ReaderOptions
+	options api.ReaderOptions
 
-	loaded      bool               // the state is from a snapshot
-	incarnation uint64             // of the cluster that this snapshot was read from; 0: unknown
-	deletions   readopts.Deletions // matters until a snapshot is loaded
-	gap         stateGap           // no entry is returned until a snapshot has filled it
+	loaded      bool          // the state is from a snapshot
+	incarnation uint64        // of the cluster that this snapshot was read from; 0: unknown
+	deletions   api.Deletions // matters until a snapshot is loaded
+	gap         stateGap      // no entry is returned until a snapshot has filled it
 
 	// These are zero unless a load has begun, and the reader has not caught up since.
 	attempts int          // calls of load
@@ -63,14 +62,14 @@ type stateGap struct {
 }
 
 // openRestoring is openReader with the option Restore.
-func openRestoring(ctx context.Context, l *Log, p Position, o readopts.ReaderOptions) (*Reader, error) {
+func openRestoring(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*Reader, error) {
 	if p.from == api.FromEarliest {
 		p = From(1)
 	}
 	if p.from != api.FromLSN || o.Filters() || o.Request.Until != 0 || o.Request.Limit != 0 {
 		return nil, fmt.Errorf("%w: Restore needs a read of all entries: it starts at Earliest or From, and has no Until, Limit or filter", ErrInvalid)
 	}
-	x := &restorer{log: l, options: o, deletions: readopts.Deletions{NeededFrom: p.tombstonesFrom}}
+	x := &restorer{log: l, options: o, deletions: api.Deletions{NeededFrom: p.tombstonesFrom}}
 	r, err := x.open(ctx, LSN(p.value))
 	if err != nil {
 		x.pin.stop()

@@ -8,9 +8,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 const (
@@ -105,17 +105,17 @@ func (l *Log) WriteSnapshot(ctx context.Context, at Boundary, write func(io.Writ
 }
 
 // snapshotSource passes all bytes of a snapshot to a splitter.
-type snapshotSource func(*chunks.Splitter) error
+type snapshotSource func(*largevalue.Splitter) error
 
 func readFrom(data io.Reader) snapshotSource {
-	return func(s *chunks.Splitter) error {
+	return func(s *largevalue.Splitter) error {
 		_, err := s.ReadFrom(data)
 		return err
 	}
 }
 
 func writtenBy(write func(io.Writer) error) snapshotSource {
-	return func(s *chunks.Splitter) error { return write(struct{ io.Writer }{s}) } // hides the other methods
+	return func(s *largevalue.Splitter) error { return write(struct{ io.Writer }{s}) } // hides the other methods
 }
 
 // snapshotSave is one call of SaveSnapshot.
@@ -202,7 +202,7 @@ func (s *snapshotSave) store(ctx context.Context, data snapshotSource, codec Cod
 		w.cancel()    // after a failure, the chunks in flight do not matter
 		_ = w.Close() // the splitter has seen the outcome of each chunk
 	}()
-	splitter := chunks.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) chunks.PendingChunk {
+	splitter := largevalue.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) largevalue.PendingChunk {
 		return w.AppendAsync(ctx, Entry{Data: chunk})
 	})
 	readErr := data(splitter)

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // The types of the trash, which keeps a log or topic as it was before a deletion, a tighter retention, the

@@ -11,9 +11,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
@@ -106,7 +105,7 @@ type largeAppend struct {
 	recorded *recordedSpan
 
 	chunkWriter *Writer // see openChunkWriter
-	split       *chunks.Splitter
+	split       *largevalue.Splitter
 }
 
 // beginLarge admits a large value. The caller must end the append.
@@ -258,9 +257,9 @@ func (a *largeAppend) sendChunks(ctx context.Context, r io.Reader) error {
 	w := a.writer
 	// A chunk has room for data, because the final entry fits, and its header is the longer one.
 	chunkHeader, _ := largevalue.LongestHeaders()
-	chunkBytes := min(chunks.ChunkBytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
+	chunkBytes := min(largevalue.ChunkBytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
 	next := largevalue.Chunk{ID: a.value.ID}
-	a.split = chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.PendingChunk {
+	a.split = largevalue.NewSplitter(ctx, chunkBytes, func(chunk []byte) largevalue.PendingChunk {
 		if err := w.Err(); err != nil {
 			return failed(err)
 		}

@@ -10,9 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // LargeValue reports whether the entry represents a large value, and the value's size in bytes. Such
@@ -61,7 +60,7 @@ func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 }
 
 func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
-	o := readopts.ReaderOptions{LargeValues: true, AllowStale: true} // getEntry catches up if the node lacks the LSN
+	o := api.ReaderOptions{LargeValues: true, AllowStale: true} // getEntry catches up if the node lacks the LSN
 	e, err := l.getEntry(ctx, lsn, o)
 	if errs.Has[*OpenTransactionError](err) {
 		o.Request.Level.AtLeast = lsn // waits for the transaction
@@ -92,7 +91,7 @@ func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 
 // storedReader opens a reader that returns chunks too. It builds no table, so it needs no warnings.
 func (l *Log) storedReader(ctx context.Context, p Position, opts ...ReadOption) (*Reader, error) {
-	return l.Reader(ctx, p, append(opts, readopts.AsStored, AllowIncomplete(), OnWarning(func(error) {}))...)
+	return l.Reader(ctx, p, append(opts, api.AsStored, AllowIncomplete(), OnWarning(func(error) {}))...)
 }
 
 // Size returns the value's size in bytes.
@@ -137,7 +136,7 @@ func (v *ValueReader) Close() error {
 // option, a read ends before the first large value with a *LargeValueError, so that a program cannot
 // mistake the value for an empty entry. With this option, Last first reads the end of the log, to leave
 // chunks out of its count.
-func LargeValues() ReadOption { return func(o *readopts.ReaderOptions) { o.LargeValues = true } }
+func LargeValues() ReadOption { return func(o *api.ReaderOptions) { o.LargeValues = true } }
 
 // LargeValueError is returned when a read reaches a large value without the LargeValues option. The
 // reader's position stays at the value.
@@ -238,7 +237,7 @@ func (v *valueState) beforeChunks(next LSN) LSN {
 }
 
 // openCountingValues is openReader for a caller to whom chunks are no entries.
-func openCountingValues(ctx context.Context, l *Log, p Position, o readopts.ReaderOptions) (*Reader, error) {
+func openCountingValues(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*Reader, error) {
 	countsEntries := p.from == api.FromLast && !o.AsStored
 	if countsEntries && o.LargeValues && p.value > 0 {
 		start, err := largevalue.Last(p.value, func(n uint64, visit func(LSN, []Header)) error {
@@ -260,7 +259,7 @@ func openCountingValues(ctx context.Context, l *Log, p Position, o readopts.Read
 
 // scanLast is a largevalue.Scan. It passes over losses, which the read that follows reports.
 func (l *Log) scanLast(ctx context.Context, n uint64, level api.Level, visit func(LSN, []Header)) error {
-	r, err := l.storedReader(ctx, Last(n), Limit(n), AllowStale(), func(o *readopts.ReaderOptions) { o.Request.Level = level })
+	r, err := l.storedReader(ctx, Last(n), Limit(n), AllowStale(), func(o *api.ReaderOptions) { o.Request.Level = level })
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // confirmWait is how long Confirm asks. It outlasts an election and a take-over.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/cluster/gossip"
+	"github.com/wpd-io/wpd/cluster/raftstore"
+	"github.com/wpd-io/wpd/cluster/raftstream"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // raftBackend keeps the log in a Raft group. It owns the data directory, the connections of Raft

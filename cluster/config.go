@@ -10,13 +10,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
+	"github.com/wpd-io/wpd/cluster/gossip"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // Objects is what a member needs of the bucket.
@@ -249,7 +248,7 @@ func (c *Config) validateGroup() (err error) {
 	if c.Autopilot.RemoveDeadAfter == 0 {
 		c.Autopilot.RemoveDeadAfter = deadDefault
 	}
-	if c.Autopilot.Voters, err = membership.VoterCount(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
+	if c.Autopilot.Voters, err = VoterCount(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
 		return err
 	}
 	if c.Network == nil {

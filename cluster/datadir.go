@@ -13,8 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -85,7 +84,7 @@ func makeDir(path string) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return &DataDirError{Dir: path, Reason: "can't be opened", Err: err}
 	}
-	if err := dirowner.MkdirAll(path, 0o700); err != nil {
+	if err := localdisk.MkdirAll(path, 0o700); err != nil {
 		return &DataDirError{Dir: path, Reason: "can't be made", Err: err}
 	}
 	return syncDir(filepath.Dir(path))
@@ -137,7 +136,7 @@ func checkVersion(path string) error {
 }
 
 func lockDir(path string) (*os.File, error) {
-	f, err := dirowner.GiveFile(os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|os.O_CREATE, 0o600))
+	f, err := localdisk.GiveFile(os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|os.O_CREATE, 0o600))
 	if err != nil {
 		return nil, &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
 	}
@@ -198,7 +197,7 @@ func (d *dataDir) writeVersion() error {
 // makeRaft creates the directory of Raft's files and returns its path.
 func (d *dataDir) makeRaft() (string, error) {
 	path := filepath.Join(d.path, raftName)
-	if err := dirowner.MkdirAll(path, 0o700); err != nil {
+	if err := localdisk.MkdirAll(path, 0o700); err != nil {
 		return "", &DataDirError{Dir: d.path, Reason: "can't be written to", Err: err}
 	}
 	return path, syncDir(d.path)

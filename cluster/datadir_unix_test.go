@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/testcluster/nobody"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func TestUnreadableDir(t *testing.T) {
-	nobody.RunAsNobody(t, func(t *testing.T) {
+	testenv.RunAsNobody(t, func(t *testing.T) {
 		dir := t.TempDir()
 		require.NoError(t, os.Chmod(dir, 0))
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o700) })

@@ -31,7 +31,7 @@
 // including those in synctest bubbles.
 //
 // With Config.Stateless there is neither a data directory nor Raft: package
-// internal/storage/metalog keeps the commands in the bucket. Open fences the member that had
+// cluster/metalog keeps the commands in the bucket. Open fences the member that had
 // the bucket, and continues as the next boot of the same node. With Config.ReadOnly a
 // member only follows those commands. The three are implementations of the interface
 // backend, and chooseBackend picks one.
@@ -108,7 +108,7 @@
 // other nodes'. It has that node's chains sealed, and gives it no work until it has passed
 // its checks for a while. Followers replace a silent leader in the same way. Verdicts
 // travel with the renewals, so that the next leader knows them. Package
-// internal/membership/health has the limits.
+// cluster/health has the limits.
 //
 // # Recovery
 //

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/gossip"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 const (

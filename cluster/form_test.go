@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -212,7 +212,7 @@ func TestFormCrashAtRequest(t *testing.T) {
 
 // The same for each write to raft's store.
 func TestFormCrashAtWrite(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	for _, victim := range []string{"n1", "n2"} {
 		for _, late := range []bool{false, true} {
 			at := 1

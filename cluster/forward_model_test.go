@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -26,7 +26,7 @@ var forwardSeed = flag.Uint64("forward.seed", 0, "run only this schedule of Test
 // A log of a name of its own shows which proposal took effect, and a second try
 // of one that had would be refused. A grant shows a command that ran twice.
 func TestForwardTruth(t *testing.T) {
-	seeds := testlevel.Pick(20, 200)
+	seeds := testenv.Pick(20, 200)
 	from, to := uint64(1), uint64(seeds+1)
 	if *forwardSeed != 0 {
 		from, to = *forwardSeed, *forwardSeed+1

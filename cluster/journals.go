@@ -1,10 +1,10 @@
 package cluster
 
 import (
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/raftstore"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 var keyJournals = []byte("wpd/journals")

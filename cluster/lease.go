@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
 // Lease is this node's permission to write a chain, judged by its own clocks. While it is

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/waits"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // leaseTable is the leader's record of lease renewals, per node and per chain. It lives in

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -28,7 +28,7 @@ var (
 // held by its writer or being sealed by a node that is alive. Each schedule is
 // one of random faults for a minute, in a bubble of its own.
 func TestLapseNeverEarly(t *testing.T) {
-	seeds := cmp.Or(*lapseSeeds, testlevel.Pick[uint64](20, lapseSeedsDefault))
+	seeds := cmp.Or(*lapseSeeds, testenv.Pick[uint64](20, lapseSeedsDefault))
 	from, to := uint64(1), seeds+1
 	if *lapseSeed != 0 {
 		from, to = *lapseSeed, *lapseSeed+1

@@ -6,13 +6,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // leaseMetrics covers leases, at the holder and at the leader, and calls forwarded to the
 // leader.
 type leaseMetrics struct {
-	set         *metricset.Metrics
+	set         *telemetry.Metrics
 	held        prometheus.Gauge
 	lapses      prometheus.Counter
 	timeouts    prometheus.Counter
@@ -28,7 +28,7 @@ type leaseMetrics struct {
 }
 
 func newLeaseMetrics() *leaseMetrics {
-	s := &metricset.Metrics{Prefix: "wpd_cluster_"}
+	s := &telemetry.Metrics{Prefix: "wpd_cluster_"}
 	return &leaseMetrics{
 		set:         s,
 		held:        s.Gauge("lease_held", "Chains that this node holds the lease of. 0 on a node that writes logs means that it can't reach the leader, or that another node takes them over."),

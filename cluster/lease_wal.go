@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // These methods implement interfaces of package wal, which does not import this package.

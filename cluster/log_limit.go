@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
 // LogLimit returns the lowest limit for logs among the cluster's nodes, because each holds all metadata. A node that is

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/fsm"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -415,7 +415,7 @@ func TestRemoveKeepsMajority(t *testing.T) {
 func TestRemoveDead(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
-		deadAfter := testlevel.Scale(3*time.Minute, 10*time.Minute)
+		deadAfter := testenv.Scale(3*time.Minute, 10*time.Minute)
 		dead := func(c *Config) { c.Autopilot.RemoveDeadAfter = deadAfter }
 		nodes := w.form(3, dead)
 		n4 := w.node("n4", dead)
@@ -447,7 +447,7 @@ func TestRemoveDead(t *testing.T) {
 		// The last but one stays, dead or not: alone, the leader could not tell
 		// that it is not the one who is partitioned.
 		others[1].close()
-		time.Sleep(testlevel.Pick(deadAfter*11/10, 30*time.Minute))
+		time.Sleep(testenv.Pick(deadAfter*11/10, 30*time.Minute))
 		require.Len(t, roles(leader.m()), 2)
 		w.startAll(others[1])
 		proposeAt(t, others[1], "goes-on")
@@ -462,7 +462,7 @@ func TestRemoveDead(t *testing.T) {
 				break
 			}
 		}
-		time.Sleep(testlevel.Pick(11*time.Minute, 30*time.Minute))
+		time.Sleep(testenv.Pick(11*time.Minute, 30*time.Minute))
 		require.Len(t, roles(w.leader(nodes...).m()), 3)
 	})
 }

@@ -8,12 +8,12 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // metrics are a member's collectors, which live as long as the member.
 type metrics struct {
-	*metricset.Metrics
+	*telemetry.Metrics
 	commits        *prometheus.CounterVec
 	proposals      *prometheus.CounterVec
 	proposeSeconds prometheus.Histogram
@@ -32,7 +32,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	s := &metricset.Metrics{Prefix: "wpd_cluster_"}
+	s := &telemetry.Metrics{Prefix: "wpd_cluster_"}
 	return &metrics{
 		Metrics:        s,
 		commits:        s.CounterVec("commits_total", "Raft commands applied on this node, by kind, including those replayed at startup. They grow with chains, cuts and moves of logs, never with appends: compare with wpd_wal_appended_batches_total to see whether metadata is on the write path.", "command"),

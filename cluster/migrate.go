@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // migrate raises the cluster to fsm.LevelServed, and first waits until every member knows that level.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Limits on concurrent bucket lookups and on cached boots. Both are far above

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
 // Peers makes calls to other members. Package node implements it with rpc/peer. Addresses are

@@ -8,10 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/telemetry/lograte"
 )
 
 // Place returns the identity of a log's writer. If the log has none, the leader chooses the
@@ -162,7 +161,7 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 			identity: n.Identity, zone: n.Zone, draining: at.report.Draining, eligible: t.takesLocked(n.Identity, at),
 			logs: at.report.Logs + at.load.pending(), rate: at.load.rate, steady: float64(at.report.SteadyBytesPerSec),
 		}
-		if busiest := at.report.Busiest; len(busiest) >= lograte.BusiestLogsMax {
+		if busiest := at.report.Busiest; len(busiest) >= BusiestLogsMax {
 			x.unlisted = float64(busiest[len(busiest)-1].BytesPerSec)
 		}
 		switch {

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // prober probes other nodes, and asks the voters to do the same. It finds nodes that have

@@ -6,9 +6,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // A boot counts as crashed if its Raft and gRPC ports both refuse connections from a majority

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // enqueueTimeout bounds the wait until Raft accepts a proposal. Only a hanging disk causes

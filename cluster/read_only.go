@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // ErrReadOnly refuses a proposal at a read-only member.

@@ -11,16 +11,16 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftlog"
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/metalog"
+	"github.com/wpd-io/wpd/cluster/raftlog"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // RecoveryConfig says what a recovery starts from, and where it puts the result.

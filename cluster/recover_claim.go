@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // highestIncarnation returns the highest claimed incarnation greater than above, or 0.

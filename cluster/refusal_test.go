@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/gossip"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 

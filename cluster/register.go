@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/gossip"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // register records the cluster's id and this boot in the metadata. It then checks that the

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/gossip"
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
 func TestSnapshotThresholdFollowsTheLogs(t *testing.T) {
@@ -49,7 +49,7 @@ func TestInstalledSnapshotSharesUnchangedLogs(t *testing.T) {
 
 func TestStartReadsNoCheckpointBeforeTheLastChange(t *testing.T) {
 	faults := blobtest.NewFaults(blobtest.NewMem())
-	dir, bucket := t.TempDir(), blobcore.New(faults, blobcore.Options{HedgePercent: -1})
+	dir, bucket := t.TempDir(), blobstore.New(faults, blobstore.Options{HedgePercent: -1})
 	m := open(t, dir, bucket)
 	for _, name := range []string{"a", "b"} {
 		propose(t, m, name)

@@ -16,9 +16,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/cluster/internal/gossip"
-	"github.com/wpd-io/wpd/cluster/internal/raftlog"
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/gossip"
+	"github.com/wpd-io/wpd/cluster/raftlog"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster/bubble"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftlog"
-	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/cluster/raftlog"
+	"github.com/wpd-io/wpd/cluster/raftstream"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 

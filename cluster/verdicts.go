@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/health"
 )
 
 // Verdicts returns the sick nodes by identity, as of the last answer to this member's renewals.

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/raftstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -76,7 +76,7 @@ func TestWatchdogFrozenDisk(t *testing.T) {
 
 // A leader whose state stands still hands leadership over.
 func TestWatchdogFrozenState(t *testing.T) {
-	testlevel.FullOnly(t, "needs short timeouts in real time")
+	testenv.FullOnly(t, "needs short timeouts in real time")
 	w := newRealTown(t)
 	nodes := w.form(3, func(c *Config) { c.Heartbeat, c.StallMax = 500*time.Millisecond, 500*time.Millisecond })
 	var m *Member

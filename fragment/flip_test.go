@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // requireCorrupt: the error is a *CorruptError that names object, offset and
@@ -97,7 +97,7 @@ func TestLargeFlips(t *testing.T) {
 	}
 	f := freeze(&b, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{})
 	all := object(f.Object)
-	for range testlevel.Scale(60, 300) {
+	for range testenv.Scale(60, 300) {
 		bit := r.IntN(len(all) * 8)
 		flip(all, bit/8, bit/8+1, 8, func(bit int) {
 			_, err := Decode(all)

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 func finishKafka(sent []byte, o KafkaOptions) (Batch, KafkaFindings, error) {

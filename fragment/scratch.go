@@ -65,7 +65,7 @@ func (p *scratchPool) get(i int) []byte {
 }
 
 // fresh returns a new chunk of n > 0 bytes, whose memory may hold anything: make would
-// clear it first, which is a tenth of a Writer's time. It is as in blobstore/uncleared, which
+// clear it first, which is a tenth of a Writer's time. It is as in internal/base/uncleared, which
 // this package, standing on nothing of ours, can't import.
 func fresh(n int) []byte {
 	var b strings.Builder

@@ -6,40 +6,40 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // inSecond says in the words of the second decoder what this one has read.
-func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
+func inSecond(t *testing.T, f fragment.Frozen) *decoder.Object {
 	h, dir := f.Head, f.Directory
-	o := &second.Object{
+	o := &decoder.Object{
 		Kind: byte(h.Kind), Epoch: uint64(h.Epoch), N: h.N, Nonce: h.Nonce, Durable: h.Durable, Cluster: h.Cluster,
 		Incarnation: h.Incarnation, Applied: h.Applied, Time: int64(h.Time), States: statesInSecond(dir.States),
 	}
 	if x := dir.Opening; x != nil {
-		o.Opening = &second.ChainOpening{Boot: second.Boot{Node: x.Node, Number: x.Boot}, Window: uint64(x.Window), Type: uint64(x.Type)}
+		o.Opening = &decoder.ChainOpening{Boot: decoder.Boot{Node: x.Node, Number: x.Boot}, Window: uint64(x.Window), Type: uint64(x.Type)}
 		o.Journals = uint64(dir.Journals)
 		for _, b := range dir.JournalBuckets {
-			o.JournalBuckets = append(o.JournalBuckets, second.JournalBucket(b))
+			o.JournalBuckets = append(o.JournalBuckets, decoder.JournalBucket(b))
 		}
 		o.Level = dir.Level
 	}
 	if x := dir.Seal; x != nil {
-		o.Seal = &second.Boot{Node: x.Node, Number: x.Boot}
+		o.Seal = &decoder.Boot{Node: x.Node, Number: x.Boot}
 	}
 	if x := dir.Recovered; x != nil {
-		o.Recovered = &second.Recovered{Boot: second.Boot{Node: x.Node, Number: x.Boot}}
+		o.Recovered = &decoder.Recovered{Boot: decoder.Boot{Node: x.Node, Number: x.Boot}}
 		if x.Final {
 			o.Recovered.Final = 1
 		}
 	}
 	for i, s := range dir.Slices {
-		x := second.Slice{
+		x := decoder.Slice{
 			Log: uint64(s.Log), Attachment: uint64(s.Attachment), First: uint64(s.First), Count: uint64(s.Count) + s.Absent, TimeMin: int64(s.TimeMin), TimeMax: int64(s.TimeMax),
 			Offset: uint64(s.Offset), Length: uint64(s.Length), Sum: s.Sum, RecordTime: boundInSecond(s.RecordTime),
 		}
 		for _, p := range s.Points {
-			x.Points = append(x.Points, second.Point{LSN: uint64(p.LSN), Offset: uint64(p.Offset)})
+			x.Points = append(x.Points, decoder.Point{LSN: uint64(p.LSN), Offset: uint64(p.Offset)})
 		}
 		for _, b := range f.Batches[i] {
 			x.Batches = append(x.Batches, batchInSecond(t, b))
@@ -47,10 +47,10 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		o.Slices = append(o.Slices, x)
 	}
 	for _, e := range dir.PrevEnds {
-		o.Ends = append(o.Ends, second.End{Log: uint64(e.Log), Attachment: uint64(e.Attachment), LSN: uint64(e.LSN)})
+		o.Ends = append(o.Ends, decoder.End{Log: uint64(e.Log), Attachment: uint64(e.Attachment), LSN: uint64(e.LSN)})
 	}
 	for _, a := range dir.Attached {
-		o.Attached = append(o.Attached, second.Attached{
+		o.Attached = append(o.Attached, decoder.Attached{
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
 			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
 			Attributes: a.Attributes, Key: a.Key,
@@ -59,23 +59,23 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		last.Term = a.Term64
 		if c := a.Cleaning; c != nil {
 			s := c.Settings
-			last.Cleaning = second.Cleaning{
+			last.Cleaning = decoder.Cleaning{
 				Enabled: s.Enabled, TombstoneAge: uint64(s.TombstoneAge), MinLag: uint64(s.MinLag), MaxLag: uint64(s.MaxLag), DirtyRatio: s.DirtyRatio,
 			}
 			if b := c.Base; b != nil {
-				last.Cleaning.Base = second.Base{
+				last.Cleaning.Base = decoder.Base{
 					Log: uint64(b.Log), Key: b.Key, Directory: uint64(b.Directory), Tail: uint64(b.Tail), From: uint64(b.From), Start: uint64(b.Start), To: uint64(b.To),
 					Dropped: uint64(b.Dropped), Entries: b.Entries, Bytes: b.Bytes, Time: int64(b.Time), Tombstones: int64(b.Tombstones), Appended: int64(b.Appended),
 				}
 			}
 		}
 		if x := a.Import; x != nil {
-			last.Import = second.Import{Source: x.Source, First: uint64(x.First), Promoted: x.Promoted}
+			last.Import = decoder.Import{Source: x.Source, First: uint64(x.First), Promoted: x.Promoted}
 			p := x.Cleaned
-			last.Import.Cleaned = second.CleanedPart{To: uint64(p.To), Dropped: uint64(p.Dropped), Entries: p.Entries, Appended: int64(p.Appended), Time: int64(p.Time)}
+			last.Import.Cleaned = decoder.CleanedPart{To: uint64(p.To), Dropped: uint64(p.Dropped), Entries: p.Entries, Appended: int64(p.Appended), Time: int64(p.Time)}
 		}
 		if x := a.Topic; x != nil {
-			last.Topic = second.Topic{ID: uint64(x.ID), Partitions: uint64(x.Partitions), Settings: x.Settings}
+			last.Topic = decoder.Topic{ID: uint64(x.ID), Partitions: uint64(x.Partitions), Settings: x.Settings}
 		}
 		if !a.Key.IsZero() {
 			for _, x := range a.Fork.From(0) {
@@ -84,16 +84,16 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		}
 	}
 	if x := dir.Index; x != nil {
-		o.Index = &second.Index{From: x.From, To: x.To, States: statesInSecond(x.States), Compacted: x.Compacted}
+		o.Index = &decoder.Index{From: x.From, To: x.To, States: statesInSecond(x.States), Compacted: x.Compacted}
 		for _, listed := range x.Objects {
-			o.Index.Objects = append(o.Index.Objects, second.Listed{Job: second.Job(listed.ID.Job), N: listed.ID.N, Bytes: uint64(listed.Bytes)})
+			o.Index.Objects = append(o.Index.Objects, decoder.Listed{Job: decoder.Job(listed.ID.Job), N: listed.ID.N, Bytes: uint64(listed.Bytes)})
 		}
 		for _, l := range x.Logs {
-			log := second.IndexLog{Log: uint64(l.Log), Attachment: uint64(l.Attachment)}
+			log := decoder.IndexLog{Log: uint64(l.Log), Attachment: uint64(l.Attachment)}
 			for _, r := range l.Rows {
-				log.Rows = append(log.Rows, second.Row{
+				log.Rows = append(log.Rows, decoder.Row{
 					N: r.N, Lost: r.Lost, First: uint64(r.First), Count: r.Count, Offset: uint64(r.Offset), Length: uint64(r.Length),
-					TimeMin: int64(r.TimeMin), TimeMax: int64(r.TimeMax), Job: second.Job(r.Job), RecordTime: boundInSecond(r.RecordTime),
+					TimeMin: int64(r.TimeMin), TimeMax: int64(r.TimeMax), Job: decoder.Job(r.Job), RecordTime: boundInSecond(r.RecordTime),
 				})
 			}
 			o.Index.Logs = append(o.Index.Logs, log)
@@ -102,20 +102,20 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 	return o
 }
 
-func boundInSecond(b fragment.TimeBound) second.Bound {
+func boundInSecond(b fragment.TimeBound) decoder.Bound {
 	if b == 0 {
-		return second.Bound{}
+		return decoder.Bound{}
 	}
-	return second.Bound{Known: true, Millis: b.Millis()}
+	return decoder.Bound{Known: true, Millis: b.Millis()}
 }
 
-func statesInSecond(states []fragment.LogState) (all []second.State) {
+func statesInSecond(states []fragment.LogState) (all []decoder.State) {
 	for _, s := range states {
-		x := second.State{Log: uint64(s.Log), Attachment: uint64(s.Attachment), End: uint64(s.End), Time: int64(s.Time), Dropped: uint64(s.Dropped)}
+		x := decoder.State{Log: uint64(s.Log), Attachment: uint64(s.Attachment), End: uint64(s.End), Time: int64(s.Time), Dropped: uint64(s.Dropped)}
 		for _, p := range s.Producers {
-			y := second.Producer{ID: uint64(p.ID), Name: p.Name, Epoch: uint64(p.Epoch), Last: p.Last, Lowest: p.Lowest, Time: int64(p.Time), Deep: p.DeepPipeline}
+			y := decoder.Producer{ID: uint64(p.ID), Name: p.Name, Epoch: uint64(p.Epoch), Last: p.Last, Lowest: p.Lowest, Time: int64(p.Time), Deep: p.DeepPipeline}
 			for _, b := range p.Batches {
-				y.Stored = append(y.Stored, second.Stored{First: b.First, Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time), Sum: b.Sum})
+				y.Stored = append(y.Stored, decoder.Stored{First: b.First, Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time), Sum: b.Sum})
 			}
 			x.Producers = append(x.Producers, y)
 		}
@@ -123,31 +123,31 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 			x.Deleted = append(x.Deleted, uint64(id))
 		}
 		for _, step := range s.RecordTimes {
-			x.Steps = append(x.Steps, second.Step{End: uint64(step.End), Millis: step.Bound.Millis()})
+			x.Steps = append(x.Steps, decoder.Step{End: uint64(step.End), Millis: step.Bound.Millis()})
 		}
 		if k := s.Kafka; k != nil {
-			x.Kafka = &second.Kafka{Floor: uint64(k.Floor)}
+			x.Kafka = &decoder.Kafka{Floor: uint64(k.Floor)}
 			for _, p := range k.Producers {
-				y := second.KafkaProducer{ID: uint64(p.ID), Epoch: uint64(p.Epoch)}
+				y := decoder.KafkaProducer{ID: uint64(p.ID), Epoch: uint64(p.Epoch)}
 				for _, b := range p.Batches {
-					y.Batches = append(y.Batches, second.KafkaBatch{Sequence: uint64(b.Sequence), Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time)})
+					y.Batches = append(y.Batches, decoder.KafkaBatch{Sequence: uint64(b.Sequence), Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time)})
 				}
 				x.Kafka.Producers = append(x.Kafka.Producers, y)
 			}
 		}
 		if t := s.Txns; t != nil {
-			x.Txns = &second.Txns{Version: uint64(t.Version), Floor: uint64(t.Floor)}
+			x.Txns = &decoder.Txns{Version: uint64(t.Version), Floor: uint64(t.Floor)}
 			for _, o := range t.Open {
-				x.Txns.Open = append(x.Txns.Open, second.OpenTxn{First: uint64(o.First), Producer: uint64(o.Producer), Epoch: uint64(o.Epoch), Serial: o.Serial, Time: int64(o.Time)})
+				x.Txns.Open = append(x.Txns.Open, decoder.OpenTxn{First: uint64(o.First), Producer: uint64(o.Producer), Epoch: uint64(o.Epoch), Serial: o.Serial, Time: int64(o.Time)})
 			}
 			for _, first := range t.Aborted {
 				x.Txns.Aborted = append(x.Txns.Aborted, uint64(first))
 			}
 		}
 		if t := s.Stream; t != nil {
-			x.Stream = &second.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used), Floor: t.Floor}
+			x.Stream = &decoder.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used), Floor: t.Floor}
 			for _, p := range t.Producers {
-				x.Stream.Producers = append(x.Stream.Producers, second.StreamProducer(p))
+				x.Stream.Producers = append(x.Stream.Producers, decoder.StreamProducer(p))
 			}
 		}
 		all = append(all, x)
@@ -155,22 +155,22 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 	return all
 }
 
-func batchInSecond(t *testing.T, b fragment.Batch) second.Batch {
-	x := second.Batch{
+func batchInSecond(t *testing.T, b fragment.Batch) decoder.Batch {
+	x := decoder.Batch{
 		LSN: uint64(b.From()), Time: int64(b.Time()), Count: uint32(b.Count()), Producer: uint64(b.Producer()), ProducerEpoch: uint64(b.ProducerEpoch()),
 		FirstSequence: b.FirstSeq(), LowestSequence: b.LowestSeq(), Generation: uint64(b.Generation()),
 	}
 	entries, err := b.Entries()
 	require.NoError(t, err)
 	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
-		y := second.Entry{LSN: x.LSN + uint64(len(x.Entries)), Time: x.Time, Data: append([]byte{}, e.Data...)}
+		y := decoder.Entry{LSN: x.LSN + uint64(len(x.Entries)), Time: x.Time, Data: append([]byte{}, e.Data...)}
 		if b.Sparse() {
 			y.LSN, y.Time = uint64(entries.LSN()), int64(entries.Time())
 		}
 		for _, h := range e.Headers {
-			y.Headers = append(y.Headers, second.Header{Key: h.Key, Value: append([]byte{}, h.Value...)})
+			y.Headers = append(y.Headers, decoder.Header{Key: h.Key, Value: append([]byte{}, h.Value...)})
 		}
-		y.Txn = second.Membership{First: uint64(b.Txn()), Marker: b.Marker(), Commits: b.Commits()}
+		y.Txn = decoder.Membership{First: uint64(b.Txn()), Marker: b.Marker(), Commits: b.Commits()}
 		x.Entries = append(x.Entries, y)
 	}
 	require.NoError(t, entries.Err())
@@ -191,14 +191,14 @@ func TestSecondDecoder(t *testing.T) {
 	for _, b := range objects {
 		f, err := fragment.Decode(b)
 		require.NoError(t, err)
-		o, err := second.Decode(b)
+		o, err := decoder.Decode(b)
 		require.NoError(t, err)
 		require.Equal(t, inSecond(t, f), o)
 		for range 20 {
 			bit := r.IntN(8 * len(b))
 			b[bit/8] ^= 1 << (bit % 8)
-			_, err := second.Decode(b)
-			require.ErrorIs(t, err, second.ErrDamaged, "bit %d", bit)
+			_, err := decoder.Decode(b)
+			require.ErrorIs(t, err, decoder.ErrDamaged, "bit %d", bit)
 			b[bit/8] ^= 1 << (bit % 8)
 		}
 	}
@@ -213,26 +213,26 @@ func TestSecondDecoderDecrypts(t *testing.T) {
 		f.Batches[0][i], err = new(fragment.Decrypter).Decrypt(nil, b, 1, fragment.SecretKey)
 		require.NoError(t, err)
 	}
-	o, err := second.DecodeWithKeys(golden, func([16]byte) []byte { return fragment.SecretKey })
+	o, err := decoder.DecodeWithKeys(golden, func([16]byte) []byte { return fragment.SecretKey })
 	require.NoError(t, err)
 	require.Equal(t, inSecond(t, f), o)
-	_, err = second.DecodeWithKeys(golden, func([16]byte) []byte { return make([]byte, 32) })
+	_, err = decoder.DecodeWithKeys(golden, func([16]byte) []byte { return make([]byte, 32) })
 	require.ErrorContains(t, err, "authentication")
-	o, err = second.Decode(golden)
+	o, err = decoder.Decode(golden)
 	require.NoError(t, err)
 	require.True(t, o.Slices[0].Batches[0].Entries[0].Encrypted)
 }
 
-func forkInSecond(f *fragment.Fork) *second.Fork {
+func forkInSecond(f *fragment.Fork) *decoder.Fork {
 	if f == nil {
 		return nil
 	}
-	x := &second.Fork{At: uint64(f.At), Time: int64(f.Time)}
+	x := &decoder.Fork{At: uint64(f.At), Time: int64(f.Time)}
 	for _, a := range f.Ancestors {
-		x.Ancestors = append(x.Ancestors, second.Ancestor{Log: uint64(a.Log), Name: a.Name})
+		x.Ancestors = append(x.Ancestors, decoder.Ancestor{Log: uint64(a.Log), Name: a.Name})
 	}
 	for _, s := range f.Shared {
-		x.Shared = append(x.Shared, second.SharedExtent{
+		x.Shared = append(x.Shared, decoder.SharedExtent{
 			Log: uint64(s.Log), Epoch: uint64(s.Epoch), Attachment: uint64(s.Attachment), First: uint64(s.First), End: uint64(s.End),
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // stateModel is what a LogState means, kept in full: every batch, for ever.
@@ -146,7 +146,7 @@ func merge(t testing.TB, states []LogState) LogState {
 // says that never forgets anything.
 func TestMerge(t *testing.T) {
 	r := newRand(t)
-	for range testlevel.Scale(5, 15) {
+	for range testenv.Scale(5, 15) {
 		fragments := history(t, r, 1+r.IntN(300))
 		model := stateModel{state: LogState{Log: 4}, producers: map[ProducerID]*producerModel{}}
 		var deltas, sums []LogState

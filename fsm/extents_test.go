@@ -144,7 +144,7 @@ func TestFrozenRunsDoNotChange(t *testing.T) {
 func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 	reviewed := []string{
 		// They need only the last two.
-		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "internal/maintenance/gc/retention/retention.go", "internal/service/shardlog/attach.go",
+		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "wal/retention/retention.go", "internal/service/shardlog/attach.go",
 		"wal/attach.go", "wal/fork.go", "wal/reading/committed.go",
 		// They have unpacked logs.
 		"internal/maintenance/recovery/adopt/logs.go", "wal/reading/measure.go", "wal/reading/state.go",

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 var (
@@ -38,7 +38,7 @@ func seeded(t *testing.T) *rand.Rand {
 const roundsMax = 1000
 
 // rounds is the least number of rounds of a random test. The test goes on until it has met its rare cases.
-func rounds() int { return cmp.Or(*roundFlag, testlevel.Scale(25, 100)) }
+func rounds() int { return cmp.Or(*roundFlag, testenv.Scale(25, 100)) }
 
 // randomCommand picks numbers near those that would be accepted.
 func (w *twin) randomCommand(r *rand.Rand) *fsmpb.Command {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 // What the metadata hold afterwards must stay under 4 KiB a log, in a snapshot
 // and in memory.
 func TestYear(t *testing.T) {
-	testlevel.FullOnly(t, "applies a year of commands")
+	testenv.FullOnly(t, "applies a year of commands")
 	before := heapBytes()
 	y := newYear(t, 1000)
 	for day := range yearDays {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/memlimit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
-	"github.com/wpd-io/wpd/node/process"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"
@@ -91,8 +91,8 @@ func (n *Node) isDraining() bool { return n.stopping.Err() != nil }
 // however often Stats is called. The counters of the logs are 0 until the node is open.
 func (n *Node) Stats() *adminv1.Stats {
 	s := n.counters()
-	rss, peak := process.RSS()
-	s.RssBytes, s.RssPeakBytes, s.CpuMicros = uint64(rss), uint64(peak), uint64(process.CPU().Microseconds())
+	rss, peak := telemetry.RSS()
+	s.RssBytes, s.RssPeakBytes, s.CpuMicros = uint64(rss), uint64(peak), uint64(telemetry.CPU().Microseconds())
 	if n.server != nil {
 		appends, reads := n.server.Stats()
 		s.AppendStreams, s.ReadStreams = uint64(appends), uint64(reads)
@@ -171,9 +171,9 @@ func (n *Node) ReadObject(ctx context.Context, key string) ([]byte, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("object %q: %w", key, api.ErrNotFound)
-	case errors.Is(err, blobcore.ErrArchived):
+	case errors.Is(err, blobstore.ErrArchived):
 		return nil, fmt.Errorf("%w: %w", api.ErrArchived, err)
-	case errors.Is(err, blobcore.ErrKey):
+	case errors.Is(err, blobstore.ErrKey):
 		return nil, fmt.Errorf("%w: %w", api.ErrInvalid, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -36,7 +36,7 @@ func TestRecoveryAlive(t *testing.T) {
 		}
 		open := func() (*recovery.Recovery, error) {
 			return node.OpenRecovery(t.Context(), node.RecoverConfig{
-				Store: blobcore.New(mem, blobcore.Options{}), DataDir: c.Node(0).Dir, Alive: asked,
+				Store: blobstore.New(mem, blobstore.Options{}), DataDir: c.Node(0).Dir, Alive: asked,
 			})
 		}
 		refused := func(err error) {

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -65,7 +65,7 @@ func BenchmarkAppendStream(b *testing.B) {
 }
 
 func medianOnS3(tb testing.TB, run appendRun, rounds, entries int) time.Duration {
-	store := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{})
+	store := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{})
 	defer func() { require.NoError(tb, store.Close()) }()
 	listener := bufconn.Listen(1 << 20)
 	n, err := node.Open(tb.Context(), node.Config{Store: store, DataDir: tb.TempDir(), NoSync: true, Listener: listener})

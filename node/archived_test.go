@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -22,7 +22,7 @@ import (
 
 // archive makes the reads of the keys with a prefix fail as those of archived objects do.
 func archive(f *blobtest.Faults, prefix string, store underStore) *blobtest.Rule {
-	return f.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: prefix, Before: blobcore.ErrArchived, Match: func(op blobtest.Op) bool {
+	return f.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: prefix, Before: blobstore.ErrArchived, Match: func(op blobtest.Op) bool {
 		_, exists := store.Object(op.Key)
 		return exists
 	}})
@@ -30,7 +30,7 @@ func archive(f *blobtest.Faults, prefix string, store underStore) *blobtest.Rule
 
 func requireArchived(t *testing.T, err error, what string) {
 	t.Helper()
-	require.ErrorContains(t, err, blobcore.ErrArchived.Error(), what)
+	require.ErrorContains(t, err, blobstore.ErrArchived.Error(), what)
 	require.NotErrorIs(t, err, fs.ErrNotExist, what)
 	require.NotErrorIs(t, err, fragment.ErrCorrupt, what)
 	require.NotErrorAs(t, err, new(*wpd.DataLossError), what)
@@ -65,9 +65,9 @@ func TestArchivedObject(t *testing.T) {
 				_, err = p.Node.Verify(t.Context(), func(_, _ uint64) {})
 				requireArchived(t, err, "verify")
 				require.ErrorIs(t, err, wpd.ErrArchived)
-				_, err = node.Backup(t.Context(), p.Node, node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})})
+				_, err = node.Backup(t.Context(), p.Node, node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})})
 				requireArchived(t, err, "backup")
-				require.ErrorIs(t, err, blobcore.ErrArchived)
+				require.ErrorIs(t, err, blobstore.ErrArchived)
 
 				rule.Remove()
 				require.Len(t, content(t, p, "a"), len(many("a")))
@@ -87,12 +87,12 @@ func TestArchivedObjectOffline(t *testing.T) {
 			end(p)
 		}
 		dir := t.TempDir()
-		commands := map[string]func(ctx context.Context, b *blobcore.Bucket, n int) error{
-			"verify": func(ctx context.Context, b *blobcore.Bucket, _ int) error {
+		commands := map[string]func(ctx context.Context, b *blobstore.Bucket, n int) error{
+			"verify": func(ctx context.Context, b *blobstore.Bucket, _ int) error {
 				_, err := offline.Verify(ctx, b, offline.VerifyOptions{})
 				return err
 			},
-			"recover": func(ctx context.Context, b *blobcore.Bucket, n int) error {
+			"recover": func(ctx context.Context, b *blobstore.Bucket, n int) error {
 				r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: b, DataDir: filepath.Join(dir, fmt.Sprint(n))})
 				if err != nil {
 					return err
@@ -111,7 +111,7 @@ func TestArchivedObjectOffline(t *testing.T) {
 				faults := blobtest.NewFaults(mem.Clone())
 				rule := archive(faults, key, mem)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-				err := run(ctx, blobcore.New(faults, blobcore.Options{}), n)
+				err := run(ctx, blobstore.New(faults, blobstore.Options{}), n)
 				require.NoError(t, ctx.Err(), "%s waits for %s", name, key)
 				cancel()
 				if rule.Hits() == 0 {
@@ -120,7 +120,7 @@ func TestArchivedObjectOffline(t *testing.T) {
 				}
 				met++
 				requireArchived(t, err, name+" without "+key)
-				require.ErrorIs(t, err, blobcore.ErrArchived, "%s without %s", name, key)
+				require.ErrorIs(t, err, blobstore.ErrArchived, "%s without %s", name, key)
 				require.ErrorContains(t, err, key)
 			}
 			require.Greater(t, met, 3, name)

@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -52,7 +51,7 @@ type BackupConfig struct {
 	// bucket URL.
 	From string
 	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
-	ToStore *blobcore.Bucket
+	ToStore *blobstore.Bucket
 	// Recheck makes the run read all that the copy's runs need, and copy again what is damaged or missing. One run a
 	// week looks for missing objects anyway; other runs check only what has changed.
 	Recheck bool
@@ -107,7 +106,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *backup.R
 		return nil, err
 	}
 	if source.Store == nil { // it is only read, and may be write-protected
-		if source.Store, err = blobstore.Open(ctx, source.Bucket, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+		if source.Store, err = drivers.Open(ctx, source.Bucket, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, source.Store.Close()) }()
@@ -172,7 +171,7 @@ func (c BackupConfig) checkURLs(source Config) error {
 	from, to := bucketurl.Parse(source.Bucket), bucketurl.Parse(c.To)
 	if u, err := url.Parse(source.Bucket); err == nil && u.Scheme == "file" && source.Store == nil {
 		if _, err := os.Stat(filepath.FromSlash(u.Path)); err != nil {
-			return &openerr.BucketError{URL: blobcore.Redact(source.Bucket), Err: err}
+			return &BucketError{URL: blobstore.Redact(source.Bucket), Err: err}
 		}
 	}
 	switch {
@@ -189,13 +188,13 @@ func (c BackupConfig) checkURLs(source Config) error {
 
 // refuseCopy keeps a node off a backup. A data directory knows of later entries than a copy
 // holds, and the node would give their LSNs out again.
-func refuseCopy(ctx context.Context, b *blobcore.Bucket) error {
+func refuseCopy(ctx context.Context, b *blobstore.Bucket) error {
 	isCopy, err := backup.NeedsRecovery(ctx, b)
 	if isCopy {
-		err = openerr.ErrBackupCopy
+		err = ErrBackupCopy
 	}
 	if err != nil {
-		return &openerr.BucketError{URL: b.URL(), Err: err}
+		return &BucketError{URL: b.URL(), Err: err}
 	}
 	return nil
 }

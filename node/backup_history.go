@@ -11,9 +11,8 @@ import (
 	"path/filepath"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // BackupKeepNone is the BackupConfig.Keep value that turns off the history of a copy, and deletes
@@ -40,8 +39,8 @@ func PreviewBackup(ctx context.Context, c BackupConfig) (_ backup.Plan, err erro
 		if c.Logger == nil {
 			c.Logger = slog.New(slog.DiscardHandler)
 		}
-		if target, err = blobstore.Open(ctx, to, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
-			return backup.Plan{}, &openerr.BucketError{URL: blobcore.Redact(to), Err: err}
+		if target, err = drivers.Open(ctx, to, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+			return backup.Plan{}, &BucketError{URL: blobstore.Redact(to), Err: err}
 		}
 		defer func() { err = errors.Join(err, target.Close()) }()
 	}

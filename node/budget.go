@@ -3,9 +3,9 @@ package node
 import (
 	"cmp"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/link"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/rpc"
 )
 
@@ -38,7 +38,7 @@ func (n *Node) useSpareMemory() {
 const prefetchFromDisk = 16 << 20
 
 // prefetchBytes returns what one reader may prefetch from a store. 0 leaves that to the memory limit.
-func (c *Config) prefetchBytes(store *blobcore.Bucket) int64 {
+func (c *Config) prefetchBytes(store *blobstore.Bucket) int64 {
 	isLocal := link.Of(store).Down == nil
 	switch {
 	case c.Log.PrefetchBytes != 0 || c.MemoryLimit != 0:

@@ -6,7 +6,6 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/telemetry/lograte"
 )
 
 // trackBusiest samples the traffic of the node's logs until it closes. It returns report, extended
@@ -15,8 +14,8 @@ func (n *Node) trackBusiest(report func() cluster.Report) func() cluster.Report 
 	var last atomic.Pointer[cluster.Report]
 	last.Store(&cluster.Report{})
 	n.wg.Go(func() {
-		var tracker lograte.RateTracker
-		for retry.Sleep(n.draining, lograte.RateEvery) == nil {
+		var tracker cluster.RateTracker
+		for retry.Sleep(n.draining, cluster.RateEvery) == nil {
 			busiest, sum := tracker.Sample(n.appendedBytes)
 			r := &cluster.Report{SteadyBytesPerSec: sum}
 			for _, l := range busiest {

@@ -12,19 +12,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/logcall"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -184,14 +184,14 @@ func (l *keyedLog) open(r api.ReadRequest) api.Stream {
 }
 
 // take reads up to so many chunks, and checks that they and the losses leave no LSN out.
-func (l *keyedLog) take(stream api.Stream, chunks int) (all []update, lost []second.Range) {
+func (l *keyedLog) take(stream api.Stream, chunks int) (all []update, lost []decoder.Range) {
 	all = []update{}
 	for id := l.log().ID(); chunks != 0; chunks-- {
 		at := stream.Position()
 		chunk, err := stream.Next(l.Context())
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 			require.Equal(l, []any{id, at}, []any{loss.Log, loss.From})
-			lost = append(lost, second.Range{From: uint64(loss.From), To: uint64(loss.To)})
+			lost = append(lost, decoder.Range{From: uint64(loss.From), To: uint64(loss.To)})
 			continue
 		} else if err == io.EOF {
 			break
@@ -220,15 +220,15 @@ func (l *keyedLog) read(r api.ReadRequest) []update {
 	return all
 }
 
-func (l *keyedLog) readOffline(o offline.ReadOptions) (all []update, lost []second.Range) {
+func (l *keyedLog) readOffline(o offline.ReadOptions) (all []update, lost []decoder.Range) {
 	all = []update{}
-	b, err := offline.Open(l.Context(), blobcore.New(l.mem, blobcore.Options{}), offline.Options{})
+	b, err := offline.Open(l.Context(), blobstore.New(l.mem, blobstore.Options{}), offline.Options{})
 	require.NoError(l, err)
 	log, err := b.Find(l.name)
 	require.NoError(l, err)
 	for e, err := range b.Read(l.Context(), log, o) {
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			lost = append(lost, second.Range{From: uint64(loss.From), To: uint64(loss.To)})
+			lost = append(lost, decoder.Range{From: uint64(loss.From), To: uint64(loss.To)})
 			continue
 		}
 		require.NoError(l, err)
@@ -237,14 +237,14 @@ func (l *keyedLog) readOffline(o offline.ReadOptions) (all []update, lost []seco
 	return all, lost
 }
 
-func (l *keyedLog) readSecond() (all []update, lost []second.Range) {
+func (l *keyedLog) readSecond() (all []update, lost []decoder.Range) {
 	all = []update{}
-	logs, err := second.Read(l.mem.Keys(""), func(key string) ([]byte, error) {
+	logs, err := decoder.Read(l.mem.Keys(""), func(key string) ([]byte, error) {
 		b, _, err := l.mem.ReadRange(l.Context(), key, 0, fragment.ObjectBytesMax)
 		return b, err
 	})
 	require.NoError(l, err)
-	log := logs[slices.IndexFunc(logs, func(x *second.Log) bool { return x.Name == l.name })]
+	log := logs[slices.IndexFunc(logs, func(x *decoder.Log) bool { return x.Name == l.name })]
 	for _, e := range log.Entries {
 		x := fragment.Entry{Data: e.Data}
 		for _, h := range e.Headers {
@@ -262,9 +262,9 @@ func (l *keyedLog) has(want []update) {
 }
 
 // stores checks them in the bucket too, with both decoders.
-func (l *keyedLog) stores(want []update, wantLost ...second.Range) {
+func (l *keyedLog) stores(want []update, wantLost ...decoder.Range) {
 	l.Helper()
-	check := func(got []update, lost []second.Range) {
+	check := func(got []update, lost []decoder.Range) {
 		l.Helper()
 		require.Equal(l, want, got)
 		require.ElementsMatch(l, wantLost, lost)

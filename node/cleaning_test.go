@@ -15,19 +15,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func TestCleaningKeepsTheLastOfEachKey(t *testing.T) {
@@ -167,7 +166,7 @@ func TestCleaningInTheBackground(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		l.has(l.all[2:])
 		time.Sleep(5 * time.Second)
-		var requests idletest.RequestCounter
+		var requests blobtest.RequestCounter
 		c.p.Faults.Hook(requests.Hook)
 		time.Sleep(5 * time.Second)
 		require.Zero(c, requests.Load(), "an idle log costs nothing")
@@ -344,7 +343,7 @@ func TestChangesDuringCleaning(t *testing.T) {
 		backup := blobtest.NewMem()
 		c.during(func() {
 			fork = l.fork("fork")
-			_, err := node.Backup(ctx, c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
+			_, err := node.Backup(ctx, c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
 			require.ErrorIs(c, err, node.ErrBackupNotOneMoment, "it is committed, although the node's upload hangs")
 		})
 		l.stores(survivors(l.all))
@@ -380,7 +379,7 @@ func TestRecoveryAfterCleaning(t *testing.T) {
 			fork.stores(survivors(fork.all))
 			c.gc()
 			backup := blobtest.NewMem()
-			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
+			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
 			require.NoError(c, err)
 			require.Empty(c, c.recoverFrom(backup))
 			l.stores(survivors(l.all))
@@ -416,13 +415,13 @@ func TestLossIsNeverCleaning(t *testing.T) {
 		l.put("dirty", "1")
 		for _, first := range []int{4, 8} { // the second has the directory too
 			without(2*first+2, func() {
-				lost := second.Range{From: uint64(2*first + 1), To: uint64(2*first + 9)}
+				lost := decoder.Range{From: uint64(2*first + 1), To: uint64(2*first + 9)}
 				l.stores(slices.Delete(survivors(l.all), first, first+4), lost)
 				require.Equal(c, l.all[5:6], l.read(api.ReadRequest{From: api.FromTime, Time: l.all[5].Time, Limit: 1}))
-				r, err := offline.Verify(c.Context(), blobcore.New(c.mem, blobcore.Options{}), offline.VerifyOptions{})
+				r, err := offline.Verify(c.Context(), blobstore.New(c.mem, blobstore.Options{}), offline.VerifyOptions{})
 				require.NoError(c, err)
 				require.True(c, slices.ContainsFunc(r.Problems, func(p offline.Problem) bool {
-					return p.Name == "l" && lost == second.Range{From: uint64(p.From), To: uint64(p.To)}
+					return p.Name == "l" && lost == decoder.Range{From: uint64(p.From), To: uint64(p.To)}
 				}), "%v", r.Problems)
 			})
 		}
@@ -436,7 +435,7 @@ func TestLostBaseInReportsAndBackups(t *testing.T) {
 	inCleaning(t, -1, func(c *cleaning) {
 		l, backup := c.create("l", api.LogConfig{Compaction: alwaysDue}), blobtest.NewMem()
 		backUp := func() error {
-			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{}), Keep: node.BackupKeepNone})
+			_, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{}), Keep: node.BackupKeepNone})
 			return err
 		}
 		for range 2 {
@@ -450,7 +449,7 @@ func TestLostBaseInReportsAndBackups(t *testing.T) {
 		for range 2 {
 			require.ErrorContains(c, backUp(), "log l, LSN 1 to 14")
 		}
-		r, err := offline.Verify(c.Context(), blobcore.New(c.mem, blobcore.Options{}), offline.VerifyOptions{})
+		r, err := offline.Verify(c.Context(), blobstore.New(c.mem, blobstore.Options{}), offline.VerifyOptions{})
 		require.NoError(c, err)
 		require.Equal(c, []uint64{1, 3}, []uint64{r.Logs, r.Lost})
 		require.NotContains(c, fmt.Sprint(r.Problems), "$base")

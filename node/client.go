@@ -3,8 +3,8 @@ package node
 import (
 	"log/slog"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // clientService is what the client of a node calls.

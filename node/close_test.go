@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -25,7 +25,7 @@ import (
 // embeddedWriter opens a node with a close timeout of 2 s, and a writer that has appended once.
 func embeddedWriter(t *testing.T, logs wal.Settings) (*node.Node, *blobtest.Faults, *wpd.Writer) {
 	faults := blobtest.NewFaults(blobtest.NewMem())
-	n, err := node.Open(t.Context(), node.Config{Store: blobcore.New(faults, blobcore.Options{}), CloseTimeout: 2 * time.Second, Log: logs})
+	n, err := node.Open(t.Context(), node.Config{Store: blobstore.New(faults, blobstore.Options{}), CloseTimeout: 2 * time.Second, Log: logs})
 	require.NoError(t, err)
 	log, err := n.Client().Create(t.Context(), "a", wpd.LogConfig{})
 	require.NoError(t, err)
@@ -173,7 +173,7 @@ func TestCloseCutsOffADeletion(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var network testcluster.Network
 		faults := blobtest.NewFaults(blobtest.NewMem())
-		store := blobcore.New(faults, blobcore.Options{})
+		store := blobstore.New(faults, blobstore.Options{})
 		n, err := node.Open(t.Context(), node.Config{Store: store, Stateless: true, Listener: network.Listen(), CloseTimeout: 2 * time.Second})
 		require.NoError(t, err)
 		client := dialInMemory(t, &network)

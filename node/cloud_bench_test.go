@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -84,7 +84,7 @@ func (l cloudLoad) measure(b *testing.B, clock func(run func(testing.TB))) {
 			if l.bucket != nil {
 				config.Bucket = l.bucket(tb, seed)
 			} else {
-				config.Store = blobcore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), seed), blobcore.Options{})
+				config.Store = blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), seed), blobstore.Options{})
 				defer func() { require.NoError(tb, config.Store.Close()) }()
 			}
 			appending += l.onNode(tb, config, l.appendAll)

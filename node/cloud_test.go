@@ -13,17 +13,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // openWithDefaults opens a node with default settings, and a log.
-func openWithDefaults(t *testing.T, raw blobcore.Raw, dir string) (*node.Node, *wpd.Log) {
-	n, err := node.Open(t.Context(), node.Config{Store: blobcore.New(raw, blobcore.Options{}), DataDir: dir, NoSync: true})
+func openWithDefaults(t *testing.T, raw blobstore.Raw, dir string) (*node.Node, *wpd.Log) {
+	n, err := node.Open(t.Context(), node.Config{Store: blobstore.New(raw, blobstore.Options{}), DataDir: dir, NoSync: true})
 	require.NoError(t, err)
 	log, err := testcluster.OpenLog(t.Context(), n.Client(), "a")
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func hundredPerSecond(t *testing.T, lasts time.Duration, call func(i int) error)
 
 // TestSteadyAppendsOnCloud bounds the requests that hedging adds.
 func TestSteadyAppendsOnCloud(t *testing.T) {
-	lasts := testlevel.Pick(30*time.Second, 20*time.Minute)
+	lasts := testenv.Pick(30*time.Second, 20*time.Minute)
 	bubble.Test(t, func(t *testing.T) {
 		mem := blobtest.NewMem()
 		cloud := blobtest.NewFaults(blobtest.LikeS3(mem, 1))

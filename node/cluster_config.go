@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 )
 
 // Cluster says how a node finds the others. The zero value is a single node. Addresses have the

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retention"
 )
 
 // collector implements logservice.Collector for a node.
@@ -241,7 +241,7 @@ func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error
 }
 
 // survey runs f on a forecast of the metadata. For purge, see gc.Service.Forecast.
-func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(context.Context, survey.SurveySource) error) error {
+func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(context.Context, gc.SurveySource) error) error {
 	return c.do(ctx, func(ctx context.Context) error {
 		select {
 		case c.surveys <- struct{}{}:
@@ -260,8 +260,8 @@ func (c *collector) survey(ctx context.Context, purge *logservice.Cycle, f func(
 // PlanGC implements logservice.Collector.
 func (c *collector) PlanGC(ctx context.Context, cycle logservice.Cycle, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
-	err = c.survey(ctx, &cycle, func(ctx context.Context, src survey.SurveySource) (err error) {
-		p, err = survey.Survey(ctx, src, func(o api.Garbage) error {
+	err = c.survey(ctx, &cycle, func(ctx context.Context, src gc.SurveySource) (err error) {
+		p, err = gc.Survey(ctx, src, func(o api.Garbage) error {
 			if each != nil {
 				stopped = each(o)
 			}
@@ -277,14 +277,14 @@ func (c *collector) PlanGC(ctx context.Context, cycle logservice.Cycle, each fun
 
 // Usage implements logservice.Collector.
 func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
-	err = c.survey(ctx, nil, func(ctx context.Context, src survey.SurveySource) (err error) {
+	err = c.survey(ctx, nil, func(ctx context.Context, src gc.SurveySource) (err error) {
 		var sum api.RequestRates
 		var missing []string
 		for _, x := range c.nodes(ctx) {
 			r := x.Requests
 			sum = api.RequestRates{Create: sum.Create + r.Create, Read: sum.Read + r.Read, List: sum.List + r.List, Delete: sum.Delete + r.Delete}
 			if x.Unreachable != "" {
-				missing = append(missing, survey.RequestsLeftOut+x.Name+": "+x.Unreachable)
+				missing = append(missing, gc.RequestsLeftOut+x.Name+": "+x.Unreachable)
 			}
 		}
 		// Appends are averaged over an hour too, unless the node and all logs are younger.
@@ -294,7 +294,7 @@ func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err 
 				break
 			}
 		}
-		if u, err = survey.SurveyUsage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
+		if u, err = gc.SurveyUsage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
 			return err
 		}
 		u.Bucket, u.Skipped = c.n.store.URL(), append(u.Skipped, missing...)

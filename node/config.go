@@ -14,11 +14,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -32,7 +31,7 @@ type Config struct {
 	// GoCloudBucket is the program's own *blob.Bucket, in place of Bucket. It
 	// is probed like any other; [blobstore.FromGoCloud] says what its driver
 	// must do. The caller closes it, after the node.
-	GoCloudBucket *blobcore.GoCloudBucket
+	GoCloudBucket *blobstore.GoCloudBucket
 	// RequireExisting makes Open return ErrNoDeployment for a bucket that holds none, so that a
 	// mistyped URL does not create an empty deployment. Set it for every start but the first.
 	RequireExisting bool
@@ -59,7 +58,7 @@ type Config struct {
 	UnsafeBucket bool
 
 	// Store is used in place of Bucket; the caller closes it. It is not probed.
-	Store *blobcore.Bucket
+	Store *blobstore.Bucket
 
 	// Log tunes writing and reading. Open sets its SpareBytes.
 	Log wal.Settings
@@ -251,14 +250,14 @@ func (c *Config) validate() error {
 	return c.validateCluster()
 }
 
-func (c *Config) openStore(ctx context.Context) (b *blobcore.Bucket, closeStore func() error, err error) {
+func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore func() error, err error) {
 	b, closeStore = c.Store, func() error { return nil }
-	opts := blobcore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger(), Registerer: c.Registerer}
+	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger(), Registerer: c.Registerer}
 	if c.GoCloudBucket != nil {
-		b = blobcore.FromGoCloud(c.GoCloudBucket, opts)
+		b = blobstore.FromGoCloud(c.GoCloudBucket, opts)
 	} else if b == nil {
 		err = reserve.MakeRoom(c.Bucket, func() (err error) {
-			b, err = blobstore.Open(ctx, c.Bucket, opts)
+			b, err = drivers.Open(ctx, c.Bucket, opts)
 			return err
 		})
 		if err != nil {
@@ -266,13 +265,13 @@ func (c *Config) openStore(ctx context.Context) (b *blobcore.Bucket, closeStore 
 		}
 		closeStore = b.Close
 	}
-	if err := blobcore.RequireSorted(b); err != nil {
+	if err := blobstore.RequireSorted(b); err != nil {
 		return nil, nil, errors.Join(err, closeStore())
 	}
 	// Fail now if the bucket is missing or may not be read. Creates are retried until they succeed,
 	// so later it would only look slow.
 	if err := readable(ctx, b); err != nil {
-		return nil, nil, errors.Join(&openerr.BucketError{URL: b.URL(), Err: err}, closeStore())
+		return nil, nil, errors.Join(&BucketError{URL: b.URL(), Err: err}, closeStore())
 	}
 	return b, closeStore, nil
 }
@@ -290,7 +289,7 @@ const clusterKey = "cluster.json"
 
 // readable finds out whether the bucket answers. Of a new one, that it has
 // nothing is an answer.
-func readable(ctx context.Context, b *blobcore.Bucket) error {
+func readable(ctx context.Context, b *blobstore.Bucket) error {
 	_, _, err := b.ReadRange(ctx, clusterKey, 0, 1)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

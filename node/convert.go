@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -17,7 +17,7 @@ type ConvertConfig struct {
 	// Bucket is the deployment's URL. Required.
 	Bucket string
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud]; the caller closes it.
-	Store *blobcore.Bucket
+	Store *blobstore.Bucket
 	// DataDir is the data directory that the metadata come from, or go to. Required.
 	DataDir string
 	// Stateless moves the metadata from DataDir into the bucket. Otherwise they move from the
@@ -26,7 +26,7 @@ type ConvertConfig struct {
 	// JournalBuckets and JournalStores are as in [RecoverConfig]. They are needed after a crash, and let a
 	// node that had its journals on disks become stateless with durability journal.
 	JournalBuckets []string
-	JournalStores  []*blobcore.Bucket
+	JournalStores  []*blobstore.Bucket
 	// Name is the node's name. The default is its previous name.
 	Name string
 	// Alive reports whether a node of the cluster responds at a gRPC address. It may be called for

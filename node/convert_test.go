@@ -16,21 +16,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func (b *statelessBucket) direct() *blobcore.Bucket {
-	return blobcore.New(b.mem, blobcore.Options{})
+func (b *statelessBucket) direct() *blobstore.Bucket {
+	return blobstore.New(b.mem, blobstore.Options{})
 }
 
 // useDir makes later starts use a data directory, or none.
@@ -152,7 +152,7 @@ func TestConvertBothWays(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		b.config.Name = "db"
-		b.config.Encryption = node.EncryptionConfig{Store: blobcore.New(blobtest.NewMem(), blobcore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
+		b.config.Encryption = node.EncryptionConfig{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
 		dir := filepath.Join(t.TempDir(), "node")
 		in := b.start()
 		b.config.Name = ""
@@ -268,7 +268,7 @@ func TestConvertCutOff(t *testing.T) {
 					}
 					return nil
 				})
-				_, err := node.Convert(ctx, node.ConvertConfig{Store: blobcore.New(faults, blobcore.Options{}), DataDir: dir, Stateless: stateless})
+				_, err := node.Convert(ctx, node.ConvertConfig{Store: blobstore.New(faults, blobstore.Options{}), DataDir: dir, Stateless: stateless})
 				cancel()
 				if creates.Load() < allowed {
 					require.True(t, err == nil || stateless && errors.Is(err, cluster.ErrAlreadyConverted), "%v", err)
@@ -354,7 +354,7 @@ func TestConvertRefuses(t *testing.T) {
 
 // A stateless node grows into a cluster of three, and shrinks again.
 func TestConvertGrowsAndShrinks(t *testing.T) {
-	testlevel.FullOnly(t, "runs a cluster in real time")
+	testenv.FullOnly(t, "runs a cluster in real time")
 	ctx := t.Context()
 	b := newStatelessBucket(t)
 	start := func(c node.Config) *instance {

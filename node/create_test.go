@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -50,7 +50,7 @@ func TestEveryCreate(t *testing.T) {
 	kinds := make(map[string]int)
 	t.Cleanup(func() {
 		t.Logf("struck: %v", kinds)
-		if !testlevel.Full() { // a sample of the creates can miss a kind
+		if !testenv.Full() { // a sample of the creates can miss a kind
 			require.NotEmpty(t, kinds, "no create was struck")
 			return
 		}
@@ -63,11 +63,11 @@ func TestEveryCreate(t *testing.T) {
 	for _, how := range troubles {
 		t.Run(string(how), func(t *testing.T) {
 			t.Parallel()
-			step := cmp.Or(*everyFlag, testlevel.Cases(testlevel.Scale(13, 7), 1))
+			step := cmp.Or(*everyFlag, testenv.Cases(testenv.Scale(13, 7), 1))
 			if testing.Short() {
 				step = max(step, 7)
 			}
-			enough := testlevel.Scale(1, 3) // how many creates there are, varies by that
+			enough := testenv.Scale(1, 3) // how many creates there are, varies by that
 			if outside != nil {
 				enough = 1 + 2/step // each takes a run on a real store
 			}

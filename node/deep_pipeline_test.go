@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -41,7 +41,7 @@ func TestWriterPipelinesDeeply(t *testing.T) {
 		_, err := in.Client().RunGC(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, in.Close())
-		report, err := offline.Verify(t.Context(), blobcore.New(b.mem, blobcore.Options{}), offline.VerifyOptions{})
+		report, err := offline.Verify(t.Context(), blobstore.New(b.mem, blobstore.Options{}), offline.VerifyOptions{})
 		require.NoError(t, err)
 		require.Empty(t, report.Problems)
 	})

@@ -10,11 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/storage/diskcache"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/diskcache"
 )
 
 func (c *Config) validateDiskCache() error {
@@ -47,7 +46,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 			return err
 		}
 		if n.history, err = positions.ReadHistory(ctx, n.store, n.member.Incarnation()); err != nil {
-			return &openerr.BucketError{URL: n.store.URL(), Err: err}
+			return &BucketError{URL: n.store.URL(), Err: err}
 		}
 		return nil
 	}

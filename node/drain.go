@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -113,7 +112,7 @@ func checkTakers(nodes []*adminv1.Node, drained string) error {
 	wellLeft := slices.ContainsFunc(others, func(x *adminv1.Node) bool { return x.GetLeaseHeld() && x.GetSick() == nil })
 	for _, x := range others {
 		unjudged := x.GetBucketFails() && x.GetSick() == nil
-		if unjudged || voters.LacksBucket(x) && !wellLeft {
+		if unjudged || client.LacksBucket(x) && !wellLeft {
 			return fmt.Errorf("%w: node %s could get the logs of %s, but cannot use the bucket; drain %[3]s once it can",
 				api.ErrUnavailable, x.GetNodeId(), drained)
 		}
@@ -168,7 +167,7 @@ func (n *Node) giveUpVote(ctx context.Context) error {
 // hasMajorityWithout says whether the other nodes go on without a node, counting those that
 // renewed their leases within a time. The only node of a cluster has no others to stop.
 func hasMajorityWithout(nodes []*adminv1.Node, name string, within time.Duration) bool {
-	return len(nodes) == 1 || voters.MajorityWithout(nodes, within, name)
+	return len(nodes) == 1 || client.MajorityWithout(nodes, within, name)
 }
 
 // drainLogs takes all logs off this node, and keeps new ones away from it.

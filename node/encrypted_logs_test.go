@@ -22,13 +22,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // TestNoPlainTextAtRest writes a marker through every API, and searches every file and object for it
@@ -133,7 +133,7 @@ func TestNoPlainTextAtRest(t *testing.T) {
 				})
 			})
 		}
-		_, err = node.Backup(ctx, c.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
+		_, err = node.Backup(ctx, c.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
 		require.NoError(t, err)
 		time.Sleep(time.Second) // for the disk caches
 		c.Kill(0, 1, 2)

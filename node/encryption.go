@@ -11,18 +11,17 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // EncryptionConfig lets a node create, write and read encrypted logs. It needs a key store and
@@ -33,7 +32,7 @@ type EncryptionConfig struct {
 	// encrypted logs.
 	KeyStore string
 	// Store is used in place of KeyStore, for tests; the caller closes it.
-	Store *blobcore.Bucket
+	Store *blobstore.Bucket
 
 	// MasterKeyFile holds 32 bytes in base64.
 	MasterKeyFile string
@@ -74,13 +73,13 @@ func (c *Config) validateEncryption() error {
 	if e.Store != nil {
 		return nil
 	}
-	if err := blobstore.CheckURL(e.KeyStore); err != nil {
+	if err := drivers.CheckURL(e.KeyStore); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
-	shown, dir := blobcore.Redact(e.KeyStore), bucketurl.Dir(e.KeyStore)
+	shown, dir := blobstore.Redact(e.KeyStore), bucketurl.Dir(e.KeyStore)
 	switch {
 	case bucketurl.Parse(e.KeyStore).MayOverlap(bucketurl.Parse(c.Bucket)):
-		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobcore.Redact(c.Bucket))
+		return fmt.Errorf("the key store %s and the bucket %s overlap, so copies of the bucket would keep erased keys: choose a place apart from it", shown, blobstore.Redact(c.Bucket))
 	case strings.HasPrefix(e.KeyStore, "mem:") && !strings.HasPrefix(c.Bucket, "mem:"):
 		return errors.New("the key store mem:// would lose all keys at exit: it needs the bucket mem://")
 	case localdisk.Inside(dir, c.DataDir), localdisk.Inside(dir, c.CacheDir), localdisk.Inside(dir, c.JournalDir):
@@ -122,29 +121,29 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		master, err = keystore.OpenMaster(ctx, e.MasterKeyFile, e.MasterKeyURL)
 	}
 	if err != nil {
-		return nil, &openerr.KeyError{Err: err}
+		return nil, &KeyError{Err: err}
 	}
 	n.closers = append(n.closers, func(context.Context) error { return master.Close() })
 	place := e.Store
 	if place == nil {
-		if place, err = blobstore.Open(ctx, e.KeyStore, blobcore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
-			return nil, &openerr.KeyError{Err: fmt.Errorf("key store: %w", err)}
+		if place, err = drivers.Open(ctx, e.KeyStore, blobstore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
+			return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		n.closers = append(n.closers, func(context.Context) error { return place.Close() })
 	}
-	if err := blobcore.RequireSorted(place); err != nil {
-		return nil, &openerr.KeyError{Err: fmt.Errorf("key store: %w", err)}
+	if err := blobstore.RequireSorted(place); err != nil {
+		return nil, &KeyError{Err: fmt.Errorf("key store: %w", err)}
 	}
 	place = n.cfg.guardStore(place)
 	origin, err := backup.Origin(ctx, n.store)
 	if err != nil {
-		return nil, &openerr.BucketError{URL: n.store.URL(), Err: err}
+		return nil, &BucketError{URL: n.store.URL(), Err: err}
 	}
 	// A node that starts locked serves its plain logs, which is better than waiting for the key store.
 	starting := keystore.Impatient(ctx)
 	start, locked := keystore.Prepare(starting, n.store, place, master)
 	if locked != nil && (!errors.Is(locked, keys.ErrUnreachable) || ctx.Err() != nil) {
-		return nil, &openerr.KeyError{Err: locked}
+		return nil, &KeyError{Err: locked}
 	}
 	k.cache = keystore.NewLocked(fmt.Errorf("%w: the node is starting", keys.ErrUnreachable), n.cfg.Logger)
 	checked := false // once is enough, because later keys come from an instance that has the same key store
@@ -200,7 +199,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 			outdated := errs.Has[*keystore.OutdatedError](locked)
 			unreachable := errors.Is(locked, keys.ErrUnreachable) && ctx.Err() == nil
 			if !outdated && !unreachable {
-				return nil, &openerr.KeyError{Err: locked}
+				return nil, &KeyError{Err: locked}
 			}
 			k.cache.StillLocked(locked)
 			n.cfg.Logger.Error("encrypted logs are locked at this node until it can open the key store; it serves all other logs", "err", locked)
@@ -221,7 +220,7 @@ func refuseEncryptedLogs(_ context.Context, s *fsm.State) error {
 // checkKeyStore returns a *KeyError unless the key store can serve the logs that need the used keys.
 func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.Start, used map[keys.ID]bool) error {
 	if err := start.Open(ctx, used); err != nil {
-		return &openerr.KeyError{Err: err}
+		return &KeyError{Err: err}
 	}
 	if e.AllowMissingKeys {
 		return nil
@@ -230,13 +229,13 @@ func (e *EncryptionConfig) checkKeyStore(ctx context.Context, start *keystore.St
 	case errors.Is(err, keys.ErrMissing):
 		return missingKeys(err)
 	case err != nil:
-		return &openerr.KeyError{Err: err}
+		return &KeyError{Err: err}
 	}
 	return nil
 }
 
 func missingKeys(cause error) error {
-	return &openerr.KeyError{Err: fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
+	return &KeyError{Err: fmt.Errorf("this start lacks keys that the bucket needs, so it has not replaced a running instance: %w. "+
 		"If the keys are lost for good, --allow-missing-keys serves the other logs", cause)}
 }
 

@@ -9,28 +9,27 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 // openNodeStore is openStore with the checks that keep a node from founding a deployment by mistake.
-func (c *Config) openNodeStore(ctx context.Context) (*blobcore.Bucket, func() error, error) {
+func (c *Config) openNodeStore(ctx context.Context) (*blobstore.Bucket, func() error, error) {
 	if c.Stateless && c.Store == nil && !c.RequireExisting {
 		if err := c.checkMounted(c.Bucket, clusterKey); err != nil {
-			return nil, nil, fmt.Errorf("%s holds no deployment, and the node founds none there: %w", blobcore.Redact(c.Bucket), err)
+			return nil, nil, fmt.Errorf("%s holds no deployment, and the node founds none there: %w", blobstore.Redact(c.Bucket), err)
 		}
 	}
 	absent := c.Store == nil && isAbsentDirectory(c.Bucket) // opening would make it
 	switch {
 	case absent && c.RequireExisting:
-		return nil, nil, fmt.Errorf("%s: %w", blobcore.Redact(c.Bucket), openerr.ErrNoDeployment)
+		return nil, nil, fmt.Errorf("%s: %w", blobstore.Redact(c.Bucket), ErrNoDeployment)
 	case absent && c.Stateless: // it has no data directory that would remember an earlier start
-		return nil, nil, fmt.Errorf("%s: %w", blobcore.Redact(c.Bucket), openerr.ErrNoBucketDirectory)
+		return nil, nil, fmt.Errorf("%s: %w", blobstore.Redact(c.Bucket), ErrNoBucketDirectory)
 	case !c.RequireExisting:
 		return c.openStore(ctx)
 	}
@@ -40,9 +39,9 @@ func (c *Config) openNodeStore(ctx context.Context) (*blobcore.Bucket, func() er
 	}
 	switch found, err := holdsDeployment(ctx, store); {
 	case err != nil:
-		return nil, nil, errors.Join(&openerr.BucketError{URL: store.URL(), Err: err}, closeStore())
+		return nil, nil, errors.Join(&BucketError{URL: store.URL(), Err: err}, closeStore())
 	case !found:
-		return nil, nil, errors.Join(fmt.Errorf("%s: %w", store.URL(), openerr.ErrNoDeployment), closeStore())
+		return nil, nil, errors.Join(fmt.Errorf("%s: %w", store.URL(), ErrNoDeployment), closeStore())
 	}
 	return store, closeStore, nil
 }
@@ -61,7 +60,7 @@ func (c *Config) checkMounted(url, key string) error {
 }
 
 // holdsDeployment is also true of a deployment that has lost its cluster.json. The start then reports that loss.
-func holdsDeployment(ctx context.Context, b *blobcore.Bucket) (bool, error) {
+func holdsDeployment(ctx context.Context, b *blobstore.Bucket) (bool, error) {
 	if _, _, err := b.ReadRange(ctx, clusterKey, 0, 1); !errors.Is(err, fs.ErrNotExist) {
 		return err == nil, err
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -18,7 +17,7 @@ func TestRequireExisting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		b.config.RequireExisting = true
-		require.ErrorIs(t, b.open(b.connect()), openerr.ErrNoDeployment)
+		require.ErrorIs(t, b.open(b.connect()), node.ErrNoDeployment)
 		require.Empty(t, b.mem.Keys(""))
 
 		b.config.RequireExisting = false
@@ -37,7 +36,7 @@ func TestRequireExistingMakesNoDirectory(t *testing.T) {
 	mistyped, dataDir := filepath.Join(empty, "objetcs"), filepath.Join(t.TempDir(), "node")
 	for _, dir := range []string{mistyped, empty} {
 		_, err := node.Open(t.Context(), node.Config{Bucket: "file://" + filepath.ToSlash(dir), DataDir: dataDir, RequireExisting: true})
-		require.ErrorIs(t, err, openerr.ErrNoDeployment)
+		require.ErrorIs(t, err, node.ErrNoDeployment)
 		code, _ := exit.Classify(err)
 		require.Equal(t, exit.NotFound, code)
 		require.NoDirExists(t, mistyped)

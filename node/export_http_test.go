@@ -5,7 +5,7 @@ package node
 import (
 	"net/http"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 

@@ -2,8 +2,8 @@ package node
 
 import (
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/rpc/server"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // CloseListener takes the gRPC listener away from under its server.

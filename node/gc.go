@@ -11,11 +11,11 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
+	"github.com/wpd-io/wpd/wal/retention"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. A zero field selects its default.
@@ -63,7 +63,7 @@ func (n *Node) openGC() error {
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Rows: n.logs.Rows, Cleaner: cleaner, Restores: trash, Gaps: trash.Gaps(), ClockSkew: n.member.ClockSkew, Unsaved: n.saver.Err,
 		Store: store, Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
-		Compaction: repack.Config{
+		Compaction: compaction.Config{
 			Delay: c.CompactionDelay, StrictDelay: n.cfg.GC.CompactionDelay != 0,
 			BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.cfg.scratchSpace, Cached: n.logs.CachedSlice,
 		},

@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -79,6 +78,6 @@ func TestGoCloudBucket(t *testing.T) {
 	for _, c := range []node.Config{{GoCloudBucket: own}, {Bucket: at}} {
 		c.DataDir = t.TempDir()
 		_, err = node.Open(ctx, c)
-		require.ErrorAs(t, err, new(*openerr.UnsafeBucketError))
+		require.ErrorAs(t, err, new(*node.UnsafeBucketError))
 	}
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -86,12 +85,12 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("GET /readyz", n.serveReady)
 	mux.HandleFunc("GET /loglevel", n.serveLevel)
 	mux.HandleFunc("PUT /loglevel", n.serveSetLevel)
-	mux.HandleFunc("GET /debug/pprof/", profiles.ServeNamedProfile)
-	mux.HandleFunc("GET /debug/pprof/cmdline", profiles.ServeCommandLine)
-	mux.HandleFunc("GET /debug/pprof/profile", profiles.ServeCPUProfile)
-	mux.HandleFunc("GET /debug/pprof/symbol", profiles.ServeSymbols)
-	mux.HandleFunc("POST /debug/pprof/symbol", profiles.ServeSymbols) // from go tool pprof
-	mux.HandleFunc("GET /debug/pprof/trace", profiles.ServeTrace)
+	mux.HandleFunc("GET /debug/pprof/", ServeNamedProfile)
+	mux.HandleFunc("GET /debug/pprof/cmdline", ServeCommandLine)
+	mux.HandleFunc("GET /debug/pprof/profile", ServeCPUProfile)
+	mux.HandleFunc("GET /debug/pprof/symbol", ServeSymbols)
+	mux.HandleFunc("POST /debug/pprof/symbol", ServeSymbols) // from go tool pprof
+	mux.HandleFunc("GET /debug/pprof/trace", ServeTrace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		name := n.router.Starting()
 		if n.router.Local() != nil {

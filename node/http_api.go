@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // requests is 0 if the API is off.

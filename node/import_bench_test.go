@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // BenchmarkImport imports 64 MiB into one log, through a listener on the loopback.
@@ -55,7 +55,7 @@ func BenchmarkPromotion(b *testing.B) {
 	var promoting time.Duration
 	for b.Loop() {
 		onFakeTime(b, func(tb testing.TB) {
-			store := blobcore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobcore.Options{})
+			store := blobstore.New(cloudmodel.New(blobtest.NewMem(), cloudmodel.S3(), 1), blobstore.Options{})
 			defer func() { require.NoError(tb, store.Close()) }()
 			n, err := node.Open(tb.Context(), node.Config{Store: store, Stateless: true})
 			require.NoError(tb, err)

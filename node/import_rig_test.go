@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // importSource makes up the batches of a source, and remembers their entries.

@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -231,7 +231,7 @@ func TestImportIsResumedFromABackupAndTheTrash(t *testing.T) {
 		t := c.T
 		s, spec, backup := mixedSource(20), importSpec("log", 20), blobtest.NewMem()
 		c.imported(spec, s)
-		_, err := node.Backup(t.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})})
+		_, err := node.Backup(t.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})})
 		require.NoError(t, err)
 		require.Empty(t, c.recoverFrom(backup))
 		c.imported(spec, s.sparse(2)).has(s.all)
@@ -256,6 +256,6 @@ func TestImportLosesAFragment(t *testing.T) {
 		l := c.imported(spec, s.gap(4).dense(2))
 		c.restart()
 		require.True(c, c.mem.Lose(written[len(written)-1]))
-		l.stores(slices.Concat(s.all[:2], s.all[5:]), second.Range{From: uint64(from), To: uint64(to)})
+		l.stores(slices.Concat(s.all[:2], s.all[5:]), decoder.Range{From: uint64(from), To: uint64(to)})
 	})
 }

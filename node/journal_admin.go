@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -49,10 +48,10 @@ func (j *localJournals) status(logs *wal.Service, requests *requestHistory) *adm
 
 // meterPlace has a journal bucket's requests counted. The bucket is opened in the background, so it also
 // gives it the values of the start's context, such as a command's logger, which the main bucket gets too.
-func meterPlace(start context.Context, p *bucketjournal.Place) *bucketmeter.Meter {
-	meter := &bucketmeter.Meter{URL: p.URL}
+func meterPlace(start context.Context, p *bucketjournal.Place) *bucketjournal.Meter {
+	meter := &bucketjournal.Meter{URL: p.URL}
 	open := p.Open
-	p.Open = func(attempt context.Context) (*blobcore.Bucket, func() error, error) {
+	p.Open = func(attempt context.Context) (*blobstore.Bucket, func() error, error) {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(start))
 		defer cancel()
 		defer context.AfterFunc(attempt, cancel)()
@@ -77,7 +76,7 @@ func (j *journalBuckets) problems() (all []error) {
 func (j *journalBuckets) status(rates []journalRate) (all []*adminv1.JournalBucket) {
 	problems := j.problems()
 	for i, b := range j.set.Status() {
-		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: price.RoundDollars(rates[i].dollars)}
+		x := &adminv1.JournalBucket{Url: b.URL, MemberId: b.ID, RequestsPerHour: rates[i].requests, DollarsPerMonth: requestbudget.RoundDollars(rates[i].dollars)}
 		x.CanSeal = b.CanSeal && j.meters[i].Failure() == nil
 		if problems[i] != nil {
 			x.Problem = problems[i].Error()
@@ -95,7 +94,7 @@ func (j *journalBuckets) counts() (all []*adminv1.JournalBucketCounts) {
 	return all
 }
 
-func journalCountsOf(url string, c bucketmeter.MeterCounts) *adminv1.JournalBucketCounts {
+func journalCountsOf(url string, c bucketjournal.MeterCounts) *adminv1.JournalBucketCounts {
 	return &adminv1.JournalBucketCounts{Url: url, Requests: requestCountsOf(c.Requests), CreatedBytes: c.CreatedBytes}
 }
 

@@ -13,23 +13,19 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
-	"github.com/wpd-io/wpd/internal/storage/storecheck"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 func (c *Config) hasJournalBuckets() bool { return len(c.JournalBuckets)+len(c.JournalStores) > 0 }
@@ -48,13 +44,13 @@ func (c *Config) validateJournalBuckets() error {
 	// No URL is quoted before this check, because a comma may have cut a secret in two.
 	for i, url := range c.JournalBuckets {
 		if !bucketurl.HasScheme(url) {
-			err := fmt.Errorf("%w: no scheme: begin it with one, such as s3://, or a directory with ./; write a comma in a URL as %%2C", blobstore.ErrURL)
+			err := fmt.Errorf("%w: no scheme: begin it with one, such as s3://, or a directory with ./; write a comma in a URL as %%2C", drivers.ErrURL)
 			return &bucketjournal.RefusedError{URL: fmt.Sprintf("number %d", i+1), Err: err}
 		}
 	}
 	for i, url := range c.JournalBuckets {
 		if err := c.validateJournalBucket(url, c.JournalBuckets[:i]); err != nil {
-			return &bucketjournal.RefusedError{URL: blobcore.Redact(url), Err: err}
+			return &bucketjournal.RefusedError{URL: blobstore.Redact(url), Err: err}
 		}
 	}
 	return nil
@@ -65,13 +61,13 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	if secondURL.MatchString(url) || createsNameWithSeparator(dir) {
 		return errors.New("it may be several buckets: put commas between them; if it is one directory, make that first")
 	}
-	if err := blobstore.CheckURL(url); err != nil {
+	if err := drivers.CheckURL(url); err != nil {
 		return err
 	}
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, ",") {
 		return errors.New("it has a comma: give each bucket as an item of its own, and write a comma in a URL as %2C")
 	}
-	if length := len(blobcore.Redact(url)); length > fragment.JournalBucketURLMax {
+	if length := len(blobstore.Redact(url)); length > fragment.JournalBucketURLMax {
 		return fmt.Errorf("its URL has %d bytes, and the limit is %d", length, fragment.JournalBucketURLMax)
 	}
 	if strings.HasPrefix(url, "mem:") {
@@ -93,7 +89,7 @@ func (c *Config) validateJournalBucket(url string, earlier []string) error {
 	}
 	for _, other := range earlier {
 		if place.MayOverlap(bucketurl.Parse(other)) {
-			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobcore.Redact(other))
+			return fmt.Errorf("it overlaps the journal bucket %s: name each journal bucket once", blobstore.Redact(other))
 		}
 	}
 	return nil
@@ -115,14 +111,14 @@ func createsNameWithSeparator(dir string) bool {
 
 // journalPlaces returns the journal buckets of the settings.
 func (c *Config) journalPlaces() (places []bucketjournal.Place) {
-	opts := blobcore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
+	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger()}
 	for _, url := range c.JournalBuckets {
-		open := func(ctx context.Context) (*blobcore.Bucket, func() error, error) {
+		open := func(ctx context.Context) (*blobstore.Bucket, func() error, error) {
 			if err := c.checkMounted(url, bucketjournal.IdentityKey); err != nil {
 				return nil, nil, err
 			}
-			b, err := blobstore.Open(ctx, url, opts)
-			if errors.Is(err, blobstore.ErrURL) {
+			b, err := drivers.Open(ctx, url, opts)
+			if errors.Is(err, drivers.ErrURL) {
 				return nil, nil, bucketjournal.WrongSettingError{Err: err}
 			}
 			if err != nil {
@@ -130,10 +126,10 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 			}
 			return c.guardStore(b), b.Close, nil
 		}
-		places = append(places, journalPlace(blobcore.Redact(url), open))
+		places = append(places, journalPlace(blobstore.Redact(url), open))
 	}
 	for i, b := range c.JournalStores {
-		open := func(context.Context) (*blobcore.Bucket, func() error, error) {
+		open := func(context.Context) (*blobstore.Bucket, func() error, error) {
 			return c.guardStore(b), func() error { return nil }, nil
 		}
 		places = append(places, journalPlace(cmp.Or(b.URL(), fmt.Sprintf("store-%d", i+1)), open))
@@ -141,17 +137,17 @@ func (c *Config) journalPlaces() (places []bucketjournal.Place) {
 	return places
 }
 
-func journalPlace(url string, open func(context.Context) (*blobcore.Bucket, func() error, error)) bucketjournal.Place {
-	prices, _ := price.PricesOrExpress(url)
+func journalPlace(url string, open func(context.Context) (*blobstore.Bucket, func() error, error)) bucketjournal.Place {
+	prices, _ := requestbudget.PricesOrExpress(url)
 	return bucketjournal.Place{URL: url, Open: open, CreatePrice: prices.Requests(1, 0, 0, 0)}
 }
 
 // probeJournalBucket is bucketjournal.Config.Probe.
-func probeJournalBucket(ctx context.Context, b *blobcore.Bucket) error {
+func probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
 	if strings.HasPrefix(b.URL(), "mem:") {
 		return nil
 	}
-	return storecheck.Check(ctx, b)
+	return drivers.Check(ctx, b)
 }
 
 // journalBuckets are the journal buckets of a node.
@@ -159,15 +155,15 @@ type journalBuckets struct {
 	set    *bucketjournal.Set // it has no places unless the settings name some
 	used   bool               // the settings name some
 	url    string             // of the main bucket
-	main   *blobcore.Bucket
+	main   *blobstore.Bucket
 	origin func() (string, error)
-	meters []*bucketmeter.Meter // in the order of the settings
+	meters []*bucketjournal.Meter // in the order of the settings
 	// required has the result of Set.Require for each chain that the start has looked at.
 	required map[fragment.Epoch]error
 }
 
 // openJournalBuckets begins to check the buckets, while the metadata are read.
-func (c *Config) openJournalBuckets(ctx context.Context, main *blobcore.Bucket, budget *requestbudget.Budget) *journalBuckets {
+func (c *Config) openJournalBuckets(ctx context.Context, main *blobstore.Bucket, budget *requestbudget.Budget) *journalBuckets {
 	j := &journalBuckets{used: c.hasJournalBuckets(), url: main.URL(), main: main, required: make(map[fragment.Epoch]error)}
 	places := c.journalPlaces()
 	for i := range places {
@@ -186,7 +182,7 @@ func (c *Config) openJournalBuckets(ctx context.Context, main *blobcore.Bucket, 
 
 // readOrigin begins backup.Origin, and returns a function that waits for the result. It waits on a
 // channel, because fake time stands still while a goroutine waits for a mutex.
-func readOrigin(ctx context.Context, main *blobcore.Bucket) func() (string, error) {
+func readOrigin(ctx context.Context, main *blobstore.Bucket) func() (string, error) {
 	var origin string
 	var err error
 	done := make(chan struct{})
@@ -207,7 +203,7 @@ func (j *journalBuckets) check(ctx context.Context, cluster fragment.ClusterID) 
 	}
 	origin, err := j.origin()
 	if err != nil {
-		return &openerr.BucketError{URL: j.url, Err: err}
+		return &BucketError{URL: j.url, Err: err}
 	}
 	return j.set.Check(ctx, bucketjournal.Owner{Cluster: cluster.String(), Bucket: j.url, Origin: origin})
 }
@@ -247,7 +243,7 @@ func (j *journalBuckets) beforeFounding(ctx context.Context) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return refusal
 	case err != nil:
-		return &openerr.BucketError{URL: j.url, Err: err}
+		return &BucketError{URL: j.url, Err: err}
 	}
 	return nil // another instance may have been faster, and serve checks whose they are
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -52,7 +52,7 @@ func (c *zonalCloud) start() *instance {
 			}
 			return ctx.Err()
 		})
-		c.config.JournalStores = append(c.config.JournalStores, blobcore.New(faults, blobcore.Options{}))
+		c.config.JournalStores = append(c.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
 	}
 	require.NoError(c.t, c.open(in))
 	return in
@@ -75,12 +75,12 @@ func (c *zonalCloud) writer(in *instance) *wpd.Writer {
 
 // dollars returns what the requests of an instance have cost so far.
 func (c *zonalCloud) dollars(in *instance) float64 {
-	cost := func(p *price.Prices, b *blobcore.Bucket) float64 {
+	cost := func(p *requestbudget.Prices, b *blobstore.Bucket) float64 {
 		r := b.Requests()
 		return p.Requests(float64(r.Create), float64(r.Read), float64(r.List), float64(r.Delete))
 	}
-	standard, _ := price.PricesOrS3("")
-	express, _ := price.PricesOrExpress("")
+	standard, _ := requestbudget.PricesOrS3("")
+	express, _ := requestbudget.PricesOrExpress("")
 	sum := cost(standard, in.store)
 	for _, b := range c.config.JournalStores {
 		sum += cost(express, b)
@@ -115,10 +115,10 @@ func percentile(sorted []time.Duration, share float64) time.Duration {
 func TestJournalBucketAppendsOnCloud(t *testing.T) {
 	type load struct{ members, budget, perSecond int }
 	loads := []load{{2, 300, 100}}
-	if testlevel.FullSize() {
+	if testenv.FullSize() {
 		loads = []load{{3, 0, 10}, {3, 0, 100}, {3, 0, 1000}, {3, 300, 100}, {2, 0, 100}, {2, 300, 100}, {2, 100, 100}, {1, 0, 100}}
 	}
-	lasts := testlevel.Pick(10*time.Second, 100*time.Second)
+	lasts := testenv.Pick(10*time.Second, 100*time.Second)
 	for _, l := range loads {
 		bubble.Test(t, func(t *testing.T) {
 			c := newZonalCloud(t, l.members, 0)
@@ -129,7 +129,7 @@ func TestJournalBucketAppendsOnCloud(t *testing.T) {
 			before := c.dollars(in)
 			began := time.Now()
 			times := appendAtRandom(t, w, l.perSecond, lasts)
-			month := (c.dollars(in) - before) * price.HoursPerMonth / time.Since(began).Hours()
+			month := (c.dollars(in) - before) * requestbudget.HoursPerMonth / time.Since(began).Hours()
 			t.Logf("%+v: p50 %v, p99 %v, $%.0f a month", l, percentile(times, 0.5), percentile(times, 0.99), month)
 			if l.budget > 0 {
 				require.Less(t, month, 1.1*float64(l.budget))
@@ -154,7 +154,7 @@ func TestJournalBucketThroughputOnCloud(t *testing.T) {
 
 		var appends, puts []time.Duration
 		store := cloudmodel.New(blobtest.NewMem(), cloudmodel.Zonal(false), 1)
-		for i := range testlevel.Pick(50, 5000) {
+		for i := range testenv.Pick(50, 5000) {
 			began := time.Now()
 			_, err := w.Append(t.Context(), make([]byte, 1024))
 			require.NoError(t, err)
@@ -169,7 +169,7 @@ func TestJournalBucketThroughputOnCloud(t *testing.T) {
 		t.Logf("one append at a time: p50 %v; a PUT in another zone: %v", percentile(appends, 0.5), percentile(puts, 0.5))
 
 		data := make([]byte, 64<<10)
-		count := testlevel.Pick(256, 16<<10)
+		count := testenv.Pick(256, 16<<10)
 		creates := c.config.JournalStores[0].Requests().Create
 		began := time.Now()
 		for range count {
@@ -185,7 +185,7 @@ func TestJournalBucketThroughputOnCloud(t *testing.T) {
 func TestLostJournalBucketOnCloud(t *testing.T) {
 	for _, members := range []int{3, 2} {
 		var pauses []time.Duration
-		for round := range testlevel.Pick(1, 21) {
+		for round := range testenv.Pick(1, 21) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newZonalCloud(t, members, round)
 				in := c.start()
@@ -206,7 +206,7 @@ func TestLostJournalBucketOnCloud(t *testing.T) {
 func TestJournalBucketStartsOnCloud(t *testing.T) {
 	for _, members := range []int{0, 3} {
 		var killed, overlapping []time.Duration
-		for round := range testlevel.Pick(1, 41) {
+		for round := range testenv.Pick(1, 41) {
 			bubble.Test(t, func(t *testing.T) {
 				c := newZonalCloud(t, members, round)
 				startAndAppend := func(times *[]time.Duration) (*instance, *wpd.Writer) {
@@ -245,13 +245,13 @@ func TestBulkOnSlowLinkKeepsJournalBuckets(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			shape := cloudmodel.LinkShape{Up: rate, Queue: 50 * time.Millisecond}
 			link := cloudmodel.NewLink(cloudmodel.New(blobtest.NewMem(), cloudmodel.Zonal(false), 1), shape, 1)
-			behindLink := func(prefix string) *blobcore.Bucket {
-				return blobcore.NewAt(link, blobcore.Place{Prefix: prefix}, blobcore.Options{})
+			behindLink := func(prefix string) *blobstore.Bucket {
+				return blobstore.NewAt(link, blobstore.Place{Prefix: prefix}, blobstore.Options{})
 			}
 			var logged lockedBuffer
 			n, err := node.Open(t.Context(), node.Config{
 				Logger:    slog.New(slog.NewTextHandler(&logged, nil)),
-				Stateless: true, Store: behindLink("main/"), JournalStores: []*blobcore.Bucket{behindLink("a/"), behindLink("b/"), behindLink("c/")},
+				Stateless: true, Store: behindLink("main/"), JournalStores: []*blobstore.Bucket{behindLink("a/"), behindLink("b/"), behindLink("c/")},
 			})
 			require.NoError(t, err)
 			defer func() { require.NoError(t, n.Close()) }()

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -48,7 +48,7 @@ func (b *statelessBucket) startHeld(zones []*zonalBucket, kind blobtest.Kind) (i
 			}
 			return ctx.Err()
 		})
-		b.config.JournalStores = append(b.config.JournalStores, blobcore.New(faults, blobcore.Options{}))
+		b.config.JournalStores = append(b.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
 	}
 	result := make(chan error)
 	go func() { result <- b.open(in) }()

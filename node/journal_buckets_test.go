@@ -14,12 +14,12 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // zonalBucket is a journal bucket whose zone can be lost.
@@ -63,7 +63,7 @@ func (b *statelessBucket) connectZones(zones []*zonalBucket) *instance {
 			}
 			return ctx.Err()
 		})
-		b.config.JournalStores = append(b.config.JournalStores, blobcore.New(faults, blobcore.Options{}))
+		b.config.JournalStores = append(b.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
 	}
 	return in
 }
@@ -222,7 +222,7 @@ func TestBorrowedProducerOfJournalLogCanBeReturned(t *testing.T) {
 
 func TestJournalBucketWithUnknownParameterIsRefused(t *testing.T) {
 	_, err := node.Open(t.Context(), node.Config{Bucket: "mem://", JournalBuckets: []string{"s3://a?regoin=r&endpoint=http://127.0.0.1:1"}})
-	require.ErrorIs(t, err, blobstore.ErrURL)
+	require.ErrorIs(t, err, drivers.ErrURL)
 	require.ErrorContains(t, err, "regoin")
 }
 

@@ -11,16 +11,16 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/fakeexpress"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // startDirectoryBuckets starts a bucket for each latency of a PUT.
-func startDirectoryBuckets(t testing.TB, latencies ...time.Duration) (servers []*fakeexpress.Express, urls []string) {
-	fakeexpress.SetExpressEnv(t)
+func startDirectoryBuckets(t testing.TB, latencies ...time.Duration) (servers []*fakes3.Express, urls []string) {
+	fakes3.SetExpressEnv(t)
 	for _, latency := range latencies {
-		s := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PutLatency: latency, PageKeys: 5})
+		s := fakes3.StartExpress(t, fakes3.ExpressOptions{PutLatency: latency, PageKeys: 5})
 		servers = append(servers, s)
 		urls = append(urls, s.URL())
 	}
@@ -90,7 +90,7 @@ func TestDirectoryBucketIsOnlyForJournals(t *testing.T) {
 		"key store": {Bucket: "mem://", Stateless: true, Encryption: node.EncryptionConfig{KeyStore: urls[0], MasterKey: make([]byte, 32)}},
 	} {
 		_, err := node.Open(t.Context(), c)
-		require.ErrorIs(t, err, blobcore.ErrUnsorted, name)
+		require.ErrorIs(t, err, blobstore.ErrUnsorted, name)
 		require.ErrorContains(t, err, "journal_buckets", name)
 	}
 	require.Empty(t, servers[0].Keys())
@@ -98,7 +98,7 @@ func TestDirectoryBucketIsOnlyForJournals(t *testing.T) {
 	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), Stateless: true, JournalBuckets: urls})
 	require.NoError(t, err)
 	_, err = node.Backup(t.Context(), n, node.BackupConfig{To: urls[0] + "&prefix=backup/"})
-	require.ErrorIs(t, err, blobcore.ErrUnsorted)
+	require.ErrorIs(t, err, blobstore.ErrUnsorted)
 	require.NoError(t, n.Close())
 }
 
@@ -107,7 +107,7 @@ func TestDirectoryBucketIsOnlyForJournals(t *testing.T) {
 func BenchmarkAppendOnDirectoryBuckets(b *testing.B) {
 	ctx := b.Context()
 	_, urls := startDirectoryBuckets(b, 6500*time.Microsecond, 8*time.Millisecond, 8*time.Millisecond)
-	main := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{})
+	main := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{})
 	n, err := node.Open(ctx, node.Config{Store: main, Stateless: true, JournalBuckets: urls})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, n.Close()) }()
@@ -115,7 +115,7 @@ func BenchmarkAppendOnDirectoryBuckets(b *testing.B) {
 	require.NoError(b, err)
 	w, err := log.Writer(ctx)
 	require.NoError(b, err)
-	member, err := blobstore.Open(ctx, urls[1], blobcore.Options{})
+	member, err := drivers.Open(ctx, urls[1], blobstore.Options{})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, member.Close()) }()
 

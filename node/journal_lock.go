@@ -7,14 +7,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // lockJournals marks a node's journals as in use until it is closed, so that no recovery counts them.
 func (n *Node) lockJournals(dir string) error {
-	f, err := dirowner.GiveFile(os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600))
+	f, err := localdisk.GiveFile(os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600))
 	if err != nil {
 		return err
 	}

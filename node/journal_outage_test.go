@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -30,7 +30,7 @@ type securedSite struct {
 func newSecuredSite(t *testing.T) *securedSite {
 	s := &securedSite{statelessBucket: newStatelessBucket(t), zones: newZonalBuckets(3), keyStore: blobtest.NewFaults(blobtest.NewMem())}
 	s.secure()
-	s.config.Encryption.Store = blobcore.New(s.keyStore, blobcore.Options{})
+	s.config.Encryption.Store = blobstore.New(s.keyStore, blobstore.Options{})
 	s.config.Auth.AuditLog = filepath.Join(t.TempDir(), "audit")
 	s.config.RequestBudget = 100
 	s.config.GC.Interval = 30 * time.Second
@@ -88,7 +88,7 @@ func TestSecuredNodeBridgesOutageOfMainBucket(t *testing.T) {
 				go func() {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 					defer cancel()
-					backup <- errOf(node.Backup(ctx, s.in.Node, node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})}))
+					backup <- errOf(node.Backup(ctx, s.in.Node, node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})}))
 				}()
 				appendFor(120)
 				require.Error(t, <-backup)

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -32,7 +32,7 @@ func newTimedSite(t *testing.T, members, budget int) *timedSite {
 	s.in = b.connectZones(s.zones)
 	s.in.faults = blobtest.NewFaults(b.mem)
 	s.in.faults.Hook(func(ctx context.Context, _ blobtest.Op) error { return retry.Sleep(ctx, time.Duration(s.main.Load())) })
-	s.in.store = blobcore.New(s.in.faults, blobcore.Options{})
+	s.in.store = blobstore.New(s.in.faults, blobstore.Options{})
 	s.setMillis(5)
 	require.NoError(t, b.open(s.in))
 	t.Cleanup(func() { require.NoError(t, s.in.Close()) })
@@ -142,7 +142,7 @@ func TestMostlySlowJournalBucketIsReported(t *testing.T) {
 func TestSlowJournalDiskIsReported(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var delay atomic.Int64
-		c := node.Config{Store: blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{}), JournalCopies: 1}
+		c := node.Config{Store: blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{}), JournalCopies: 1}
 		c.Log.UploadInterval = 10 * time.Minute
 		c.JournalWrite = func(write func() error) error {
 			time.Sleep(time.Duration(delay.Load()))

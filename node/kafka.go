@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const kafkaListener = "kafka"

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // namedListenersMax bounds what a node registers in the metadata.

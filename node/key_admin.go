@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -67,7 +67,7 @@ func (k *keyAdmin) status() *adminv1.Keys {
 }
 
 func (k *keyAdmin) registerMetrics() error {
-	var set metricset.Metrics
+	var set telemetry.Metrics
 	set.GaugeFunc("wpd_keys_cached", "Keys of encrypted logs that the node holds in memory.", func() float64 {
 		if k.cache == nil {
 			return 0
@@ -93,7 +93,7 @@ func (k *keyAdmin) EraseKey(ctx context.Context, id keys.ID) error {
 func (k *keyAdmin) KeyStore(ctx context.Context) (_ *adminv1.GetKeyStoreResponse, err error) {
 	r, e := new(adminv1.GetKeyStoreResponse), &k.node.cfg.Encryption
 	if e.KeyStore != "" {
-		r.Url = blobcore.Redact(e.KeyStore)
+		r.Url = blobstore.Redact(e.KeyStore)
 	}
 	if e.MasterKeyFile != "" {
 		if r.MasterKeyFile, err = filepath.Abs(e.MasterKeyFile); err != nil {
@@ -164,7 +164,7 @@ func keyAPIError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, keys.ErrUnreachable), errors.Is(err, blobcore.ErrUnavailable):
+	case errors.Is(err, keys.ErrUnreachable), errors.Is(err, blobstore.ErrUnavailable):
 		return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 	case errors.Is(err, keys.ErrNotOwner):
 		return fmt.Errorf("%w: %w", api.ErrKey, err)

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -32,7 +32,7 @@ func TestKeyStoreOutage(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.WithConfig(func(i int, conf *node.Config) {
 			metrics[i] = prometheus.NewRegistry()
 			conf.Registerer = metrics[i]
-			conf.Encryption = node.EncryptionConfig{Store: blobcore.New(faults, blobcore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
+			conf.Encryption = node.EncryptionConfig{Store: blobstore.New(faults, blobstore.Options{}), MasterKey: make([]byte, 32), NewLogs: true}
 		}))
 		held := func(i int) int { return keyGauge(t, metrics[i], "wpd_keys_cached") }
 		var writers []*wpd.Writer
@@ -163,7 +163,7 @@ func TestLockedNode(t *testing.T) {
 			c := testcluster.New(t, 1, testcluster.WithConfig(func(_ int, conf *node.Config) {
 				metrics = prometheus.NewRegistry()
 				if conf.Registerer = metrics; flags {
-					conf.Encryption = node.EncryptionConfig{Store: blobcore.New(faults, blobcore.Options{}), MasterKeyURL: "sealable://key"}
+					conf.Encryption = node.EncryptionConfig{Store: blobstore.New(faults, blobstore.Options{}), MasterKeyURL: "sealable://key"}
 				}
 			}))
 			for name, encrypt := range map[string]bool{"plain": false, "secret": true} {
@@ -204,7 +204,7 @@ func TestLockedNode(t *testing.T) {
 // TestNoAcknowledgementUnderAnErasedKey: the key is erased behind the back of a cluster that still has its log.
 func TestNoAcknowledgementUnderAnErasedKey(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		ctx, place, secret := t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{}), make([]byte, 32)
+		ctx, place, secret := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), make([]byte, 32)
 		c := testcluster.New(t, 1, testcluster.WithConfig(func(_ int, conf *node.Config) {
 			conf.Encryption = node.EncryptionConfig{Store: place, MasterKey: secret}
 		}))

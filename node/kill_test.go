@@ -19,8 +19,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -90,7 +90,7 @@ func switchChain(ctx context.Context, client *wpd.Client, name string, dedicated
 // and then, and in the end, all is read back and held against the ledger,
 // which the processes wrote to a pipe as they went.
 func TestKill(t *testing.T) {
-	testlevel.FullOnly(t, "kills real processes at random times")
+	testenv.FullOnly(t, "kills real processes at random times")
 	s := seed(t)
 	kills, floor := *killsFlag, 100**killsFlag
 	if testing.Short() {
@@ -192,7 +192,7 @@ func checkAfterKills(t *testing.T, dir string, l *testcluster.Ledger, expect tes
 	r := testcluster.Check(l, all, expect)
 	require.NoError(t, r.Err())
 
-	b, err := blobstore.Open(t.Context(), killConfig(dir).Bucket, blobcore.Options{})
+	b, err := drivers.Open(t.Context(), killConfig(dir).Bucket, blobstore.Options{})
 	require.NoError(t, err)
 	all, err = testcluster.ReadBucket(t.Context(), b, names, l)
 	require.NoError(t, err)

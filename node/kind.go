@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -15,9 +15,9 @@ import (
 // differ. Open calls the first six once each, in this order.
 type kind interface {
 	// checkStore checks the bucket, or begins to. The function that it returns waits for the result.
-	checkStore(context.Context, *blobcore.Bucket) (wait func() error)
+	checkStore(context.Context, *blobstore.Bucket) (wait func() error)
 	// useStore waits for the check, if it must. Node.store and Node.reserve are set when it returns.
-	useStore(*blobcore.Bucket) error
+	useStore(*blobstore.Bucket) error
 	// prepareMember completes the configuration of the metadata.
 	prepareMember(*cluster.Config)
 	// prepareLogs sets Node.saver, and completes the configuration of the logs. The metadata are open.
@@ -46,7 +46,7 @@ func chooseKind(n *Node) kind {
 // writerKind is what raftKind and statelessKind have in common.
 type writerKind struct{ n *Node }
 
-func (k writerKind) checkStore(ctx context.Context, store *blobcore.Bucket) func() error {
+func (k writerKind) checkStore(ctx context.Context, store *blobstore.Bucket) func() error {
 	n := k.n
 	n.store = n.reserveSpace(store)
 	if n.reserve.Outlasts() { // that of an earlier process may be the only space for the check
@@ -107,7 +107,7 @@ func (k writerKind) knownReady() error { return cmp.Or(k.n.logs.Ready(), drainRe
 // raftKind is a node that keeps its metadata with Raft, alone or in a cluster.
 type raftKind struct{ writerKind }
 
-func (k raftKind) useStore(*blobcore.Bucket) error { return k.n.storeChecked() }
+func (k raftKind) useStore(*blobstore.Bucket) error { return k.n.storeChecked() }
 
 // prepareMember has nothing to do, because Raft is the default.
 func (raftKind) prepareMember(*cluster.Config) {}

@@ -9,14 +9,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -48,7 +48,7 @@ func recordGoodBackup(ctx context.Context, from BackupSource, r *backup.Report, 
 
 // shownTarget returns a URL without its secrets, cut to the length that the metadata take.
 func shownTarget(url string) string {
-	url = blobcore.Redact(url)
+	url = blobstore.Redact(url)
 	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
 }
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal"

@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -40,7 +40,7 @@ func newLinkedNode(tb testing.TB, seed uint64, profile cloudmodel.Profile, confi
 // open starts the node with an empty cache, and with no knowledge of its link, which has no limit yet.
 func (n *linkedNode) open() {
 	n.link = cloudmodel.NewLink(n.store, cloudmodel.LinkShape{}, n.seed)
-	n.config.Store = blobcore.New(n.link, blobcore.Options{})
+	n.config.Store = blobstore.New(n.link, blobstore.Options{})
 	var err error
 	n.Node, err = node.Open(n.Context(), n.config)
 	require.NoError(n, err)

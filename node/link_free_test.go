@@ -12,13 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/link"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -44,7 +44,7 @@ const speedChangeEvery = 4 * time.Second
 // freeStore has no bottleneck. Its latencies have the spread of the model of S3. They depend on the seed and on a
 // request's number, so that two nodes meet the same tail.
 type freeStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	seed     uint64
 	speeds   []storeSpeed
 	began    time.Time
@@ -76,7 +76,7 @@ func (s *freeStore) serve(ctx context.Context, bytes int64) error {
 }
 
 func (s *freeStore) Create(ctx context.Context, key string, parts [][]byte) error {
-	if err := s.serve(ctx, blobcore.Size(parts)); err != nil {
+	if err := s.serve(ctx, blobstore.Size(parts)); err != nil {
 		return err
 	}
 	return s.Raw.Create(ctx, key, parts)
@@ -100,7 +100,7 @@ type freeOutcome struct {
 func (s *freeStore) run(t *testing.T, dir string, withLink bool, load func(*linkedNode) time.Duration) (o freeOutcome) {
 	s.began = time.Now()
 	// A local store has no link, and hedges only if it is told to.
-	bucket := blobcore.NewAt(s, blobcore.Place{Local: !withLink}, blobcore.Options{HedgePercent: 15})
+	bucket := blobstore.NewAt(s, blobstore.Place{Local: !withLink}, blobstore.Options{HedgePercent: 15})
 	directions := link.Of(bucket)
 	require.Equal(t, withLink, directions.Up != nil)
 	opened, err := node.Open(t.Context(), node.Config{DataDir: dir, NoSync: true, Store: bucket})
@@ -207,12 +207,12 @@ func TestFreeLinkIsNotSlowed(t *testing.T) {
 		{{Small: 40 * ms, Large: 400 * ms, LargeBytes: 1 << 20, Rate: 80e6}},
 		{{Small: 250 * ms, Large: 250 * ms, Rate: 3e6}}, // on another continent, where a fragment takes 3 s
 	}
-	for seed := range uint64(testlevel.Pick(testlevel.Scale(0, 6), 48)) {
+	for seed := range uint64(testenv.Pick(testenv.Scale(0, 6), 48)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		speeds := []storeSpeed{randomSpeed(rnd), randomSpeed(rnd), randomSpeed(rnd)}
 		stores = append(stores, speeds[seed%3:])
 	}
-	for i, speeds := range stores[:testlevel.Scale(2, len(stores))] {
+	for i, speeds := range stores[:testenv.Scale(2, len(stores))] {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			var with, without freeTotals
 			for n := range seedsMax {

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -55,7 +55,7 @@ func TestListingAfterRestartsReadsEachIndexOnce(t *testing.T) {
 		start := func() *instance {
 			b.config.Jobs = jobs.Held()
 			in := b.connect()
-			in.store = blobcore.New(in.faults, blobcore.Options{HedgePercent: -1})
+			in.store = blobstore.New(in.faults, blobstore.Options{HedgePercent: -1})
 			require.NoError(t, b.open(in))
 			return in
 		}

@@ -5,13 +5,12 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
 	"github.com/wpd-io/wpd/wal"
 )
 
 func (c *Config) validateLogMetrics() error {
-	if c.LogMetrics < 0 || c.LogMetrics > logmetrics.LogMetricsMax {
-		return fmt.Errorf("LogMetrics is %d, want 0 to %d", c.LogMetrics, logmetrics.LogMetricsMax)
+	if c.LogMetrics < 0 || c.LogMetrics > LogMetricsMax {
+		return fmt.Errorf("LogMetrics is %d, want 0 to %d", c.LogMetrics, LogMetricsMax)
 	}
 	return nil
 }
@@ -23,7 +22,7 @@ func (n *Node) registerLogMetrics() error {
 	if n.cfg.LogMetrics == 0 {
 		return nil
 	}
-	return n.register(&logmetrics.LogCollector{Logs: n.usersLogs, Limit: n.cfg.LogMetrics, HideNames: n.cfg.hidesLogNames()})
+	return n.register(&LogCollector{Logs: n.usersLogs, Limit: n.cfg.LogMetrics, HideNames: n.cfg.hidesLogNames()})
 }
 
 // usersLogs yields the logs that this node writes, but no internal ones. The service may still hold

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/node/process"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -36,7 +36,7 @@ type measurements struct {
 	job                         *exclusiveJob
 	stopping, draining, closing context.Context // as in Node
 
-	store *blobcore.Bucket
+	store *blobstore.Bucket
 	// scratch starts the keys of what this node makes: others of its cluster may
 	// measure, too. It is no directory: on a file system, an empty one would stay.
 	scratch string
@@ -49,7 +49,7 @@ type measurements struct {
 // measuring is a server.Measuring.
 type measuring struct {
 	all     *measurements
-	limit   *rawlimit.RawLimit
+	limit   *doctor.RawLimit
 	kept    uint64 // bytes
 	objects uint64 // that have them
 	once    sync.Once
@@ -91,13 +91,13 @@ func (all *measurements) begin() (*measuring, error) {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	// The background view does not hedge, so the figures are the store's own.
-	all.now = &measuring{all: all, limit: rawlimit.NewRawLimit(all.store.Background(), all.scratch+hex.EncodeToString(id[:])+"-", 1)}
+	all.now = &measuring{all: all, limit: doctor.NewRawLimit(all.store.Background(), all.scratch+hex.EncodeToString(id[:])+"-", 1)}
 	return all.now, nil
 }
 
 // sweep removes what measurements have left.
 func (all *measurements) sweep(ctx context.Context) {
-	count, err := rawlimit.SweepScratch(ctx, all.store, all.scratch, measureConcurrencyMax)
+	count, err := doctor.SweepScratch(ctx, all.store, all.scratch, measureConcurrencyMax)
 	switch {
 	case err != nil && ctx.Err() == nil:
 		all.cfg.Logger.Warn("remove what an earlier measurement of the bucket left", "prefix", all.scratch, "err", err)
@@ -107,10 +107,10 @@ func (all *measurements) sweep(ctx context.Context) {
 }
 
 // open removes what the node's earlier lives have left. Measurements can begin after that.
-func (all *measurements) open(store *blobcore.Bucket, identity string) {
+func (all *measurements) open(store *blobstore.Bucket, identity string) {
 	defer close(all.swept)
 	all.store = store
-	all.scratch = rawlimit.ScratchPrefix + identity + "-"
+	all.scratch = doctor.ScratchPrefix + identity + "-"
 	if all.cfg.AllowBench {
 		all.sweep(all.draining)
 	}
@@ -136,13 +136,13 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 		response.RemovedBytes, m.kept, m.objects = m.kept, 0, 0
 	}
 	m.kept, m.objects = m.kept+bytes, m.objects+objects
-	cpu := process.CPU()
-	x, err := m.limit.Run(ctx, rawlimit.RawRun{ObjectBytes: int(r.GetObjectBytes()), Concurrency: int(r.GetConcurrency()), Objects: int(r.GetObjects())})
+	cpu := telemetry.CPU()
+	x, err := m.limit.Run(ctx, doctor.RawRun{ObjectBytes: int(r.GetObjectBytes()), Concurrency: int(r.GetConcurrency()), Objects: int(r.GetObjects())})
 	if err != nil {
 		return nil, unavailable(ctx, err)
 	}
 	response.ElapsedMicros = uint64(x.Took.Microseconds())
-	response.CpuMicros = uint64((process.CPU() - cpu).Microseconds())
+	response.CpuMicros = uint64((telemetry.CPU() - cpu).Microseconds())
 	response.CreateMicros = make([]uint64, len(x.Creates))
 	for i, took := range x.Creates {
 		response.CreateMicros[i] = uint64(took.Microseconds())
@@ -190,7 +190,7 @@ func checkMeasure(r *adminv1.MeasureRawRequest) error {
 		what         string
 		value, limit uint64
 	}{
-		{"bytes of an object to measure with", uint64(r.GetObjectBytes()), rawlimit.RawObjectBytesMax},
+		{"bytes of an object to measure with", uint64(r.GetObjectBytes()), doctor.RawObjectBytesMax},
 		{"creates at once", uint64(r.GetConcurrency()), measureConcurrencyMax},
 		{"objects to measure with", uint64(r.GetObjects()), measureObjectsMax},
 		{"bytes to measure with", uint64(r.GetObjectBytes()) * uint64(r.GetObjects()), measureBytesMax},

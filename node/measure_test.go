@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -94,7 +94,7 @@ func TestMeasureLeavesTime(t *testing.T) {
 		<-closed //nolint:errcheck // it says nothing of what is left
 		require.NoError(t, a.Close())
 		require.Len(t, mem.Keys("scratch/"), 10)
-		r, err := offline.Verify(t.Context(), blobcore.New(w.Raw, blobcore.Options{}), offline.VerifyOptions{})
+		r, err := offline.Verify(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), offline.VerifyOptions{})
 		require.NoError(t, err)
 		require.True(t, r.OK(), "%v", r.Problems)
 	})

@@ -8,18 +8,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/memlimit"
-	"github.com/wpd-io/wpd/internal/admission/readquota"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
+	"github.com/wpd-io/wpd/internal/limits/readquota"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/internal/telemetry/limits"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
-	set := metricset.Metrics{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
+	set := telemetry.Metrics{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
 	if j := n.journals.buckets; j.used {
-		set.All = append(set.All, &bucketmeter.MeterCollector{Meters: j.meters, Problems: j.problems})
+		set.All = append(set.All, &bucketjournal.MeterCollector{Meters: j.meters, Problems: j.problems})
 	}
 	if n.auth != nil {
 		set.All = append(set.All, n.auth.Collectors()...)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -57,7 +57,7 @@ func TestNewAddress(t *testing.T) {
 				c.Start(i)
 				c.AwaitReady()
 				require.Less(t, time.Since(began), 10*time.Second)
-				time.Sleep(testlevel.Pick(time.Second, time.Minute)) // gossip declares the old address dead meanwhile
+				time.Sleep(testenv.Pick(time.Second, time.Minute)) // gossip declares the old address dead meanwhile
 				require.NoError(t, c.Node(i).Node().Ready(t.Context()))
 				requireWrites(t, c, i, "after")
 				moved.Unplug()

@@ -13,18 +13,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/internal/frontend/transfers"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
@@ -33,10 +31,11 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/retention"
 )
 
 // Node is a running node. It is safe for concurrent use.
@@ -56,7 +55,7 @@ type Node struct {
 
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
-	store      *blobcore.Bucket
+	store      *blobstore.Bucket
 	budget     *requestbudget.Budget // nil: none
 	keys       keys.Store
 	keyStore   keyAdmin
@@ -158,10 +157,10 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}()
 	n.credentials.cfg = &n.cfg
 	if err := n.credentials.load(); err != nil {
-		return nil, &openerr.CredentialsError{Err: err}
+		return nil, &CredentialsError{Err: err}
 	}
 	if err := n.openAuth(); err != nil {
-		return nil, &openerr.CredentialsError{Err: err}
+		return nil, &CredentialsError{Err: err}
 	}
 	if err := n.takeAddresses(); err != nil {
 		return nil, err

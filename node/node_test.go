@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -421,7 +421,7 @@ func TestCutsWithoutPause(t *testing.T) {
 		wr, err := log.Writer(t.Context())
 		require.NoError(t, err)
 		var worst time.Duration
-		hours := testlevel.Pick(1, 6)
+		hours := testenv.Pick(1, 6)
 		for i := range hours * 3600 {
 			before := time.Now()
 			lsn, err := wr.Append(t.Context(), []byte("x"))

@@ -12,7 +12,6 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
@@ -153,7 +152,7 @@ func TestDrainTwoOfThree(t *testing.T) {
 		c.Start(1, 2)
 		c.Await("three healthy voters", func() bool {
 			nodes, err := a.Nodes(t.Context())
-			_, healthy := voters.CountVoters(nodes, time.Second, "")
+			_, healthy := client.CountVoters(nodes, time.Second, "")
 			return err == nil && healthy == 3
 		})
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -33,7 +33,7 @@ const blackoutSome = 300
 func newBlackout(t testing.TB) *blackout {
 	b := &blackout{TB: t, mem: newStore(t), ledger: testcluster.NewLedger(seed(t), nil), ended: make(chan error, 1)}
 	b.w = worldOn(t, b.mem)
-	b.w.Options = blobcore.Options{RequestTimeout: 15 * time.Second, BackoffMin: 25 * time.Millisecond, BackoffMax: 2 * time.Second}
+	b.w.Options = blobstore.Options{RequestTimeout: 15 * time.Second, BackoffMin: 25 * time.Millisecond, BackoffMax: 2 * time.Second}
 	b.p = start(t, b.w)
 	ctx, cancel := context.WithCancel(t.Context())
 	b.load = cancel
@@ -152,7 +152,7 @@ func TestStartWhileThrottled(t *testing.T) {
 		// one count for the key would never let two reads in a row through.
 		p, asked := b.w.Proc(), make(map[[3]any]int)
 		refusals := p.Faults.Add(blobtest.Fault{
-			Before: &blobcore.ThrottledError{Err: errors.New("slow down")},
+			Before: &blobstore.ThrottledError{Err: errors.New("slow down")},
 			Match: func(op blobtest.Op) bool {
 				request := [3]any{op.Kind, op.Key, op.Offset}
 				asked[request]++

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -20,7 +20,7 @@ type handlers struct {
 	// here returns this node's logs, once they are open.
 	here func(ctx context.Context) (*wal.Service, error)
 
-	subscriptions feedslices.FeedRegistry
+	subscriptions segment.FeedRegistry
 }
 
 var _ peer.Handlers = (*handlers)(nil)

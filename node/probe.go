@@ -4,21 +4,20 @@ import (
 	"context"
 	"errors"
 
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/storecheck"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 // checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
-type checkedBucket struct{ *blobcore.Bucket }
+type checkedBucket struct{ *blobstore.Bucket }
 
-func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Check(ctx, b.Bucket) }
+func (b checkedBucket) Probe(ctx context.Context) error { return drivers.Check(ctx, b.Bucket) }
 
 // needsProbe is a variable so that a test can measure a whole start on a Store.
 var needsProbe = func(c *Config) bool { return c.Store == nil }
 
 // startStoreCheck begins to find out whether a node may use a bucket. The function that it returns waits for the result.
-func (c *Config) startStoreCheck(ctx context.Context, b *blobcore.Bucket) func() error {
+func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func() error {
 	var err error
 	ended := make(chan struct{})
 	go func() {
@@ -36,7 +35,7 @@ func (c *Config) startStoreCheck(ctx context.Context, b *blobcore.Bucket) func()
 
 // afterCheck is a bucket that is written only once it has passed a check.
 type afterCheck struct {
-	*blobcore.Bucket
+	*blobstore.Bucket
 	checked func() error
 }
 
@@ -48,18 +47,18 @@ func (b afterCheck) Create(ctx context.Context, key string, parts ...[]byte) err
 }
 
 // probe checks a bucket before anything rests on it.
-func (c *Config) probe(ctx context.Context, b *blobcore.Bucket) error {
-	err := storecheck.Check(ctx, b)
-	broken, ok := errors.AsType[*blobcore.ProbeError](err)
+func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
+	err := drivers.Check(ctx, b)
+	broken, ok := errors.AsType[*blobstore.ProbeError](err)
 	switch {
 	case ok && !c.UnsafeBucket:
-		return &openerr.UnsafeBucketError{URL: b.URL(), Err: broken}
+		return &UnsafeBucketError{URL: b.URL(), Err: broken}
 	case ok:
 		c.Logger.Warn("UNSAFE BUCKET: acknowledged entries will be lost on it, and no node can be kept from writing; it is used because UnsafeBucket is set",
 			"bucket", b.URL(), "promise", broken.Promise, "saw", broken.Saw)
 		return nil
 	case err != nil:
-		return &openerr.BucketError{URL: b.URL(), Err: err}
+		return &BucketError{URL: b.URL(), Err: err}
 	case c.UnsafeBucket:
 		c.Logger.Warn("an unsafe bucket would be accepted: this one has shown no flaw, take that setting back", "bucket", b.URL())
 	}

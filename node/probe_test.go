@@ -17,10 +17,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // TestUnsafeBucket: a node refuses a bucket that breaks a promise before it does
@@ -44,7 +43,7 @@ func TestUnsafeBucket(t *testing.T) {
 			c := node.Config{Bucket: fakes3.URL(addr, "wpd"), DataDir: dir, Logger: slog.New(slog.NewTextHandler(&log, nil))}
 			if flaw != "" {
 				_, err := node.Open(t.Context(), c)
-				var e *openerr.UnsafeBucketError
+				var e *node.UnsafeBucketError
 				require.ErrorAs(t, err, &e)
 				require.Contains(t, e.URL, "s3://wpd")
 				require.NotEmpty(t, e.Err.Promise)
@@ -80,7 +79,7 @@ func TestUnsafeVerdictIsKept(t *testing.T) {
 	url := fakes3.URL(h.Listener.Addr().String(), "wpd")
 	for _, want := range []string{"(recorded in the object probe/unsafe", "an earlier check recorded this"} {
 		_, err := node.Open(t.Context(), node.Config{Bucket: url, DataDir: t.TempDir()})
-		require.ErrorAs(t, err, new(*openerr.UnsafeBucketError))
+		require.ErrorAs(t, err, new(*node.UnsafeBucketError))
 		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, err, "of several conditional creates")
 		require.ErrorContains(t, err, "--clear-verdict")
@@ -101,11 +100,11 @@ func TestUnsafeVerdictIsKept(t *testing.T) {
 	for _, passes := range []bool{false, true} {
 		lucky.Store(passes)
 		_, err = node.Backup(t.Context(), source, node.BackupConfig{To: target})
-		require.ErrorAs(t, err, new(*blobcore.ProbeError), "a backup's target")
+		require.ErrorAs(t, err, new(*blobstore.ProbeError), "a backup's target")
 	}
 	require.NoError(t, source.Close())
 
-	b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	b, err := drivers.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 	require.NoError(t, b.Delete(t.Context(), "probe/unsafe"))

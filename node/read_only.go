@@ -8,17 +8,17 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/save"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -67,12 +67,12 @@ type readOnlyKind struct {
 	follower *follower // set once the logs are open
 }
 
-func (k *readOnlyKind) checkStore(ctx context.Context, store *blobcore.Bucket) func() error {
+func (k *readOnlyKind) checkStore(ctx context.Context, store *blobstore.Bucket) func() error {
 	err := refuseCopy(ctx, store)
 	return func() error { return err }
 }
 
-func (k *readOnlyKind) useStore(store *blobcore.Bucket) error {
+func (k *readOnlyKind) useStore(store *blobstore.Bucket) error {
 	if err := k.n.storeChecked(); err != nil {
 		return err
 	}
@@ -119,15 +119,15 @@ func (k *readOnlyKind) ready(context.Context, *wal.Service) error { return k.kno
 func (k *readOnlyKind) knownReady() error { return k.follower.readyToRead() }
 
 // guardStore returns a view of a bucket that a read-only instance cannot change, whatever its credentials allow.
-func (c *Config) guardStore(b *blobcore.Bucket) *blobcore.Bucket {
+func (c *Config) guardStore(b *blobstore.Bucket) *blobstore.Bucket {
 	if !c.ReadOnly {
 		return b
 	}
-	return b.Through(func(raw blobcore.Raw) blobcore.Raw { return unwritable{raw, c} })
+	return b.Through(func(raw blobstore.Raw) blobstore.Raw { return unwritable{raw, c} })
 }
 
 type unwritable struct {
-	blobcore.Raw
+	blobstore.Raw
 	cfg *Config
 }
 
@@ -137,7 +137,7 @@ func (u unwritable) Delete(_ context.Context, key string) error             { re
 // refuse matches blobstore.ErrKey, because a bucket repeats a create after any other error.
 func (u unwritable) refuse(key string) error {
 	u.cfg.Logger.Error("a read-only instance has tried to change an object, which is a bug; nothing was changed", "key", key)
-	return errors.Join(api.ErrReadOnly, blobcore.ErrKey)
+	return errors.Join(api.ErrReadOnly, blobstore.ErrKey)
 }
 
 // follower watches how well a read-only instance follows its bucket.
@@ -240,7 +240,7 @@ func (n *Node) readOnlyNode() *adminv1.Node {
 }
 
 func (f *follower) collectors() []prometheus.Collector {
-	var set metricset.Metrics
+	var set telemetry.Metrics
 	set.GaugeFunc("wpd_node_read_only_lag_seconds", "Time since a read-only instance began its last successful look at the metadata in the bucket. Normally below 2; other nodes lack it.",
 		func() float64 { return time.Since(f.member.Following().Looked).Seconds() })
 	return set.All

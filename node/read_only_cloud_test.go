@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -31,7 +31,7 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 		log := openLog(t, reader.Client(), "a")
 		random := rand.New(rand.NewPCG(1, 2))
 		var sparse, linearizable []time.Duration
-		for range testlevel.Pick(50, 1000) {
+		for range testenv.Pick(50, 1000) {
 			time.Sleep(time.Duration(random.Int64N(int64(2 * time.Second))))
 			_, err := w.Append(t.Context(), []byte("entry"))
 			require.NoError(t, err)
@@ -40,7 +40,7 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 		}
 		t.Logf("lag, an append now and then: %s", percentiles(sparse))
 
-		lasts := testlevel.Pick(3*time.Second, time.Minute)
+		lasts := testenv.Pick(3*time.Second, time.Minute)
 		first, err := log.Tail(t.Context(), wpd.Linearizable())
 		require.NoError(t, err)
 		fragments := writer.Logs().Creates()
@@ -61,7 +61,7 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 		t.Logf("lag, 100 appends a second: %s; %.1f reads for each fragment", percentiles(steady), perFragment)
 		require.Less(t, perFragment, 2.0, "a small fragment is read once")
 
-		calls := testlevel.Pick(20, 500)
+		calls := testenv.Pick(20, 500)
 		lists := reader.faults.Count(blobtest.List)
 		for range calls {
 			began := time.Now()
@@ -80,7 +80,7 @@ func TestReadOnlyIdleCost(t *testing.T) {
 		logs   int
 		secure bool
 	}{{30, true}, {0, false}, {1, false}}
-	for _, c := range testlevel.Scale(cases[:1], cases) {
+	for _, c := range testenv.Scale(cases[:1], cases) {
 		bubble.Test(t, func(t *testing.T) {
 			b := newStatelessBucket(t)
 			keyStore := blobtest.NewMem()

@@ -13,14 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // journalReader is a read-only instance that may read journal buckets.
@@ -44,7 +44,7 @@ func (b *statelessBucket) openJournalReader(zones ...*zonalBucket) (_ *journalRe
 			return retry.Sleep(ctx, 7*time.Millisecond)
 		})
 		r.zoneFaults = append(r.zoneFaults, faults)
-		c.JournalStores = append(c.JournalStores, blobcore.New(faults, blobcore.Options{}))
+		c.JournalStores = append(c.JournalStores, blobstore.New(faults, blobstore.Options{}))
 	}
 	r.instance, err = b.openReader(c)
 	return r, err

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -145,8 +145,8 @@ func (all arrivals) expect(t *testing.T, entries ...string) {
 }
 
 // keysIn returns the settings of a key store with a fixed master key.
-func keysIn(store blobcore.Raw) node.EncryptionConfig {
-	return node.EncryptionConfig{Store: blobcore.New(store, blobcore.Options{}), MasterKey: []byte(strings.Repeat("k", 32))}
+func keysIn(store blobstore.Raw) node.EncryptionConfig {
+	return node.EncryptionConfig{Store: blobstore.New(store, blobstore.Options{}), MasterKey: []byte(strings.Repeat("k", 32))}
 }
 
 const readerRootToken = "wpd_the-root-token-of-a-read-only-instance-in-tests"

@@ -14,13 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
@@ -410,14 +409,14 @@ func TestReadOnlyEncryptedLog(t *testing.T) {
 		require.Zero(t, node.KeysHeld(reader.Node))
 
 		_, err = b.openReader(node.Config{Encryption: keysIn(blobtest.NewMem())})
-		require.True(t, errs.Has[*openerr.KeyError](err), "another key store: %v", err)
+		require.True(t, errs.Has[*node.KeyError](err), "another key store: %v", err)
 	})
 }
 
 func TestReadOnlyEndsWithRecovery(t *testing.T) {
 	withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
 		ctx := t.Context()
-		store := blobcore.New(b.mem, blobcore.Options{})
+		store := blobstore.New(b.mem, blobstore.Options{})
 		writer.put(t, "a", "1")
 		follower := followLog(t, reader.Client(), "a")
 		follower.expect(t, "1")

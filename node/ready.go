@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -132,7 +132,7 @@ func (n *Node) awaitsVote() bool {
 }
 
 // readClusterByte reads a byte of an object that must be there.
-func readClusterByte(ctx context.Context, store *blobcore.Bucket) error {
+func readClusterByte(ctx context.Context, store *blobstore.Bucket) error {
 	_, _, err := store.ReadRange(ctx, clusterKey, 0, 1)
 	return err
 }

@@ -3,11 +3,10 @@ package node
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 type (
@@ -26,7 +25,7 @@ type (
 	//		// the backup, and is otherwise a recovery without From. At must then be zero.
 	//		From string
 	//		// FromStore is used in place of From; the caller closes it.
-	//		FromStore *blobcore.Bucket
+	//		FromStore *blobstore.Bucket
 	//		// At chooses the newest run of From at or before this time. Zero: the last run.
 	//		At time.Time
 	//		// CopyProgress is called after every object that is copied from the backup, never concurrently. It may be nil.
@@ -62,7 +61,7 @@ type (
 	//		// Those of another bucket are refused, so a recovery of a copy or a backup takes only new ones.
 	//		JournalBuckets []string
 	//		// JournalStores are used like JournalBuckets; the caller closes them.
-	//		JournalStores []*blobcore.Bucket
+	//		JournalStores []*blobstore.Bucket
 	//		// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
 	//		// missing journals held. Without it, Run returns a *JournalLossError.
 	//		AcceptJournalLoss bool
@@ -74,7 +73,7 @@ type (
 	//		Keys keys.Store
 	//		// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	//		// the caller closes it.
-	//		Store *blobcore.Bucket
+	//		Store *blobstore.Bucket
 	//		// Progress is called periodically. It may be nil.
 	//		Progress func(offline.Progress)
 	//		Logger   *slog.Logger // nil: silent
@@ -102,7 +101,7 @@ func openRecovery(ctx context.Context, c RecoverConfig, convert bool) (*recovery
 // recoveryBuckets implements recovery.Buckets.
 type recoveryBuckets struct{}
 
-func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobcore.Bucket, func() error, error) {
+func (recoveryBuckets) Open(ctx context.Context, c RecoverConfig) (*blobstore.Bucket, func() error, error) {
 	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger, ReadOnly: c.DryRun}
 	return conf.openStore(ctx)
 }
@@ -112,12 +111,12 @@ func (recoveryBuckets) JournalPlaces(c RecoverConfig) ([]bucketjournal.Place, er
 	return conf.journalPlaces(), conf.validateJournalBuckets()
 }
 
-func (recoveryBuckets) Checked(b *blobcore.Bucket) backup.Target { return checkedBucket{b} }
+func (recoveryBuckets) Checked(b *blobstore.Bucket) backup.Target { return checkedBucket{b} }
 
-func (recoveryBuckets) Unusable(b *blobcore.Bucket, err error) error {
-	return &openerr.BucketError{URL: b.URL(), Err: err}
+func (recoveryBuckets) Unusable(b *blobstore.Bucket, err error) error {
+	return &BucketError{URL: b.URL(), Err: err}
 }
 
-func (recoveryBuckets) RefuseCopy(b *blobcore.Bucket) error {
-	return &openerr.BucketError{URL: b.URL(), Err: openerr.ErrBackupCopy}
+func (recoveryBuckets) RefuseCopy(b *blobstore.Bucket) error {
+	return &BucketError{URL: b.URL(), Err: ErrBackupCopy}
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // storesOf returns connections to journal buckets that no kill cuts off.
-func storesOf(zones ...*zonalBucket) (stores []*blobcore.Bucket) {
+func storesOf(zones ...*zonalBucket) (stores []*blobstore.Bucket) {
 	for _, z := range zones {
 		faults := blobtest.NewFaults(z.mem)
 		faults.Hook(func(ctx context.Context, _ blobtest.Op) error {
@@ -33,7 +33,7 @@ func storesOf(zones ...*zonalBucket) (stores []*blobcore.Bucket) {
 			}
 			return ctx.Err()
 		})
-		stores = append(stores, blobcore.New(faults, blobcore.Options{}))
+		stores = append(stores, blobstore.New(faults, blobstore.Options{}))
 	}
 	return stores
 }
@@ -189,7 +189,7 @@ func TestRecoveryDoesNotGiveUpJournalBucketsThatFailMeanwhile(t *testing.T) {
 			}
 			return nil
 		})
-		c := node.RecoverConfig{Store: blobcore.New(main, blobcore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...)}
+		c := node.RecoverConfig{Store: blobstore.New(main, blobstore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...)}
 		_, err := d.tryRecover(t.Context(), c)
 		require.ErrorContains(t, err, "read the journal buckets")
 		for _, z := range d.zones {
@@ -228,7 +228,7 @@ func TestRecoveryFencesRunningWriterInJournalBuckets(t *testing.T) {
 					acknowledged <- n
 				}()
 				r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
-					Store: blobcore.New(blobtest.LikeS3(b.mem, 99), blobcore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...),
+					Store: blobstore.New(blobtest.LikeS3(b.mem, 99), blobstore.Options{}), Stateless: true, JournalStores: storesOf(d.zones...),
 				})
 				require.NoError(t, err)
 				preview, err := r.Look(t.Context())

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -30,7 +30,7 @@ func TestRecoveryBesideRunningNodes(t *testing.T) {
 		held := jobs.Held(jobs.Checkpoint)
 		c := testcluster.New(t, 3, testcluster.WithStore(mem), testcluster.WithConfig(func(_ int, c *node.Config) { c.Jobs = held }))
 		requireWrites(t, c, 0, "a")
-		conf := node.RecoverConfig{Store: blobcore.New(mem, blobcore.Options{}), DataDir: t.TempDir()}
+		conf := node.RecoverConfig{Store: blobstore.New(mem, blobstore.Options{}), DataDir: t.TempDir()}
 		keys := mem.Keys("")
 		conf.Alive = func(_ context.Context, _, addr string) bool { return addr == "n2:7070" }
 		_, err := node.OpenRecovery(t.Context(), conf)
@@ -82,7 +82,7 @@ func TestRecoveryBesideAWriter(t *testing.T) {
 		})
 		run := func(force bool) error {
 			r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
-				Store: blobcore.New(mem, blobcore.Options{}), DataDir: t.TempDir(), Alive: nobodyAnswers, Force: force,
+				Store: blobstore.New(mem, blobstore.Options{}), DataDir: t.TempDir(), Alive: nobodyAnswers, Force: force,
 			})
 			require.NoError(t, err)
 			_, err = r.Look(t.Context())

@@ -13,12 +13,11 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -224,8 +223,8 @@ func TestStatelessBackup(t *testing.T) {
 		}
 		copied.requireWhole()
 		before := copied.mem.Keys("")
-		require.ErrorIs(t, copied.open(copied.connect()), openerr.ErrBackupCopy)
-		require.ErrorIs(t, copied.tryConvert(t.TempDir(), false), openerr.ErrBackupCopy)
+		require.ErrorIs(t, copied.open(copied.connect()), node.ErrBackupCopy)
+		require.ErrorIs(t, copied.tryConvert(t.TempDir(), false), node.ErrBackupCopy)
 		require.Equal(t, before, copied.mem.Keys(""))
 
 		for _, dir := range []string{"", t.TempDir()} {
@@ -241,7 +240,7 @@ func TestStatelessBackup(t *testing.T) {
 			cancel()
 			require.Error(t, err)
 			require.NotZero(t, claim.Hits())
-			require.ErrorIs(t, restored.open(restored.connect()), openerr.ErrBackupCopy, "the recovery was cut off before its claim")
+			require.ErrorIs(t, restored.open(restored.connect()), node.ErrBackupCopy, "the recovery was cut off before its claim")
 			require.True(t, errs.Has[*cluster.ConversionError](restored.tryConvert(t.TempDir(), false)))
 
 			restored.recover(c)

@@ -14,14 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -67,7 +67,7 @@ func content(t *testing.T, p *testcluster.Proc, name string) map[wpd.LSN]string 
 
 // openRecovery opens one in a world whose node does not run.
 func openRecovery(t *testing.T, w *testcluster.World, snapshot []byte) (*recovery.Recovery, error) {
-	c := node.RecoverConfig{Store: blobcore.New(w.Raw, blobcore.Options{}), DataDir: w.Dir}
+	c := node.RecoverConfig{Store: blobstore.New(w.Raw, blobstore.Options{}), DataDir: w.Dir}
 	if snapshot != nil {
 		c.Snapshot = bytes.NewReader(snapshot)
 	}
@@ -99,7 +99,7 @@ func saved(t *testing.T, p *testcluster.Proc) []byte {
 
 func whole(t *testing.T, w *testcluster.World) {
 	t.Helper()
-	r, err := offline.Verify(t.Context(), blobcore.New(w.Raw, blobcore.Options{}), offline.VerifyOptions{})
+	r, err := offline.Verify(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), offline.VerifyOptions{})
 	require.NoError(t, err)
 	require.True(t, r.OK(), "%v", r.Problems)
 }
@@ -219,7 +219,7 @@ func metadataOf(t *testing.T, b []byte) *fsm.State {
 // dieAt is a store whose user dies at its n-th create: right before it, or right
 // after, without hearing of it. Nothing gets through to it afterwards.
 type dieAt struct {
-	blobcore.Raw
+	blobstore.Raw
 	left  atomic.Int64 // a recovery seals several chains at once
 	after bool
 	die   context.CancelFunc
@@ -282,7 +282,7 @@ func TestRecoveryCutOff(t *testing.T) {
 		metadata []byte
 		dir      bool
 	}{{"the data directory", nil, true}, {"a snapshot", metadata, false}, {"the bucket alone", nil, false}} {
-		for _, after := range testlevel.Scale([]bool{true}, []bool{false, true}) {
+		for _, after := range testenv.Scale([]bool{true}, []bool{false, true}) {
 			for n := 1; ; n++ {
 				mem := base.Clone()
 				x := &testcluster.World{Raw: mem, Dir: filepath.Join(t.TempDir(), "node"), Config: w.Config}
@@ -292,7 +292,7 @@ func TestRecoveryCutOff(t *testing.T) {
 				ctx, die := context.WithCancel(t.Context())
 				store := &dieAt{Raw: mem, after: after, die: die}
 				store.left.Store(int64(n))
-				c := node.RecoverConfig{Store: blobcore.New(store, blobcore.Options{}), DataDir: x.Dir}
+				c := node.RecoverConfig{Store: blobstore.New(store, blobstore.Options{}), DataDir: x.Dir}
 				if from.metadata != nil {
 					c.Snapshot = bytes.NewReader(from.metadata)
 				}
@@ -325,7 +325,7 @@ func TestRecoveryCutOff(t *testing.T) {
 			}
 		}
 	}
-	require.Greater(t, interruptions, testlevel.Scale(10, 20))
+	require.Greater(t, interruptions, testenv.Scale(10, 20))
 }
 
 // TestRecoveryRefuses: what can't be, is told, and changes nothing.
@@ -344,7 +344,7 @@ func TestRecoveryRefuses(t *testing.T) {
 		_, err := openRecovery(t, x, snapshot)
 		require.ErrorAs(t, err, target)
 	}
-	elsewhere := func(raw blobcore.Raw) *testcluster.World {
+	elsewhere := func(raw blobstore.Raw) *testcluster.World {
 		return &testcluster.World{Raw: raw, Dir: filepath.Join(t.TempDir(), "node")}
 	}
 
@@ -368,12 +368,12 @@ func TestRecoveryRefuses(t *testing.T) {
 
 	asked := []string{}
 	_, err = node.OpenRecovery(t.Context(), node.RecoverConfig{
-		Store: blobcore.New(mem, blobcore.Options{}), DataDir: w.Dir, Name: "another",
+		Store: blobstore.New(mem, blobstore.Options{}), DataDir: w.Dir, Name: "another",
 	})
 	var name *cluster.NameError
 	require.ErrorAs(t, err, &name)
 	r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{
-		Store: blobcore.New(mem, blobcore.Options{}), DataDir: w.Dir,
+		Store: blobstore.New(mem, blobstore.Options{}), DataDir: w.Dir,
 		Alive: func(_ context.Context, cluster, addr string) bool { asked = append(asked, addr); return true },
 	})
 	require.NoError(t, err, "it had no address")

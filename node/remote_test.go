@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -40,7 +40,7 @@ func TestCuts(t *testing.T) {
 }
 
 func runCuts(t *testing.T, s uint64, follow bool) {
-	cuts := cmp.Or(*cutsFlag, testlevel.Pick(50, 200))
+	cuts := cmp.Or(*cutsFlag, testenv.Pick(50, 200))
 	if testing.Short() {
 		cuts = min(cuts, 50)
 	}
@@ -93,7 +93,7 @@ func latency(s uint64) func(context.Context, blobtest.Op) error {
 // while a client that was dialled once appends and follows. Writers and
 // followers go on by themselves; nothing is lost, or there twice.
 func TestRestarts(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	s := seed(t)
 	bubble.Test(t, func(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(s, 3))

@@ -6,13 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -28,7 +27,7 @@ const (
 
 // requestHistory remembers the request counters of the bucket and the journal buckets over the last hour.
 type requestHistory struct {
-	journals []*bucketmeter.Meter // set before the first sample
+	journals []*bucketjournal.Meter // set before the first sample
 
 	mu      sync.Mutex
 	samples []requestSample // the oldest first; never empty once the node is open
@@ -38,8 +37,8 @@ type requestHistory struct {
 
 type requestSample struct {
 	at time.Time
-	blobcore.Requests
-	journals []bucketmeter.MeterCounts
+	blobstore.Requests
+	journals []bucketjournal.MeterCounts
 }
 
 // sampleRequests keeps the history until the node closes. The requests of the start are left out.
@@ -67,22 +66,22 @@ func (n *Node) sampleRequests() {
 }
 
 func (n *Node) requestBudget() *requestbudget.Budget {
-	prices, _ := price.PricesOrS3(n.store.URL())
+	prices, _ := requestbudget.PricesOrS3(n.store.URL())
 	return requestbudget.NewBudget(n.cfg.RequestBudget, prices)
 }
 
 // warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
-func (h *requestHistory) warnOfCost(ctx context.Context, store *blobcore.Bucket, url string, c *Config) {
-	prices, assumed := price.PricesOrS3(url)
+func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket, url string, c *Config) {
+	prices, assumed := requestbudget.PricesOrS3(url)
 	if assumed {
-		prices = &price.Prices{}
+		prices = &requestbudget.Prices{}
 	}
 	mode := requestbudget.ModeOf(c.Stateless, c.ReadOnly, len(h.journals) > 0)
 	mayCost := !assumed || len(h.journals) > 0
 	for pause := rateWindowMin; mayCost && retry.Sleep(ctx, pause) == nil; {
 		pause = rateWindowMin
 		r := h.rates(store)
-		dollars := prices.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
+		dollars := prices.Requests(r.Create, r.Read, r.List, r.Delete) * requestbudget.HoursPerMonth
 		source := prices.Source
 		for _, j := range h.journalRates() {
 			if j.prices != "" {
@@ -97,7 +96,7 @@ func (h *requestHistory) warnOfCost(ctx context.Context, store *blobcore.Bucket,
 	}
 }
 
-func (h *requestHistory) add(r blobcore.Requests) {
+func (h *requestHistory) add(r blobstore.Requests) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	sample := requestSample{at: time.Now(), Requests: r}
@@ -111,7 +110,7 @@ func (h *requestHistory) add(r blobcore.Requests) {
 }
 
 // rates returns the requests per hour since the oldest sample.
-func (h *requestHistory) rates(store *blobcore.Bucket) api.RequestRates {
+func (h *requestHistory) rates(store *blobstore.Bucket) api.RequestRates {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	then := h.samples[0]
@@ -135,7 +134,7 @@ func (h *requestHistory) earlier() *adminv1.Stats {
 	return s
 }
 
-func requestCountsOf(r blobcore.Requests) *adminv1.RequestCounts {
+func requestCountsOf(r blobstore.Requests) *adminv1.RequestCounts {
 	return &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete}
 }
 
@@ -154,9 +153,9 @@ func (h *requestHistory) journalRates() (all []journalRate) {
 	for i, m := range h.journals {
 		then, now := h.samples[0].journals[i], m.Counts()
 		r := perHour(then.Requests, now.Requests, hours)
-		p, assumed := price.PricesOrExpress(m.URL)
+		p, assumed := requestbudget.PricesOrExpress(m.URL)
 		dollars := p.Requests(r.Create, r.Read, r.List, r.Delete) + p.Written(float64(now.CreatedBytes-then.CreatedBytes)/hours)
-		rate := journalRate{requests: r.Create + r.Read + r.List + r.Delete, dollars: dollars * price.HoursPerMonth}
+		rate := journalRate{requests: r.Create + r.Read + r.List + r.Delete, dollars: dollars * requestbudget.HoursPerMonth}
 		if !assumed {
 			rate.prices = p.Source
 		}
@@ -167,7 +166,7 @@ func (h *requestHistory) journalRates() (all []journalRate) {
 
 func (s requestSample) hoursSince() float64 { return max(time.Since(s.at), rateWindowMin).Hours() }
 
-func perHour(then, now blobcore.Requests, hours float64) api.RequestRates {
+func perHour(then, now blobstore.Requests, hours float64) api.RequestRates {
 	return api.RequestRates{
 		Create: float64(now.Create-then.Create) / hours, Read: float64(now.Read-then.Read) / hours,
 		List: float64(now.List-then.List) / hours, Delete: float64(now.Delete-then.Delete) / hours,

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -20,7 +20,7 @@ import (
 // Rates leave out the start, are averaged over at least a minute, and forget after an hour.
 func TestRequestRatesCoverTheLastHour(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		store := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+		store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 		var h requestHistory
 		require.NoError(t, store.Create(t.Context(), "start", nil))
 		h.add(store.Requests())
@@ -44,7 +44,7 @@ func TestLogWarnsOfRequestCost(t *testing.T) {
 		budget, warnings int
 	}{{"s3://b", 0, 1}, {"s3://b", 200, 0}, {"file:///b", 0, 0}} {
 		bubble.Test(t, func(t *testing.T) {
-			store := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+			store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 			var h requestHistory
 			var log strings.Builder
 			h.add(store.Requests())
@@ -70,10 +70,10 @@ func TestLogWarnsOfRequestCost(t *testing.T) {
 func TestLogWarnsOfJournalBucketCost(t *testing.T) {
 	for url, warnings := range map[string]int{"s3://a--use1-az4--x-s3": 1, "file:///a": 0} {
 		bubble.Test(t, func(t *testing.T) {
-			main := blobcore.New(blobtest.NewMem(), blobcore.Options{})
-			meter := &bucketmeter.Meter{URL: url}
-			member := meter.Watch(blobcore.New(blobtest.NewMem(), blobcore.Options{}))
-			h := requestHistory{journals: []*bucketmeter.Meter{meter}}
+			main := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+			meter := &bucketjournal.Meter{URL: url}
+			member := meter.Watch(blobstore.New(blobtest.NewMem(), blobstore.Options{}))
+			h := requestHistory{journals: []*bucketjournal.Meter{meter}}
 			h.add(main.Requests())
 			for i := range 3000 {
 				require.NoError(t, member.Create(t.Context(), fmt.Sprint(i), nil))
@@ -90,10 +90,10 @@ func TestLogWarnsOfJournalBucketCost(t *testing.T) {
 func TestEarlierRequestsAreMinutesOld(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var h requestHistory
-		h.add(blobcore.Requests{Create: 1})
+		h.add(blobstore.Requests{Create: 1})
 		require.EqualValues(t, 1, h.earlier().GetRequests().GetCreate())
 		time.Sleep(sampleEvery)
-		h.add(blobcore.Requests{Create: 2})
+		h.add(blobstore.Requests{Create: 2})
 		require.EqualValues(t, 1, h.earlier().GetRequests().GetCreate())
 		time.Sleep(rateWindowMin)
 		require.EqualValues(t, 2, h.earlier().GetRequests().GetCreate())

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/membership/successor"
 	"github.com/wpd-io/wpd/internal/security/auth/tokenstore"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 // confirmFunc returns nil once the metadata have each revocation and erasure that was acknowledged before the call.
@@ -15,7 +15,7 @@ type confirmFunc func(context.Context) error
 // journals can acknowledge.
 func confirmRevocations(c *Config, m *cluster.Member, j *journalBuckets) confirmFunc {
 	if c.Stateless && c.hasJournalBuckets() {
-		return successor.NewSuccessorCheck(m, j.set).Confirm
+		return bucketjournal.NewSuccessorCheck(m, j.set).Confirm
 	}
 	return m.Confirm
 }

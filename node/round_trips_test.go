@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -26,9 +26,9 @@ import (
 type distantSite struct {
 	t *testing.T
 	siteShape
-	distant func(blobcore.Raw) blobcore.Raw // puts a store far away
+	distant func(blobstore.Raw) blobstore.Raw // puts a store far away
 
-	raw    blobcore.Raw // the node's bucket
+	raw    blobstore.Raw // the node's bucket
 	config node.Config
 	node   *node.Node
 	line   *blobtest.Faults // between the node and raw
@@ -43,7 +43,7 @@ type siteShape struct {
 
 var siteLogs = []string{"a", "b", "c"}
 
-func newDistantSite(t *testing.T, shape siteShape, distant func(blobcore.Raw) blobcore.Raw) *distantSite {
+func newDistantSite(t *testing.T, shape siteShape, distant func(blobstore.Raw) blobstore.Raw) *distantSite {
 	s := &distantSite{t: t, siteShape: shape, distant: distant, raw: distant(blobtest.NewMem())}
 	s.config = node.Config{
 		DataDir: filepath.Join(t.TempDir(), "node"), NoSync: true,
@@ -77,7 +77,7 @@ func (s *distantSite) fill() {
 
 func (s *distantSite) start() {
 	s.line = blobtest.NewFaults(s.raw)
-	s.config.Store = blobcore.New(s.line, blobcore.Options{})
+	s.config.Store = blobstore.New(s.line, blobstore.Options{})
 	n, err := node.Open(s.t.Context(), s.config)
 	require.NoError(s.t, err)
 	s.node = n
@@ -99,7 +99,7 @@ func (s *distantSite) crash() {
 }
 
 // bucket returns the node's bucket as another process sees it.
-func (s *distantSite) bucket() *blobcore.Bucket { return blobcore.New(s.raw, blobcore.Options{}) }
+func (s *distantSite) bucket() *blobstore.Bucket { return blobstore.New(s.raw, blobstore.Options{}) }
 
 // siteCommand prepares a command on a filled site, and returns the part that is measured.
 type siteCommand func(s *distantSite) (run func())
@@ -114,7 +114,7 @@ func verifyCommand(s *distantSite) func() {
 }
 
 func backupCommand(s *distantSite) func() {
-	target := blobcore.New(s.distant(blobtest.NewMem()), blobcore.Options{})
+	target := blobstore.New(s.distant(blobtest.NewMem()), blobstore.Options{})
 	return func() {
 		r, err := node.Backup(s.t.Context(), s.node, node.BackupConfig{ToStore: target})
 		require.NoError(s.t, err)
@@ -187,7 +187,7 @@ func roundTrips(t *testing.T, shape siteShape, command siteCommand) (trips int) 
 	fixed := cloudmodel.Latency{P50: delay, P95: delay, P99: delay, P999: delay}
 	profile := cloudmodel.Profile{Create: fixed, Read: fixed, List: fixed, Delete: fixed}
 	bubble.Test(t, func(t *testing.T) {
-		s := newDistantSite(t, shape, func(raw blobcore.Raw) blobcore.Raw { return cloudmodel.New(raw, profile, 1) })
+		s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw { return cloudmodel.New(raw, profile, 1) })
 		s.fill()
 		trips = int(timeOf(command(s)) / delay)
 	})
@@ -203,7 +203,7 @@ func TestRoundTrips(t *testing.T) {
 		for _, c := range measuredCommands {
 			t.Run(name+"/"+c.name, func(t *testing.T) {
 				if shape.chains == 1 {
-					testlevel.Slow(t)
+					testenv.Slow(t)
 				}
 				require.LessOrEqual(t, roundTrips(t, shape, c.command), c.most)
 			})
@@ -261,13 +261,13 @@ func TestRoundTripsOfReplayWithManyChains(t *testing.T) {
 
 // TestCommandsOnS3Profile runs the same commands on the model of S3, and logs how long they take on fake time.
 func TestCommandsOnS3Profile(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	for _, c := range measuredCommands {
 		t.Run(c.name, func(t *testing.T) {
 			var times []time.Duration
 			for seed := range uint64(3) {
 				bubble.Test(t, func(t *testing.T) {
-					s := newDistantSite(t, measuredShapes["one chain"], func(raw blobcore.Raw) blobcore.Raw { return blobtest.LikeS3(raw, seed) })
+					s := newDistantSite(t, measuredShapes["one chain"], func(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeS3(raw, seed) })
 					s.fill()
 					times = append(times, timeOf(c.command(s)).Round(10*time.Millisecond))
 				})

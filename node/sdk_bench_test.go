@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // BenchmarkCloudThroughSDK is the default case of BenchmarkCloudRealTime through the S3 SDK, beside that case itself.

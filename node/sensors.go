@@ -4,13 +4,13 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
-	"github.com/wpd-io/wpd/internal/storage/diskcache"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/storage/storesensor"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/cluster/storesensor"
+	"github.com/wpd-io/wpd/segment/diskcache"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // sensors implements health.Sensors for a node of a cluster. Its fields do not change after attach.
@@ -24,7 +24,7 @@ type sensors struct {
 }
 
 // attach gives the sensors to the member. It returns the view of the bucket that the logs must use. The caller must call close.
-func (s *sensors) attach(m *cluster.Member, b *blobcore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
+func (s *sensors) attach(m *cluster.Member, b *blobstore.Bucket, outages *health.Outage, journals *journal.Store, logger *slog.Logger) *storesensor.Watched {
 	s.bucket = storesensor.Watch(b)
 	s.trial = storesensor.NewTrial(b, m.Identity(), m.Boot(), logger)
 	s.trial.SweepLeftovers()

@@ -20,7 +20,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
@@ -110,7 +109,7 @@ func TestBucketThatDoesNotAnswer(t *testing.T) {
 	}
 	dir := filepath.Join(t.TempDir(), "node")
 	_, err := node.Open(t.Context(), node.Config{DataDir: dir, Bucket: "s3://wpd?region=x&use_path_style=true&endpoint=" + denies.URL})
-	refused, _ := errors.AsType[*openerr.BucketError](err)
+	refused, _ := errors.AsType[*node.BucketError](err)
 	require.NotNil(t, refused, "%v", err)
 	require.Contains(t, refused.URL, "s3://wpd")
 	require.ErrorContains(t, err, "403")

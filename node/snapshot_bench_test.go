@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -52,7 +52,7 @@ func (l cloudLoad) compareSnapshot(b *testing.B, fakeTime bool) {
 				// Files and a small cache keep the stored bytes off the heap.
 				files, err := filebucket.Open(tb.TempDir())
 				require.NoError(tb, err)
-				store := blobcore.New(cloudmodel.New(files, cloudmodel.S3(), seed), blobcore.Options{})
+				store := blobstore.New(cloudmodel.New(files, cloudmodel.S3(), seed), blobstore.Options{})
 				defer func() { require.NoError(tb, store.Close()) }()
 				config := node.Config{DataDir: tb.TempDir(), NoSync: true, Store: store}
 				config.Log.CacheBytes = 8 << 20

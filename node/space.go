@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -46,7 +46,7 @@ func spaceRefusal(n *Node) error {
 const trashAdvice = "deleted logs keep their space in the trash until wpd gc run --keep-trash=false purges it"
 
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
-func (n *Node) reserveSpace(b *blobcore.Bucket) *blobcore.Bucket {
+func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 	b, n.reserve = reserve.Wrap(b, reserve.Config{
 		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, IsOpen: func(e fragment.Epoch) bool { return chainIsOpen(n, e) },
 		Yields:  func(e fragment.Epoch) int64 { return yieldsToJournals(n, e) },

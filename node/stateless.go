@@ -7,14 +7,14 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -78,7 +78,7 @@ func (c *Config) asksForDiskJournals() bool {
 type statelessKind struct{ writerKind }
 
 // useStore lets the node read its metadata during the check. Only the key store's first step may write.
-func (k statelessKind) useStore(*blobcore.Bucket) error {
+func (k statelessKind) useStore(*blobstore.Bucket) error {
 	if k.n.cfg.Encryption.on() {
 		return k.n.storeChecked()
 	}

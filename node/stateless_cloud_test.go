@@ -10,8 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/cluster/metalog"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -39,7 +39,7 @@ func spread(times []time.Duration) string {
 }
 
 func TestStatelessStartsOnCloud(t *testing.T) {
-	starts := testlevel.Pick(25, 1005)
+	starts := testenv.Pick(25, 1005)
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		in := b.start()
@@ -65,7 +65,7 @@ func TestStatelessStartsOnCloud(t *testing.T) {
 
 func TestStatelessTakeoversOnCloud(t *testing.T) {
 	var killed, busy, told []time.Duration
-	for round := range testlevel.Pick(1, 41) {
+	for round := range testenv.Pick(1, 41) {
 		bubble.Test(t, func(t *testing.T) {
 			b := newStatelessBucket(t)
 			b.starts = 10 * uint64(round) // the seed of the store's latencies
@@ -112,8 +112,8 @@ func TestStatelessTakeoversOnCloud(t *testing.T) {
 // TestStatelessAppendsOnCloud checks that appends cost no write to the metadata, and logs how they compare with those
 // of a node with a data directory.
 func TestStatelessAppendsOnCloud(t *testing.T) {
-	lasts := testlevel.Pick(2*time.Second, 5*time.Minute)
-	bulk := testlevel.Pick(8, 1800)
+	lasts := testenv.Pick(2*time.Second, 5*time.Minute)
+	bulk := testenv.Pick(8, 1800)
 	measure := func(stateless bool) (latencies []time.Duration, bulkTime time.Duration) {
 		bubble.Test(t, func(t *testing.T) {
 			b := newStatelessBucket(t)
@@ -128,7 +128,7 @@ func TestStatelessAppendsOnCloud(t *testing.T) {
 				_, err := w.Append(t.Context(), make([]byte, 1024))
 				return err
 			})
-			if !testlevel.FullSize() { // a long run also cuts and collects
+			if !testenv.FullSize() { // a long run also cuts and collects
 				require.Len(t, b.mem.Keys(metalog.Prefix), records)
 			}
 			data := make([]byte, 512<<10)
@@ -159,13 +159,13 @@ func TestStatelessIdleCost(t *testing.T) {
 		in.put(t, "a", "1")
 		_, _, err := in.Client().CreateToken(t.Context(), "app", wpd.TokenConfig{Allow: []string{"read:*"}})
 		require.NoError(t, err)
-		time.Sleep(testlevel.Pick(22*time.Minute, 3*time.Hour)) // it cuts and collects, and later compacts
+		time.Sleep(testenv.Pick(22*time.Minute, 3*time.Hour)) // it cuts and collects, and later compacts
 		dollars := func() float64 {
 			writes := in.faults.Count(blobtest.Create) + in.faults.Count(blobtest.List)
 			return float64(writes)*0.005/1000 + float64(in.faults.Count(blobtest.Read))*0.0004/1000
 		}
 		before := dollars()
-		lasts := testlevel.Pick(5*time.Minute, 3*time.Hour)
+		lasts := testenv.Pick(5*time.Minute, 3*time.Hour)
 		time.Sleep(lasts)
 		perMonth := (dollars() - before) * 30 * 24 / lasts.Hours()
 		t.Logf("$%.2f a month", perMonth)

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -97,7 +97,7 @@ func TestGoldenStatelessBucket(t *testing.T) {
 }
 
 func TestReleasesRefuseStatelessBuckets(t *testing.T) {
-	testlevel.FullOnly(t, "runs the released binaries")
+	testenv.FullOnly(t, "runs the released binaries")
 	ctx := t.Context()
 	use := func(c node.Config) {
 		n, err := node.Open(ctx, c)

@@ -17,22 +17,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const (
@@ -147,7 +147,7 @@ func TestStatelessRefusalsShareAConfirmation(t *testing.T) {
 
 // lateConfirmations reads at once, and holds the result back.
 type lateConfirmations struct {
-	blobcore.Raw
+	blobstore.Raw
 	holding atomic.Bool
 	held    atomic.Int64
 	release chan struct{}
@@ -174,7 +174,7 @@ func TestStatelessRefusalNeedsALaterConfirmation(t *testing.T) {
 		b.config.Jobs = jobs.Held(jobs.Confirmation) // a request does not share a confirmation that began before it
 		old := b.connect()
 		late := &lateConfirmations{Raw: old.faults, release: make(chan struct{})}
-		old.store = blobcore.New(late, blobcore.Options{})
+		old.store = blobstore.New(late, blobstore.Options{})
 		require.NoError(t, b.open(old))
 		defer old.kill()
 		p := openRawProducer(t, node.Router(old.Node), old.put(t, "a", "1"))

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -37,7 +37,7 @@ func newStatelessBucket(t *testing.T) *statelessBucket {
 func (b *statelessBucket) secure() {
 	b.config.Auth.RootTokenFile = filepath.Join(b.t.TempDir(), "root")
 	require.NoError(b.t, os.WriteFile(b.config.Auth.RootTokenFile, []byte(strings.Repeat("r", 43)), 0o600))
-	keyStore := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	keyStore := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	b.config.Encryption = node.EncryptionConfig{Store: keyStore, MasterKey: make([]byte, 32), NewLogs: true}
 }
 
@@ -45,7 +45,7 @@ func (b *statelessBucket) secure() {
 type instance struct {
 	*node.Node
 	faults   *blobtest.Faults
-	store    *blobcore.Bucket
+	store    *blobstore.Bucket
 	requests atomic.Int64
 	dead     atomic.Bool
 }
@@ -63,7 +63,7 @@ func (b *statelessBucket) connect() *instance {
 		in.requests.Add(1)
 		return nil
 	})
-	in.store = blobcore.New(in.faults, blobcore.Options{})
+	in.store = blobstore.New(in.faults, blobstore.Options{})
 	return in
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
@@ -134,7 +133,7 @@ func TestStatelessStartWithoutKeysLeavesTheRunningInstance(t *testing.T) {
 			t.Helper()
 			b.config.Encryption = settings
 			err := b.open(b.connect())
-			require.ErrorAs(t, err, new(*openerr.KeyError))
+			require.ErrorAs(t, err, new(*node.KeyError))
 			require.ErrorIs(t, err, want)
 			running.put(t, "second", "entry")
 			running.get(t, "second") // a linearizable read notices a successor

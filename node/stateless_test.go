@@ -14,14 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -348,9 +347,9 @@ func TestStatelessRefusals(t *testing.T) {
 		// A start that must fail does so before it ends the instance that works.
 		good := b.config
 		b.config.Encryption.MasterKey = bytes.Repeat([]byte{1}, 32)
-		require.True(t, errs.Has[*openerr.KeyError](b.open(b.connect())))
+		require.True(t, errs.Has[*node.KeyError](b.open(b.connect())))
 		b.config = good
-		withDir := node.Config{Store: blobcore.New(b.mem, blobcore.Options{}), DataDir: t.TempDir(), NoSync: true}
+		withDir := node.Config{Store: blobstore.New(b.mem, blobstore.Options{}), DataDir: t.TempDir(), NoSync: true}
 		_, err = node.Open(t.Context(), withDir)
 		mode, ok := errors.AsType[*cluster.ModeError](err)
 		require.True(t, ok && mode.Stateless, "%v", err)
@@ -360,7 +359,7 @@ func TestStatelessRefusals(t *testing.T) {
 		require.NoError(t, in.Close())
 
 		b = newStatelessBucket(t)
-		withDir.Store = blobcore.New(b.mem, blobcore.Options{})
+		withDir.Store = blobstore.New(b.mem, blobstore.Options{})
 		withDir.DataDir = t.TempDir()
 		n, err := node.Open(t.Context(), withDir)
 		require.NoError(t, err)

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -81,7 +81,7 @@ func killBucket(dir string) string {
 // ones with fewer cases. With -exhaustive it runs them in full; -kills is handed on,
 // since what they leave takes long to read back there.
 func TestStores(t *testing.T) {
-	testlevel.FullOnly(t, "runs every test of the package again")
+	testenv.FullOnly(t, "runs every test of the package again")
 	if os.Getenv(bucketEnv) != "" {
 		t.Skip(bucketEnv + " is set: all tests are on that store already")
 	}
@@ -155,7 +155,7 @@ func runOn(t *testing.T, url, name string) []byte {
 
 // used says whether a node has written to a bucket.
 func used(t *testing.T, url string) bool {
-	b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	b, err := drivers.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer b.Close() //nolint:errcheck // it was only read
 	for key, err := range b.List(t.Context(), "", "") {

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -51,9 +51,9 @@ func TestNewStreamsStayNearTheRequestBudget(t *testing.T) {
 		}
 		chats.Wait()
 		after := in.store.Requests()
-		prices, _ := price.PricesOrS3("s3://bucket")
+		prices, _ := requestbudget.PricesOrS3("s3://bucket")
 		dollars := prices.Requests(float64(after.Create-before.Create), float64(after.Read-before.Read), 0, 0)
-		require.Less(t, dollars/time.Since(began).Hours()*price.HoursPerMonth, 75.0)
+		require.Less(t, dollars/time.Since(began).Hours()*requestbudget.HoursPerMonth, 75.0)
 
 		time.Sleep(time.Minute)
 		before = in.store.Requests()

@@ -17,8 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -355,7 +354,7 @@ func TestStreamIdleReaders(t *testing.T) {
 			readers.Go(func() { bodies[i] = c.do(other, "GET", "s?live=sse&offset=-1", "").Body.String() })
 		}
 		time.Sleep(5 * time.Second)
-		var requests idletest.RequestCounter
+		var requests blobtest.RequestCounter
 		for _, i := range c.All() {
 			c.Node(i).Faults.Hook(requests.Hook)
 		}
@@ -472,7 +471,7 @@ func TestStreamRoutesNeedTheirPermission(t *testing.T) {
 
 // TestStreamReadersOfManyLogs: a node has more followed logs than it may wait for at other nodes.
 func TestStreamReadersOfManyLogs(t *testing.T) {
-	testlevel.FullOnly(t, "it creates 300 logs")
+	testenv.FullOnly(t, "it creates 300 logs")
 	bubble.Test(t, func(t *testing.T) {
 		c := newStreamCluster(t, 2)
 		var readers sync.WaitGroup

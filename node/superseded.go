@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -28,7 +28,7 @@ const (
 // watchForRecovery returns the job that makes the member fail when a recovery has claimed the next
 // incarnation. Only the bucket tells: the recovery may be unable to reach this node, or to overtake its
 // writes with a seal. Its reads are the only requests of an idle node, so it reports their outcomes to outages.
-func watchForRecovery(store *blobcore.Bucket, m *cluster.Member, every time.Duration, outages *health.Outage, logger *slog.Logger) jobs.Job {
+func watchForRecovery(store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *health.Outage, logger *slog.Logger) jobs.Job {
 	failing := false
 	return confirmationJob(m, jobs.Every(every), func(ctx context.Context) {
 		began := time.Now()
@@ -56,7 +56,7 @@ func confirmationJob(m *cluster.Member, wait func(context.Context) error, round 
 }
 
 // checkForRecovery is Member.CheckIncarnation for the price of a read, a tenth of that of a listing.
-func checkForRecovery(ctx context.Context, store *blobcore.Bucket, m *cluster.Member) error {
+func checkForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 	defer cancel()
 	_, _, err := store.ReadRange(ctx, fragment.IncarnationKey(m.Incarnation()+1), 0, 1)

@@ -4,10 +4,10 @@ import (
 	"net"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // testHooks are the fields of Config with which wpd's own tests replace a node's disks, network and clock.
@@ -19,7 +19,7 @@ type testHooks struct {
 	// reach at Cluster.AdvertiseGRPC.
 	Network cluster.Network
 	// JournalStores are used in place of JournalBuckets; the caller closes them. They are not probed.
-	JournalStores []*blobcore.Bucket
+	JournalStores []*blobstore.Bucket
 	// Keys are used if Encryption names no key store.
 	Keys keys.Store
 

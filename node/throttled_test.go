@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -58,9 +58,9 @@ func (w *throttling) refuses(blobtest.Op) bool {
 // throttledDelay is what a request takes that is not refused.
 const throttledDelay = 30 * time.Millisecond
 
-func (w *throttling) wrap(raw blobcore.Raw) blobcore.Raw {
+func (w *throttling) wrap(raw blobstore.Raw) blobstore.Raw {
 	faults := blobtest.NewFaults(raw)
-	faults.Add(blobtest.Fault{Match: w.refuses, Before: &blobcore.ThrottledError{Err: errors.New("503 SlowDown")}})
+	faults.Add(blobtest.Fault{Match: w.refuses, Before: &blobstore.ThrottledError{Err: errors.New("503 SlowDown")}})
 	faults.Add(blobtest.Fault{Delay: throttledDelay})
 	return faults
 }
@@ -86,7 +86,7 @@ func TestCommandsOutlastThrottling(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			outages := 0
-			for step, hit := 0, true; hit; step += testlevel.Pick(testlevel.Scale(17, 7), 1) {
+			for step, hit := 0, true; hit; step += testenv.Pick(testenv.Scale(17, 7), 1) {
 				bubble.Test(t, func(t *testing.T) {
 					t.Logf("the outage begins after %d round trips", step)
 					w := &throttling{rnd: rand.New(rand.NewPCG(uint64(step), 0))}
@@ -111,10 +111,10 @@ func TestCommandsOutlastThrottling(t *testing.T) {
 // TestBackupToOneWriteASecond backs up twice to a store like GCS. The second run replaces the summary.
 func TestBackupToOneWriteASecond(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		s := newDistantSite(t, siteShape{entries: 24, chains: 1}, func(raw blobcore.Raw) blobcore.Raw { return blobtest.LikeGCS(raw, 1) })
+		s := newDistantSite(t, siteShape{entries: 24, chains: 1}, func(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeGCS(raw, 1) })
 		s.fill()
 		gcs := cloudmodel.New(blobtest.NewMem(), cloudmodel.GCS(), 1)
-		target := blobcore.New(gcs, blobcore.Options{})
+		target := blobstore.New(gcs, blobstore.Options{})
 		for range 2 {
 			_, err := node.Backup(t.Context(), s.node, node.BackupConfig{ToStore: target})
 			require.NoError(t, err)
@@ -129,7 +129,7 @@ func TestBackupToOneWriteASecond(t *testing.T) {
 
 // backupUnderLoad has an append in flight, which the backup's moment must wait for.
 func backupUnderLoad(s *distantSite) func() {
-	target := blobcore.New(s.distant(blobtest.NewMem()), blobcore.Options{})
+	target := blobstore.New(s.distant(blobtest.NewMem()), blobstore.Options{})
 	w := openWriter(s.t, s.firstLog())
 	return func() {
 		var done atomic.Bool
@@ -187,7 +187,7 @@ func offlineReadCommand(s *distantSite) func() {
 func exportCommand(s *distantSite) func() {
 	s.stop()
 	s.start()
-	to := blobcore.New(s.distant(blobtest.NewMem()), blobcore.Options{})
+	to := blobstore.New(s.distant(blobtest.NewMem()), blobstore.Options{})
 	return func() {
 		x := export.New(export.Config{Identity: export.Identity{Cluster: "c", Log: siteLogs[0], ID: 1}, Source: export.FromLog(s.firstLog()), To: to})
 		require.NoError(s.t, x.Pass(s.t.Context()))
@@ -206,8 +206,8 @@ func duCommand(s *distantSite) func() {
 
 // keyStoreCommand does what the commands for keys do.
 func keyStoreCommand(s *distantSite) func() {
-	place := blobcore.New(s.distant(blobtest.NewMem()), blobcore.Options{})
-	target := blobcore.New(s.distant(blobtest.NewMem()), blobcore.Options{})
+	place := blobstore.New(s.distant(blobtest.NewMem()), blobstore.Options{})
+	target := blobstore.New(s.distant(blobtest.NewMem()), blobstore.Options{})
 	return func() {
 		ctx := s.t.Context()
 		master, err := keystore.LocalMaster(make([]byte, 32))

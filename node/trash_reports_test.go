@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -27,12 +27,12 @@ func (c *cleaning) gcBesideTrash() {
 // lossReports returns the lost ranges that a verification, a backup and a recovery name. It ends the node.
 func (c *cleaning) lossReports() (verified, backedUp, recovered []string) {
 	text := func(name string, from, to wpd.LSN) string { return fmt.Sprintf("%s [%d, %d)", name, from, to) }
-	v, err := offline.Verify(c.Context(), blobcore.New(c.mem, blobcore.Options{}), offline.VerifyOptions{})
+	v, err := offline.Verify(c.Context(), blobstore.New(c.mem, blobstore.Options{}), offline.VerifyOptions{})
 	require.NoError(c, err)
 	for _, p := range v.Problems {
 		verified = append(verified, text(p.Name, p.From, p.To))
 	}
-	b, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})})
+	b, err := node.Backup(c.Context(), c.node, node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})})
 	require.Equal(c, len(b.Damaged) > 0, err != nil, "%v", err)
 	for _, d := range b.Damaged {
 		for _, r := range d.Ranges {

@@ -10,16 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // trashCycle is the interval of collection in these tests. Unlike RunGC, those cycles spare the trash.
@@ -270,7 +270,7 @@ func TestUndoOfAThousandPartitionsCopiesNothing(t *testing.T) {
 		mem := blobtest.NewMem()
 		cloud := blobtest.NewFaults(blobtest.LikeS3(mem, 1))
 		open := func(dir string) *node.Node {
-			n, err := node.Open(ctx, node.Config{Store: blobcore.New(cloud, blobcore.Options{}), DataDir: dir, NoSync: true})
+			n, err := node.Open(ctx, node.Config{Store: blobstore.New(cloud, blobstore.Options{}), DataDir: dir, NoSync: true})
 			require.NoError(t, err)
 			return n
 		}

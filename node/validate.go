@@ -8,8 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/membership"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/cluster"
 )
 
 // Validate reports settings that contradict each other, a malformed bucket URL, and
@@ -20,12 +20,12 @@ func (c Config) Validate() error {
 		return err
 	}
 	if c.Store == nil {
-		if err := blobstore.CheckURL(c.Bucket); err != nil {
+		if err := drivers.CheckURL(c.Bucket); err != nil {
 			return err
 		}
 	}
 	if x := c.Cluster; x.on() {
-		if _, err := membership.VoterCount(x.Voters, x.Expect, x.Bootstrap); err != nil {
+		if _, err := cluster.VoterCount(x.Voters, x.Expect, x.Bootstrap); err != nil {
 			return err
 		}
 	}

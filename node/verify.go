@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -48,7 +48,7 @@ func unavailable(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return fmt.Errorf("%w: %w", cause, err)
 	}
-	if errors.Is(err, blobcore.ErrArchived) {
+	if errors.Is(err, blobstore.ErrArchived) {
 		return fmt.Errorf("%w: %w", api.ErrArchived, err)
 	}
 	return fmt.Errorf("%w: %w", api.ErrUnavailable, err)

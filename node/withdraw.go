@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/cluster/storesensor"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
-	"github.com/wpd-io/wpd/internal/storage/storesensor"
 )
 
 // withdrawEvery is half the default interval of the renewals, whose answers bring the verdicts.
@@ -36,7 +36,7 @@ type withdrawingBucket struct {
 	signals *health.Withdrawal
 }
 
-var errReadGivenUp = fmt.Errorf("%w: %w", blobcore.ErrUnavailable, health.ErrNoBucket)
+var errReadGivenUp = fmt.Errorf("%w: %w", blobstore.ErrUnavailable, health.ErrNoBucket)
 
 // ReadRange is [blobstore.Bucket.ReadRange].
 func (b withdrawingBucket) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
@@ -24,7 +24,7 @@ func small() wal.Settings {
 
 // underStore is what tests do to a store behind a node's back.
 type underStore interface {
-	blobcore.Raw
+	blobstore.Raw
 	Keys(prefix string) []string
 	Object(key string) ([]byte, bool)
 	Put(key string, body []byte)
@@ -53,7 +53,7 @@ func newWorld(t testing.TB) (*testcluster.World, underStore) {
 	return worldOn(t, mem), mem
 }
 
-func worldOn(t testing.TB, raw blobcore.Raw) *testcluster.World {
+func worldOn(t testing.TB, raw blobstore.Raw) *testcluster.World {
 	t.Helper()
 	return &testcluster.World{Raw: raw, Dir: filepath.Join(t.TempDir(), "node"), Config: node.Config{Log: small()}}
 }
@@ -102,7 +102,7 @@ func check(t testing.TB, w *testcluster.World, p *testcluster.Proc, l *testclust
 	r := testcluster.Check(l, readBack(t, p, l, names...), expect)
 	require.NoError(t, r.Err())
 	stop(t, p)
-	all, err := testcluster.ReadBucket(t.Context(), blobcore.New(w.Raw, blobcore.Options{}), names, l)
+	all, err := testcluster.ReadBucket(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), names, l)
 	require.NoError(t, err)
 	r = testcluster.Check(l, all, expect)
 	require.NoError(t, r.Err(), "from the bucket alone")

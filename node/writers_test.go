@@ -12,9 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -51,7 +51,7 @@ func dataOf(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOptio
 func TestWriterPerRequest(t *testing.T) {
 	const together = 20
 	rounds := 5000
-	if testlevel.FullSize() && !testing.Short() { // TestStores sets -short: fake-gcs-server slows down with each object
+	if testenv.FullSize() && !testing.Short() { // TestStores sets -short: fake-gcs-server slows down with each object
 		rounds = 100_000
 	}
 	bubble.Test(t, func(t *testing.T) {

@@ -3,7 +3,6 @@ package node
 import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/membership"
 )
 
 // majorityZone returns the zone that holds a majority of the voters, if any, and the number of
@@ -23,7 +22,7 @@ func (n *Node) majorityZone() (zone string, zones int) {
 			}
 		}
 	})
-	return membership.MajorityZone(voters), len(seen)
+	return cluster.MajorityZone(voters), len(seen)
 }
 
 // zonesAtRisk is false for a cluster that was put into a single zone on purpose.

@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logsettings"
 )
 
 // Conversions between wal/api types and messages: XTo makes the message, and XFrom reads it. A nil message reads as the
@@ -149,7 +148,7 @@ func levelFrom(m *logv1.Level, follow bool) api.Level {
 	if follow || m.GetAllowStale() {
 		return l
 	}
-	return readopts.OrDefaultLevel(l)
+	return api.OrDefaultLevel(l)
 }
 
 // termFrom returns the term of an answer. A node of an earlier release sends it only within the generation.

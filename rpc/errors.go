@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -238,16 +237,16 @@ func setDetails(err error, e *logv1.Error) bool {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_LEVEL
 		e.Have = x.Have
 		e.Want = x.Need
-	} else if x, ok := errors.AsType[*readopts.MissedDeletionsError](err); ok {
+	} else if x, ok := errors.AsType[*api.MissedDeletionsError](err); ok {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS
 		e.What = x.Log
 		e.Lsn = uint64(x.LSN)
 		e.Last = uint64(x.Tombstone)
-	} else if x, ok := errors.AsType[*readopts.ReplacedValuesError](err); ok {
+	} else if x, ok := errors.AsType[*api.ReplacedValuesError](err); ok {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES
 		e.Lsn = uint64(x.LSN)
 		e.To = uint64(x.CleanedTo)
-	} else if x, ok := errors.AsType[*readopts.OpenTransactionError](err); ok {
+	} else if x, ok := errors.AsType[*api.OpenTransactionError](err); ok {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_OPEN_TRANSACTION
 		e.Lsn = uint64(x.LSN)
 		e.What = x.Log
@@ -296,11 +295,11 @@ func FromError(e *logv1.Error) error {
 	case logv1.ErrorReason_ERROR_REASON_LEVEL:
 		return &api.LevelError{Need: e.Want, Have: e.Have}
 	case logv1.ErrorReason_ERROR_REASON_MISSED_DELETIONS:
-		return &readopts.MissedDeletionsError{LSN: fragment.LSN(e.Lsn), Tombstone: fragment.LSN(e.Last), Log: e.What}
+		return &api.MissedDeletionsError{LSN: fragment.LSN(e.Lsn), Tombstone: fragment.LSN(e.Last), Log: e.What}
 	case logv1.ErrorReason_ERROR_REASON_REPLACED_VALUES:
-		return &readopts.ReplacedValuesError{LSN: fragment.LSN(e.Lsn), CleanedTo: fragment.LSN(e.To)}
+		return &api.ReplacedValuesError{LSN: fragment.LSN(e.Lsn), CleanedTo: fragment.LSN(e.To)}
 	case logv1.ErrorReason_ERROR_REASON_OPEN_TRANSACTION:
-		return &readopts.OpenTransactionError{LSN: fragment.LSN(e.Lsn), Log: e.What, LogID: fragment.LogID(e.LogId), Transactions: e.Object}
+		return &api.OpenTransactionError{LSN: fragment.LSN(e.Lsn), Log: e.What, LogID: fragment.LogID(e.LogId), Transactions: e.Object}
 	case logv1.ErrorReason_ERROR_REASON_INVALID:
 		if e.Conflict {
 			return &remote{e.Message, api.ErrLogClosed}

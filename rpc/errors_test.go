@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -273,7 +272,7 @@ func TestConvert(t *testing.T) {
 	require.NotZero(t, LevelFrom(LevelTo(api.Level{MaxLag: 1})).MaxLag, "a tiny bound is a bound")
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
 		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, Uncommitted: true, WholeLog: true, WholeTopic: true}
-		read.Memory = &readmem.ReadMemory{BorrowChunks: true}
+		read.Memory = &api.ReadMemory{BorrowChunks: true}
 		if from != api.FromEarliest {
 			filled(t, read)
 		}

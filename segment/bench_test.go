@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 )
 
 // instant is a store that takes everything at once and keeps nothing.

@@ -8,14 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // tenASecond returns a budget that buys ten creates a second, with 7 % for their hedges, and saves 20.
 func tenASecond() *requestbudget.Budget {
-	return requestbudget.NewBudget(10*3600*price.HoursPerMonth*107/100, &price.Prices{Create: 1000})
+	return requestbudget.NewBudget(10*3600*requestbudget.HoursPerMonth*107/100, &requestbudget.Prices{Create: 1000})
 }
 
 func TestBudget(t *testing.T) {

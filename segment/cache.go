@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // Cache holds slices of fragments and indexes in memory, up to a number of

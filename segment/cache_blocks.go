@@ -2,8 +2,8 @@ package segment
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // storedBlock is the place of one index block's bytes in a Cache. The decoded blocks of many logs do not fit into the

@@ -5,14 +5,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestFindEnd(t *testing.T) {
 	mem := blobtest.NewMem()
-	store := blobcore.New(mem, blobcore.Options{})
+	store := blobstore.New(mem, blobstore.Options{})
 	put := func(key, n uint64) fragment.Head {
 		o := fragment.Encode(fragment.Head{Kind: fragment.KindFragment, Epoch: testChain.Epoch, N: n, Cluster: testChain.Cluster}, &fragment.Directory{})
 		require.NoError(t, store.Create(t.Context(), fragment.ChainKey(testChain.Epoch, key), o.Parts...))

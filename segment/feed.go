@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
 )
 
 // ErrSlow: a feed ended because its reader fell too far behind. The reader may start a new one.
@@ -34,7 +33,7 @@ type feed struct {
 	slow   bool          // it overflowed, and gets no more frames
 	news   chan struct{} // signals that frames are queued
 
-	subscription *feedslices.FeedSubscription // nil: the feed carries no slices
+	subscription *FeedSubscription // nil: the feed carries no slices
 }
 
 // Feed streams this chain to a Follower, as frames for Follower.Take. It first sends the index of everything that is
@@ -44,7 +43,7 @@ type feed struct {
 // subscription chooses, which may be nil.
 //
 // Errors: that of send or ctx; ErrSlow if send is too slow; ErrFeeds; that of Append once the chain has ended.
-func (w *Writer) Feed(ctx context.Context, subscription *feedslices.FeedSubscription, send func(frame []byte) error) error {
+func (w *Writer) Feed(ctx context.Context, subscription *FeedSubscription, send func(frame []byte) error) error {
 	if err := w.Err(); err != nil {
 		return err
 	}
@@ -122,7 +121,7 @@ func (s *feedStart) send(c Chain, send func([]byte) error) error {
 }
 
 // watch registers a feed. It receives every change after the returned start state.
-func (s *openSegment) watch(subscription *feedslices.FeedSubscription) (*feed, *feedStart, error) {
+func (s *openSegment) watch(subscription *FeedSubscription) (*feed, *feedStart, error) {
 	f := &feed{news: make(chan struct{}, 1), subscription: subscription}
 	s.mu.Lock()
 	if len(s.feeds) >= feedsMax {

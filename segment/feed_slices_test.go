@@ -12,7 +12,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -32,7 +31,7 @@ func inSubscribed(t *testing.T, test func(x *subscribed)) {
 		x.writer = create(t, x.store, Options{})
 		defer x.writer.Close(context.Background())
 		x.appender = newAppender(t, x.writer)
-		var registry feedslices.FeedRegistry
+		var registry FeedRegistry
 		ctx := t.Context()
 		subscription, done := registry.Open("n2", testChain.Epoch)
 		defer done()
@@ -89,7 +88,7 @@ func TestFeedCarriesSubscribedSlices(t *testing.T) {
 		require.Equal(x, 1, hang.Hits())
 		hang.Release()
 		require.NoError(x, ack.wait())
-		large := x.append(1, 2*feedslices.FeedSliceBytesMax)
+		large := x.append(1, 2*FeedSliceBytesMax)
 		other := x.append(2, 100)
 
 		cache := NewCache(1 << 20)
@@ -133,7 +132,7 @@ func TestStuckFeedGetsNoSlices(t *testing.T) {
 	inSubscribed(t, func(x *subscribed) {
 		const fragments = 4 * slicesQueueMax
 		for range fragments {
-			x.append(1, feedslices.FeedSliceBytesMax-1000)
+			x.append(1, FeedSliceBytesMax-1000)
 		}
 		behind := x.drain()
 		require.Less(x, len(bytes.Join(behind, nil)), 1<<20)

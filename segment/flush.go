@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // patienceMin is the minimum time that a small fragment waits while others are in flight, so that a fast store does not

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // A sealer that resumes after collection creates a fragment from a record that never committed.

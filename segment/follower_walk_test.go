@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -205,7 +205,7 @@ func TestWalkErrors(t *testing.T) {
 // begins behind what a walk has found.
 func TestWalkAndFeedAtOnce(t *testing.T) {
 	r, _ := newRand(t)
-	for range testlevel.Pick(2, 10) {
+	for range testenv.Pick(2, 10) {
 		bubble.Test(t, func(t *testing.T) {
 			s, made := newStore(), &commits{}
 			s.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: fragment.ChainPrefix(testChain.Epoch), Delay: time.Millisecond})

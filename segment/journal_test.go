@@ -13,8 +13,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -96,7 +96,7 @@ func TestJournalCommitComesBeforeAckAndUpload(t *testing.T) {
 func TestJournalSealersRace(t *testing.T) {
 	rnd, _ := newRand(t)
 	seen := map[string]int{}
-	for range testlevel.Pick(300, 5000) {
+	for range testenv.Pick(300, 5000) {
 		seed := rnd.Uint64()
 		bubble.Test(t, func(t *testing.T) { raceSealers(t, rand.New(rand.NewPCG(seed, 2)), seen) })
 	}

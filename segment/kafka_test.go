@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 )
 
 func kafkaChange(id int64, from fragment.LSN) *fragment.KafkaState {

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // The largest batch comes where a sum is due, and behind a fragment with many notes.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -95,7 +95,7 @@ func TestLingerBurst(t *testing.T) {
 // Whoever appends as fast as a burst, but waits for answers long before a
 // fragment is full, is kept waiting only now and then: less and less.
 func TestLingerBurstThatStops(t *testing.T) {
-	testlevel.FullOnly(t, "copies nearly 2 GB")
+	testenv.FullOnly(t, "copies nearly 2 GB")
 	took := map[bool]time.Duration{}
 	for _, hopeful := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {

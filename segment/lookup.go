@@ -8,7 +8,7 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // View is the readable part of a chain: its cuts, and either its seal or its open part.

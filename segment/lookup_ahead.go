@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // runBlocksMax bounds the index blocks that one request reads.

@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // blockWorld is an index part with a block of the same size for each log.
@@ -37,7 +37,7 @@ func newBlockWorld(t *testing.T, logs fragment.LogID) *blockWorld {
 	for _, key := range w.part.ID.Keys(testChain.Epoch) {
 		w.mem.Put(key, w.body)
 	}
-	w.Store = blobcore.New(w.mem, blobcore.Options{})
+	w.Store = blobstore.New(w.mem, blobstore.Options{})
 	w.reader = NewReader(w, NewCache(1<<20), nil)
 	t.Cleanup(w.reader.Close)
 	return w

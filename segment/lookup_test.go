@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // TestRowsAroundLostIndexes: each compacted cut holds one LSN, and every subset of their
@@ -34,7 +34,7 @@ func TestRowsAroundLostIndexes(t *testing.T) {
 				mem.Put(keys[n%2], b)
 			}
 		}
-		r := NewReader(blobcore.New(mem, blobcore.Options{}), nil, nil)
+		r := NewReader(blobstore.New(mem, blobstore.Options{}), nil, nil)
 		for n := uint64(1); n <= count; n++ {
 			end := n
 			for isLost(end) {

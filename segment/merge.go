@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // A chain that lives for a year has a hundred thousand cuts, and every node would keep each of them in its metadata. So

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // Metrics are those of all chains of a process.
@@ -32,7 +32,7 @@ type Metrics struct {
 // example by a node that was closed and opened again.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{}
-	s := metricset.Metrics{Prefix: "wpd_segment_", Shared: r}
+	s := telemetry.Metrics{Prefix: "wpd_segment_", Shared: r}
 	m.creates = s.Counter("creates_total", "Objects created by chains; each costs a request. A rise without more bytes means emptier fragments: see flush_interval.")
 	m.createErrors = s.Counter("create_errors_total", "Creates that did not store this node's object because the chain was sealed or closed. A rise while the node runs means that another node seals its chains.")
 	m.createBytes = s.Counter("create_bytes_total", "Bytes of objects created by chains. Divided by the number of creates, it gives the mean fragment size.")

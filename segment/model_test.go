@@ -15,8 +15,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -27,7 +27,7 @@ import (
 // race; and reads all of it back. An oracle remembers every intent and outcome.
 func TestRandomWorlds(t *testing.T) {
 	_, seed := newRand(t)
-	worlds := testlevel.Pick(30, 150)
+	worlds := testenv.Pick(30, 150)
 	if testing.Short() {
 		worlds = 30
 	}

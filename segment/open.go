@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // Open is the durable part of an unsealed chain. Writer and Follower implement it. It is safe for concurrent use. Its

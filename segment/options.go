@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 )
 
 // Chain identifies a chain and its writer.

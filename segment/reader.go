@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Reader locates and reads the slices of chains. It is safe for concurrent use. Its results are shared and must not be

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 )
 
 // No cut is merged, and the first has a timestamp in the future.

@@ -3,7 +3,7 @@ package segment
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 )
 
 // Reserve waits for buffer space for a batch of n bytes. Flows take turns in Options.Backlog. Every Append needs a

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Scanned is what a scan finds at one position of a chain.

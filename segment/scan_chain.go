@@ -8,7 +8,7 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Run is the numbers [From, To).

@@ -8,11 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // scanWorld makes chain 1 by hand: an opening with a window of 4, and what
@@ -20,13 +20,13 @@ import (
 type scanWorld struct {
 	t     *testing.T
 	mem   *blobtest.Mem
-	store *blobcore.Bucket
+	store *blobstore.Bucket
 	chain segment.Chain
 }
 
 func newScanWorld(t *testing.T) *scanWorld {
 	w := &scanWorld{t: t, mem: blobtest.NewMem(), chain: segment.Chain{Cluster: fragment.ClusterID{1}, Epoch: 1}}
-	w.store = blobcore.New(w.mem, blobcore.Options{})
+	w.store = blobstore.New(w.mem, blobstore.Options{})
 	w.put(0, w.encode(fragment.KindOpening, 0, 0, &fragment.Directory{Opening: &fragment.Opening{Node: "n", Boot: 1, Window: 4}}))
 	return w
 }
@@ -167,7 +167,7 @@ func TestScanFails(t *testing.T) {
 	w.fragments(1, 50)
 	faults := blobtest.NewFaults(w.mem)
 	faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: fragment.ChainKey(1, 7), Before: errors.ErrUnsupported})
-	store := blobcore.New(faults, blobcore.Options{MaxAttempts: 1})
+	store := blobstore.New(faults, blobstore.Options{MaxAttempts: 1})
 	var n uint64
 	var failed error
 	for x, err := range segment.ScanRange(t.Context(), store, w.chain, 1, 50, segment.ScanOptions{}) {
@@ -185,7 +185,7 @@ func TestScanFlicker(t *testing.T) {
 	w.fragments(1, 4)
 	faults := blobtest.NewFaults(w.mem)
 	faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: fragment.ChainKey(1, 2), Flip: 30, Count: 1})
-	w.store = blobcore.New(faults, blobcore.Options{})
+	w.store = blobstore.New(faults, blobstore.Options{})
 	require.Equal(t, "offf", w.scan(segment.ScanOptions{}))
 }
 

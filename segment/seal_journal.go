@@ -8,7 +8,7 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 const lossAccepted = "too few journals are left, and the operator has accepted the loss"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"iter"
 
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Store is the object store as a chain sees it. Safe for concurrent use.

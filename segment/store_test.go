@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // trickling is a store that shows what it reads in steps shorter than a head, and keeps

@@ -14,8 +14,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // store is a Store over a faulty one: creates go on until their ctx ends, as

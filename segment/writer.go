@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	bucketlink "github.com/wpd-io/wpd/blobstore/link"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
-	bucketlink "github.com/wpd-io/wpd/internal/storage/blobcore/link"
 )
 
 // Writer writes one chain. It is safe for concurrent use, but the caller must submit each log's batches and notes in

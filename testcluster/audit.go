@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // Audit ends all faults, starts the nodes that are down, and checks the cluster's promises. It
@@ -49,7 +49,7 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 	errs = append(errs, AwaitUploads(uploading, c.Node(fresh).Client(), names))
 	c.Remove(fresh)
 	c.Node(fresh).Kill()
-	bucket := blobcore.New(keepOpen{c.Store}, blobcore.Options{})
+	bucket := blobstore.New(keepOpen{c.Store}, blobstore.Options{})
 	if keys, err := c.keys(ctx); err != nil {
 		return Report{}, fmt.Errorf("open the key store: %w", err)
 	} else if keys != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // ReadSecond is ReadBucket by a decoder that shares no code with wpd's: package
@@ -21,7 +21,7 @@ func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Led
 	if err != nil {
 		return nil, fmt.Errorf("read the bucket by the second decoder: %w", err)
 	}
-	last := make(map[string]*second.Log) // of several of one name, that which was made last: the others are deleted
+	last := make(map[string]*decoder.Log) // of several of one name, that which was made last: the others are deleted
 	for _, log := range logs {
 		last[log.Name] = log
 	}
@@ -39,7 +39,7 @@ func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Led
 }
 
 // readSecond reads all logs, again and again until the collector has not overtaken it.
-func readSecond(ctx context.Context, store segment.Store, secrets keys.Store) ([]*second.Log, error) {
+func readSecond(ctx context.Context, store segment.Store, secrets keys.Store) ([]*decoder.Log, error) {
 	for {
 		checkpoints, err := listKeys(ctx, store, "", "checkpoints/")
 		if err != nil {
@@ -50,7 +50,7 @@ func readSecond(ctx context.Context, store segment.Store, secrets keys.Store) ([
 			return nil, err
 		}
 		var keyErr error
-		logs, readErr := second.ReadWithKeys(append(keys, checkpoints...), func(key string) ([]byte, error) {
+		logs, readErr := decoder.ReadWithKeys(append(keys, checkpoints...), func(key string) ([]byte, error) {
 			b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
 			return b, err
 		}, secondKeys(ctx, secrets, &keyErr))
@@ -95,7 +95,7 @@ func CheckBucket(ctx context.Context, store segment.Store, names []string, l *Le
 	return nil
 }
 
-func secondContents(name string, log *second.Log, l *Ledger) (Contents, error) {
+func secondContents(name string, log *decoder.Log, l *Ledger) (Contents, error) {
 	c := Contents{Log: name, First: wpd.LSN(log.First), Tail: wpd.LSN(log.Next)}
 	for _, r := range log.Lost {
 		c.Lost = append(c.Lost, Range{wpd.LSN(r.From), wpd.LSN(r.To)})

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // ClientHost is the name that Cluster.Client has in a cluster's network, for
@@ -34,11 +34,11 @@ type Cluster struct {
 	// StoreHost are its hosts.
 	Net *Switch
 	// Store is the bucket of all nodes, without any fault.
-	Store blobcore.Raw
+	Store blobstore.Raw
 
 	t       TB
 	opts    options
-	checked blobcore.Raw // Store as the nodes see it: wrapped, and with every delete checked
+	checked blobstore.Raw // Store as the nodes see it: wrapped, and with every delete checked
 	dir     string
 	token   string // the root token, if the cluster is secured
 	journal *journal

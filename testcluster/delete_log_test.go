@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -25,7 +25,7 @@ import (
 // succeed all the same, and no node may acknowledge an append after it.
 func TestDeleteDuringTakeover(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(testlevel.Scale(1, 2)) {
+	for i := range uint64(testenv.Scale(1, 2)) {
 		seed := *seedFlag + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -3,17 +3,16 @@ package testcluster
 import (
 	"sync/atomic"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
 )
 
 // checkDeletes returns the store as the nodes use it: the test fails if one of them deletes an
 // object that is still needed.
-func (c *Cluster) checkDeletes() blobcore.Raw {
+func (c *Cluster) checkDeletes() blobstore.Raw {
 	var needed atomic.Int64
-	return deletecheck.NewDeleteCheck(keepOpen{c.Store}, deletecheck.DeleteCheckConfig{
+	return NewDeleteCheck(keepOpen{c.Store}, DeleteCheckConfig{
 		States: c.states,
 		Needed: func(err error) {
 			if needed.Add(1) <= violationsMax {

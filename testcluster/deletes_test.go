@@ -8,14 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/testcluster/internal/deletecheck"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // collected returns a node whose first chain is sealed, compacted and collected, and whose
@@ -46,7 +45,7 @@ func TestDeleteCheck(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, mem, _ := collected(t)
 		objection := func(bucket *blobtest.Mem, key string) (why string) {
-			require.NoError(t, deletecheck.NewDeleteCheck(bucket, deletecheck.DeleteCheckConfig{
+			require.NoError(t, NewDeleteCheck(bucket, DeleteCheckConfig{
 				States:    c.states,
 				Needed:    func(err error) { why = err.Error() },
 				Unchecked: func(err error) { t.Error(err) },
@@ -109,7 +108,7 @@ func TestSecondReadsCollected(t *testing.T) {
 		read := func(damage func(*blobtest.Mem)) error {
 			bucket := mem.Clone()
 			damage(bucket)
-			all, err := ReadSecond(context.Background(), blobcore.New(bucket, blobcore.Options{}), []string{"a", "b", "c"}, l)
+			all, err := ReadSecond(context.Background(), blobstore.New(bucket, blobstore.Options{}), []string{"a", "b", "c"}, l)
 			if err != nil {
 				return err
 			}
@@ -134,8 +133,8 @@ func TestSecondReadsCollected(t *testing.T) {
 		require.NoError(t, read(func(m *blobtest.Mem) { m.Put(fragment.ChainKey(1, 1), []byte("anything")) }))
 		require.ErrorContains(t, read(lose(packs[0])), packs[0])
 		require.ErrorContains(t, read(lose(packs[1:]...)), packs[2])
-		require.ErrorIs(t, read(lose(parts...)), second.ErrDamaged)
+		require.ErrorIs(t, read(lose(parts...)), decoder.ErrDamaged)
 		require.ErrorContains(t, read(lose(mem.Keys("checkpoints/")...)), "the guard")
-		require.ErrorIs(t, read(lose(mem.Keys(fragment.ChainPrefix(1))[1])), second.ErrDamaged, "the seal")
+		require.ErrorIs(t, read(lose(mem.Keys(fragment.ChainPrefix(1))[1])), decoder.ErrDamaged, "the seal")
 	})
 }

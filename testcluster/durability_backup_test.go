@@ -12,18 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 func (x *journaled) backUp(at int) (*backup.Report, error) {
-	return node.Backup(x.Context(), x.Node(at).Node(), node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})})
+	return node.Backup(x.Context(), x.Node(at).Node(), node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})})
 }
 
 func TestBackupWaitsForTheTakeover(t *testing.T) {
@@ -91,7 +91,7 @@ func TestJournalsInUseDoNotCount(t *testing.T) {
 				}
 				run := func(accept bool) (lost int, err error) {
 					r, err := node.OpenRecovery(x.Context(), node.RecoverConfig{
-						Store: blobcore.New(keepOpen{store}, blobcore.Options{}), DataDir: x.TempDir(), JournalDirs: dirs,
+						Store: blobstore.New(keepOpen{store}, blobstore.Options{}), DataDir: x.TempDir(), JournalDirs: dirs,
 						Force: true, AcceptJournalLoss: accept, Alive: func(context.Context, string, string) bool { return false },
 					})
 					require.NoError(x, err)

@@ -14,13 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -114,7 +114,7 @@ func TestJournalDamageNeverCountsAsEmpty(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "corrupted" {
-				testlevel.FullOnly(t, "one kind of damage is enough for the quick run")
+				testenv.FullOnly(t, "one kind of damage is enough for the quick run")
 			}
 			inJournaled(t, 3, nil, func(x *journaled) {
 				x.put(5, wpd.DurabilityJournal)
@@ -244,7 +244,7 @@ func TestJournalOutlastsTheBucket(t *testing.T) {
 		x.requireAll(x.log, wpd.Linearizable())
 		require.Greater(x, x.status(0).GetOldestMicros(), uint64(10e6))
 		last := x.send()
-		if testlevel.Full() {
+		if testenv.Full() {
 			for range 25 { // one entry in each batch, because the buffer takes only whole batches
 				x.count++
 				last = x.writer.AppendBatchAsync(x.Context(), []wpd.Entry{{Data: make([]byte, 1<<20)}})
@@ -311,7 +311,7 @@ func (x *journaled) recover(c node.RecoverConfig) (preview, done *adopt.Report, 
 	for _, i := range x.All() {
 		require.NoError(x, x.Node(i).rest())
 	}
-	c.Store, c.DataDir, c.Name = blobcore.New(keepOpen{x.Store}, blobcore.Options{}), x.Node(0).Dir, "n1"
+	c.Store, c.DataDir, c.Name = blobstore.New(keepOpen{x.Store}, blobstore.Options{}), x.Node(0).Dir, "n1"
 	r, err := node.OpenRecovery(x.Context(), c)
 	require.NoError(x, err)
 	defer func() { require.NoError(x, r.Close()) }()
@@ -362,7 +362,7 @@ func TestJournalRecoveryWithTwoJournals(t *testing.T) {
 // Durability is switched under load, while nodes are killed and space is given back. The audit
 // reads through every node, and from the bucket with both decoders.
 func TestJournalUnderLoad(t *testing.T) {
-	testlevel.FullOnly(t, "it takes several seconds of processor time")
+	testenv.FullOnly(t, "it takes several seconds of processor time")
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &weather{

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -113,7 +113,7 @@ func (x *journaled) requireAll(log *wpd.Log, opts ...wpd.ReadOption) {
 // inBucket counts the entries that a reader of the bucket alone finds.
 func (x *journaled) inBucket() int {
 	x.Helper()
-	b, err := offline.Open(x.Context(), blobcore.New(keepOpen{x.Store}, blobcore.Options{}), offline.Options{})
+	b, err := offline.Open(x.Context(), blobstore.New(keepOpen{x.Store}, blobstore.Options{}), offline.Options{})
 	require.NoError(x, err)
 	logs := b.Logs()
 	require.Len(x, logs, 1)
@@ -122,7 +122,7 @@ func (x *journaled) inBucket() int {
 
 func (x *journaled) verify() {
 	x.Helper()
-	r, err := offline.Verify(x.Context(), blobcore.New(keepOpen{x.Store}, blobcore.Options{}), offline.VerifyOptions{})
+	r, err := offline.Verify(x.Context(), blobstore.New(keepOpen{x.Store}, blobstore.Options{}), offline.VerifyOptions{})
 	require.NoError(x, err)
 	require.True(x, r.OK(), "%v", r.Problems)
 }
@@ -317,7 +317,7 @@ func TestJournalWithRetentionAndBackup(t *testing.T) {
 
 		x.put(2, wpd.DurabilityJournal)
 		require.EqualValues(x, 2, x.info().NotUploaded)
-		copied := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+		copied := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 		_, err = node.Backup(x.soon(), x.Node(0).Node(), node.BackupConfig{ToStore: copied})
 		require.NoError(x, err)
 		r, err := node.OpenRecovery(x.soon(), node.RecoverConfig{Store: copied, DataDir: x.TempDir()})

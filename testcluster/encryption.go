@@ -6,12 +6,12 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 var masterKey = []byte("the master key of a test cluster")
@@ -26,7 +26,7 @@ func (c *Cluster) CopyKeys() node.EncryptionConfig {
 	if c.opts.keyStore == nil {
 		return node.EncryptionConfig{}
 	}
-	return node.EncryptionConfig{Store: blobcore.New(c.opts.keyStore.Clone(), blobcore.Options{}), MasterKey: masterKey}
+	return node.EncryptionConfig{Store: blobstore.New(c.opts.keyStore.Clone(), blobstore.Options{}), MasterKey: masterKey}
 }
 
 // keys opens the key store for a reader of the bucket; nil without WithEncryption.
@@ -38,7 +38,7 @@ func (c *Cluster) keys(ctx context.Context) (keys.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	store, err := keystore.Open(ctx, blobcore.New(c.opts.keyStore, blobcore.Options{}), master)
+	store, err := keystore.Open(ctx, blobstore.New(c.opts.keyStore, blobstore.Options{}), master)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (c *Cluster) keys(ctx context.Context) (keys.Store, error) {
 
 // secondKeys gives the second decoder the keys of a store, which may be nil. *failed gets any
 // error but a missing key, which is that of an erased log.
-func secondKeys(ctx context.Context, store keys.Store, failed *error) second.Keys {
+func secondKeys(ctx context.Context, store keys.Store, failed *error) decoder.Keys {
 	if store == nil {
 		return nil
 	}

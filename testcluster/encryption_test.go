@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -54,7 +54,7 @@ func (f *family) recover() {
 }
 
 // readOffline returns how many entries of a log a bucket gives, and the errors.
-func (f *family) readOffline(store *blobcore.Bucket, name string, k keys.Store) (n int, all error) {
+func (f *family) readOffline(store *blobstore.Bucket, name string, k keys.Store) (n int, all error) {
 	b, err := offline.Open(f.ctx(), store, offline.Options{Keys: k})
 	require.NoError(f, err)
 	log, err := b.Find(name)
@@ -259,7 +259,7 @@ func TestEncryptedRetryAcrossTakeover(t *testing.T) {
 func (f *family) newDataKeys() {
 	master, err := keystore.LocalMaster(masterKey)
 	require.NoError(f, err)
-	store, err := keystore.Open(f.ctx(), blobcore.New(f.opts.keyStore, blobcore.Options{}), master)
+	store, err := keystore.Open(f.ctx(), blobstore.New(f.opts.keyStore, blobstore.Options{}), master)
 	require.NoError(f, err)
 	require.NoError(f, store.RotateDataKeys(f.ctx(), master, func(ctx context.Context, seal func([]byte) ([]byte, error), write bool) error {
 		for _, i := range f.Up() {
@@ -419,7 +419,7 @@ func TestErase(t *testing.T) {
 		f.trim("grandchild", 12)
 		f.write("grandchild", 1)
 
-		copied := blobcore.New(keepOpen{blobtest.NewMem()}, blobcore.Options{})
+		copied := blobstore.New(keepOpen{blobtest.NewMem()}, blobstore.Options{})
 		_, err := node.Backup(f.ctx(), f.Node(0).Node(), node.BackupConfig{ToStore: copied})
 		require.NoError(f, err)
 		f.checkBucket(copied)

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -454,7 +454,7 @@ func TestRetriesShareConfirmations(t *testing.T) {
 
 // Without a fault, nothing is taken over and no election is held.
 func TestCalmHour(t *testing.T) {
-	testlevel.FullOnly(t, "simulates an hour with the default timings")
+	testenv.FullOnly(t, "simulates an hour with the default timings")
 	bubble.Test(t, func(t *testing.T) {
 		x := &failover{meters: newMeters(3)}
 		x.journaled = &journaled{T: t, Cluster: New(t, 3, WithConfig(x.configure))}

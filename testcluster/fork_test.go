@@ -15,16 +15,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -63,8 +63,8 @@ func inFamily(t *testing.T, nodes int, script func(f *family), opts ...Option) {
 
 func (f *family) ctx() context.Context { return f.T.Context() }
 
-func (f *family) bucket() *blobcore.Bucket {
-	return blobcore.New(keepOpen{f.mem}, blobcore.Options{})
+func (f *family) bucket() *blobstore.Bucket {
+	return blobstore.New(keepOpen{f.mem}, blobstore.Options{})
 }
 
 func (f *family) create(name string, c wpd.LogConfig) {
@@ -184,7 +184,7 @@ func (f *family) checkThrough(log *wpd.Log, l *familyLog) {
 }
 
 // checkBucket verifies a bucket, and compares every log with the model by both decoders.
-func (f *family) checkBucket(store *blobcore.Bucket) {
+func (f *family) checkBucket(store *blobstore.Bucket) {
 	f.Helper()
 	o := offline.Options{Keys: f.keyStore()}
 	report, err := offline.Verify(f.ctx(), store, offline.VerifyOptions{Options: o})
@@ -427,7 +427,7 @@ func TestForkSurvivesRecovery(t *testing.T) {
 		f.write("new", 1)
 		f.write("newer", 1)
 
-		copied := blobcore.New(keepOpen{blobtest.NewMem()}, blobcore.Options{})
+		copied := blobstore.New(keepOpen{blobtest.NewMem()}, blobstore.Options{})
 		report, err := node.Backup(f.ctx(), f.Node(0).Node(), node.BackupConfig{ToStore: copied})
 		require.NoError(f, err)
 		require.Contains(f, report.Logs, backup.Range{Log: "unwritten", First: 1, End: 25})
@@ -515,7 +515,7 @@ func TestForkOvertakesOfflineReader(t *testing.T) {
 		}})
 		reports := make(chan *offline.Report, 1)
 		go func() {
-			report, err := offline.Verify(f.ctx(), blobcore.New(slow, blobcore.Options{}), offline.VerifyOptions{})
+			report, err := offline.Verify(f.ctx(), blobstore.New(slow, blobstore.Options{}), offline.VerifyOptions{})
 			assert.NoError(f, err)
 			reports <- report
 		}()
@@ -536,7 +536,7 @@ func TestForkOvertakesOfflineReader(t *testing.T) {
 func TestForkCopiesNothing(t *testing.T) {
 	inFamily(t, 1, func(f *family) {
 		f.create("a", wpd.LogConfig{})
-		extents := testlevel.Pick(3, 20)
+		extents := testenv.Pick(3, 20)
 		for range extents {
 			f.write("a", 5)
 			f.Stop(0)

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -33,7 +33,7 @@ func TestCreateHeldAcrossCollection(t *testing.T) {
 		} {
 			t.Run(request+"/"+place, func(t *testing.T) {
 				if request != "first" && place != "at the seal" {
-					testlevel.Slow(t)
+					testenv.Slow(t)
 				}
 				bubble.Test(t, func(t *testing.T) { scenario(newHeldCreate(t, request)) })
 			})
@@ -106,7 +106,7 @@ func (x *heldCreate) atGap() {
 	lost := []Range{{lsn, lsn + 1}}
 	throughNode, err := readLogs(x.t.Context(), x.other.Client(), []string{"a"}, x.ledger)
 	require.NoError(x.t, err)
-	fromBucket, err := ReadSecond(x.t.Context(), blobcore.New(x.mem, blobcore.Options{}), []string{"a"}, x.ledger)
+	fromBucket, err := ReadSecond(x.t.Context(), blobstore.New(x.mem, blobstore.Options{}), []string{"a"}, x.ledger)
 	require.NoError(x.t, err)
 	for _, all := range [][]Contents{throughNode, fromBucket} {
 		require.Equal(x.t, lost, all[0].Lost)

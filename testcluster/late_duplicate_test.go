@@ -12,9 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -88,7 +88,7 @@ func TestLateDuplicatesAfterCollection(t *testing.T) {
 		for key, body := range late {
 			one := store.Clone()
 			one.Put(key, body)
-			all, err := ReadBucket(t.Context(), blobcore.New(one, blobcore.Options{}), logs, ledger)
+			all, err := ReadBucket(t.Context(), blobstore.New(one, blobstore.Options{}), logs, ledger)
 			require.NoError(t, err, key)
 			require.NoError(t, Check(ledger, all, Expect{}).Err(), key)
 		}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -37,8 +37,8 @@ type Node struct {
 	expect  int  // nodes that found the cluster with this one; 0: it joins
 	removed bool // guarded by the cluster's lock
 
-	store        blobcore.Raw // Faults, behind the wrapper of WithNodeStore
-	storeOptions *blobcore.Options
+	store        blobstore.Raw // Faults, behind the wrapper of WithNodeStore
+	storeOptions *blobstore.Options
 
 	mu   sync.Mutex // guards what follows
 	life *life      // the last one; nil: it was never started
@@ -172,9 +172,9 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 }
 
 // bucket returns a bucket whose requests cross the network to a host, and end with the life.
-func (l *life) bucket(to string, raw blobcore.Raw, o blobcore.Options, logger *slog.Logger) *blobcore.Bucket {
+func (l *life) bucket(to string, raw blobstore.Raw, o blobstore.Options, logger *slog.Logger) *blobstore.Bucket {
 	o.Logger = logger
-	return blobcore.New(&line{raw: raw, to: to, host: l.host, dead: l.dead}, o)
+	return blobstore.New(&line{raw: raw, to: to, host: l.host, dead: l.dead}, o)
 }
 
 // Kill disconnects the node from everything and drops it: see [Cluster.Kill]. What is

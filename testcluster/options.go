@@ -4,22 +4,22 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
 type options struct {
 	seed          uint64
-	store         blobcore.Raw
+	store         blobstore.Raw
 	config        func(i int, c *node.Config)
 	logger        *slog.Logger
 	peers, bucket Link
 	backoff       time.Duration
 	hedgePercent  int
-	wrapStore     func(blobcore.Raw) blobcore.Raw
-	nodeStore     func(i int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw
-	journalStores func(i int) map[string]blobcore.Raw
+	wrapStore     func(blobstore.Raw) blobstore.Raw
+	nodeStore     func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw
+	journalStores func(i int) map[string]blobstore.Raw
 	secure        bool
 	keyStore      *blobtest.Mem // nil: the nodes have no keys
 }
@@ -32,7 +32,7 @@ func WithSeed(seed uint64) Option { return func(o *options) { o.seed = seed } }
 
 // WithStore puts the nodes on a store, which the caller closes. Default: one in
 // memory.
-func WithStore(raw blobcore.Raw) Option { return func(o *options) { o.store = raw } }
+func WithStore(raw blobstore.Raw) Option { return func(o *options) { o.store = raw } }
 
 // WithConfig changes the configuration of each life of each node before it is
 // opened: node i's, from 0. What the harness fills in is in it.
@@ -62,7 +62,7 @@ func WithHedging() Option { return func(o *options) { o.hedgePercent = 0 } }
 
 // WithStoreWrapper puts wrap's result between the nodes and the store, for example [blobtest.LikeS3]. [Cluster.Store]
 // and the audit bypass it.
-func WithStoreWrapper(wrap func(blobcore.Raw) blobcore.Raw) Option {
+func WithStoreWrapper(wrap func(blobstore.Raw) blobstore.Raw) Option {
 	return func(o *options) { o.wrapStore = wrap }
 }
 
@@ -71,19 +71,19 @@ func WithStoreWrapper(wrap func(blobcore.Raw) blobcore.Raw) Option {
 //
 // wrap may change o, the options of the node's bucket. They have short timeouts for tests, and the zero value has the
 // defaults of wpd serve.
-func WithNodeStore(wrap func(i int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw) Option {
+func WithNodeStore(wrap func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw) Option {
 	return func(o *options) { o.nodeStore = wrap }
 }
 
 // WithJournalStores gives the nodes journal buckets. stores is called for each life of node i, and returns them
 // by the names of their hosts in the network. A kill or a pause of the node also cuts it off from those.
-func WithJournalStores(stores func(i int) map[string]blobcore.Raw) Option {
+func WithJournalStores(stores func(i int) map[string]blobstore.Raw) Option {
 	return func(o *options) { o.journalStores = stores }
 }
 
 // bucketOptions returns the options of a node's buckets, without a logger.
-func (o options) bucketOptions() blobcore.Options {
-	return blobcore.Options{RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: o.backoff, HedgePercent: o.hedgePercent}
+func (o options) bucketOptions() blobstore.Options {
+	return blobstore.Options{RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: o.backoff, HedgePercent: o.hedgePercent}
 }
 
 func makeOptions(opts []Option) options {

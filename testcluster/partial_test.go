@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // A firewall stands between the writer of a journal log and one or both other nodes, for each port
 // and direction. While it stands, some node is ready, and each node that says so can append.
 func TestPartialFaults(t *testing.T) {
-	testlevel.FullOnly(t, "runs 36 clusters")
+	testenv.FullOnly(t, "runs 36 clusters")
 	n := 0
 	for _, leader := range []int{0, 1} {
 		for _, others := range [][]int{{1, 2}, {1}} {

@@ -13,13 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -99,7 +99,7 @@ func (w *wreck) lose(nodes ...int) {
 // to find everything in the chains. Nothing was collected yet.
 func (w *wreck) loseCheckpoint() {
 	w.Helper()
-	all, err := checkpoint.List(w.Context(), blobcore.New(keepOpen{w.Store}, blobcore.Options{}))
+	all, err := checkpoint.List(w.Context(), blobstore.New(keepOpen{w.Store}, blobstore.Options{}))
 	require.NoError(w, err)
 	require.Len(w, all, 1)
 	require.NoError(w, w.Store.Delete(w.Context(), all[0].Key()))
@@ -111,7 +111,7 @@ func (w *wreck) open(i int, snapshot []byte) *recovery.Recovery {
 	n := w.Node(i)
 	require.NoError(w, n.rest())
 	c := node.RecoverConfig{
-		Store: blobcore.New(keepOpen{w.Store}, blobcore.Options{}), DataDir: n.Dir, Name: n.Name,
+		Store: blobstore.New(keepOpen{w.Store}, blobstore.Options{}), DataDir: n.Dir, Name: n.Name,
 		Logger: w.journal.logger("recovery", 0, nil),
 	}
 	if snapshot != nil {
@@ -151,7 +151,7 @@ func (w *wreck) keys() (keys []string) {
 // verified holds all that the bucket says against itself.
 func (w *wreck) verified() {
 	w.Helper()
-	r, err := offline.Verify(w.Context(), blobcore.New(keepOpen{w.Store}, blobcore.Options{}), offline.VerifyOptions{})
+	r, err := offline.Verify(w.Context(), blobstore.New(keepOpen{w.Store}, blobstore.Options{}), offline.VerifyOptions{})
 	require.NoError(w, err)
 	require.True(w, r.OK(), "%v", r.Problems)
 	for _, n := range r.Notes {
@@ -184,7 +184,7 @@ func (w *wreck) moveOn() {
 // from a file, twice from the same one. Whatever was acknowledged after it was
 // saved is there: in logs that moved, were taken over, or are new.
 func TestRestore(t *testing.T) {
-	testlevel.FullOnly(t, "slow, and TestRestoreUnderZombies restores from a file too")
+	testenv.FullOnly(t, "slow, and TestRestoreUnderZombies restores from a file too")
 	inWreck(t, map[string]int{"kill": 8, "wipe": 6}, func(w *wreck) {
 		w.moveOn()
 		saved := w.save()

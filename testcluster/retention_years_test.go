@@ -9,11 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -36,7 +36,7 @@ const (
 // all nodes are idle, and then they are down for a year.
 func TestRetentionForYears(t *testing.T) {
 	t.Parallel()
-	months := testlevel.Pick(testlevel.Scale(2, 3), 24)
+	months := testenv.Pick(testenv.Scale(2, 3), 24)
 	bubble.Test(t, func(t *testing.T) {
 		y := newYears(t)
 		for month := range months {
@@ -190,7 +190,7 @@ func (y *years) check(month int) {
 		live += len(y.read(y.Node(month%3).Client(), name))
 		names = append(names, name)
 	}
-	all, err := ReadSecond(y.t.Context(), blobcore.New(y.mem, blobcore.Options{}), names, NewLedger(1, nil))
+	all, err := ReadSecond(y.t.Context(), blobstore.New(y.mem, blobstore.Options{}), names, NewLedger(1, nil))
 	require.NoError(y.t, err)
 	for _, c := range all {
 		if y.logs[c.Log] == nil {

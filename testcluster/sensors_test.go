@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -68,7 +68,7 @@ func TestLogLeavesANodeWithABadWayToTheBucket(t *testing.T) {
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 			t.Run(name+"/"+durability.String(), func(t *testing.T) {
 				if (name == "hangs") != (durability == wpd.DurabilityJournal) { // one durability for each fault
-					testlevel.Slow(t)
+					testenv.Slow(t)
 				}
 				config := func(_ int, c *node.Config) {
 					c.Log.UploadInterval = 200 * time.Millisecond

@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -31,7 +31,7 @@ func TestQuietLogPassesBacklog(t *testing.T) {
 		for _, logs := range []int{1, 4} {
 			t.Run(fmt.Sprintf("%s/%d logs", path.name, logs), func(t *testing.T) {
 				if logs == 1 {
-					testlevel.Slow(t)
+					testenv.Slow(t)
 				}
 				quietBesideBulk(t, path, bulkLoad{clients: 1, logs: logs, bytes: 32 << 20})
 			})
@@ -50,8 +50,8 @@ func quietBesideBulk(t *testing.T, path clientPath, load bulkLoad) {
 			m.config(i, conf)
 			conf.Cluster.Zone = fmt.Sprint("zone-", i)
 		}
-		c := New(t, path.nodes, WithConfig(config), WithNodeStore(func(_ int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw {
-			*o = blobcore.Options{}
+		c := New(t, path.nodes, WithConfig(config), WithNodeStore(func(_ int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw {
+			*o = blobstore.Options{}
 			store := cloudmodel.New(raw, cloudmodel.S3(), 1)
 			return cloudmodel.NewLink(store, cloudmodel.LinkShape{Up: rate, Queue: 200 * time.Millisecond}, 1)
 		}))

@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/voters"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -89,7 +88,7 @@ func TestOperatorSeesSickNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "silent leader" || name == "follower's disk" {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inFailover(t, 3, c.leader, wpd.DurabilityBucket, func(x *failover) {
 				a := x.operator(2)
@@ -105,7 +104,7 @@ func TestOperatorSeesSickNode(t *testing.T) {
 				sick := nodes[0].GetSick()
 				require.Equal(x, c.cause, sick.GetCause())
 				require.WithinRange(x, time.UnixMicro(sick.GetSinceMicros()), began, time.Now())
-				require.Contains(x, voters.VoterProblem(nodes[0], time.Hour), "is sick")
+				require.Contains(x, client.VoterProblem(nodes[0], time.Hour), "is sick")
 				status, err := a.Status(x.soon())
 				require.NoError(x, err)
 				require.Len(x, status.GetSickNodes(), 1)

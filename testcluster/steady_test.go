@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -89,13 +89,13 @@ func inSteady(t *testing.T, setup steadySetup, script func(x *steady)) {
 }
 
 func (x *steady) startCluster(setup steadySetup) {
-	onS3 := func(raw blobcore.Raw) blobcore.Raw {
+	onS3 := func(raw blobstore.Raw) blobstore.Raw {
 		x.cloud = cloudmodel.New(raw, cloudmodel.S3(), setup.seed)
 		return x.cloud
 	}
 	configure := func(i int, c *node.Config) {
 		x.meters.config(i, c)
-		c.Store = blobcore.New(c.Store.Raw(), blobcore.Options{Logger: c.Logger}) // the default timeouts and hedging
+		c.Store = blobstore.New(c.Store.Raw(), blobstore.Options{Logger: c.Logger}) // the default timeouts and hedging
 		write := c.Write
 		c.Write = func(f func() error) error {
 			x.awaitDisk(i)

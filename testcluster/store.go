@@ -7,8 +7,8 @@ import (
 	"os"
 	"syscall"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // StoreHost is the name that the object store has in a cluster's network, for
@@ -68,7 +68,7 @@ func (h *Host) pass(ctx context.Context, l *link) error {
 // line is a node's way to the store, for one life of it. It implements
 // blobstore.Raw.
 type line struct {
-	raw  blobcore.Raw
+	raw  blobstore.Raw
 	to   string          // the store's host
 	host *Host           // nil: the store is no way off
 	dead context.Context // ends with the life

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -96,7 +96,7 @@ func healthyVoters(t *testing.T, c *Cluster) int {
 	if err != nil {
 		return 0
 	}
-	_, healthy := voters.CountVoters(nodes, time.Second, "")
+	_, healthy := client.CountVoters(nodes, time.Second, "")
 	return healthy
 }
 

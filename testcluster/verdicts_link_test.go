@@ -15,11 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -37,7 +37,7 @@ func inLinked(t *testing.T, nodes int, script func(x *linked)) {
 	links := make([]*cloudmodel.Link, nodes)
 	addLink := func(i int, c *node.Config) {
 		links[i] = cloudmodel.NewLink(c.Store.Raw(), cloudmodel.LinkShape{}, *seedFlag+uint64(i))
-		c.Store = blobcore.New(links[i], blobcore.Options{Logger: c.Logger})
+		c.Store = blobstore.New(links[i], blobstore.Options{Logger: c.Logger})
 	}
 	inSteady(t, steadySetup{nodes: nodes, pause: 250 * time.Millisecond, config: addLink}, func(x *steady) {
 		script(&linked{steady: x, links: links})
@@ -135,7 +135,7 @@ func TestLoadCausesNoVerdict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.variant {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inLinked(t, 3, func(x *linked) {
 				var cold string
@@ -252,7 +252,7 @@ func TestLogsLeaveNodeWithBadLink(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.variant {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inLinked(t, 4, func(x *linked) {
 				ctx, cancel := context.WithCancel(x.Context())
@@ -296,7 +296,7 @@ func TestNothingMovesIfAllLinksAreBad(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "lose many requests" {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inLinked(t, 4, func(x *linked) {
 				ctx, cancel := context.WithCancel(x.Context())

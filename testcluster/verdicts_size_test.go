@@ -7,18 +7,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // proxyBytesMax lets the writes of a check pass.
 const proxyBytesMax = health.TrialBytes + 1000
 
 func refuseLargeUploads(x *linked, i int) (end func()) {
-	large := func(op blobtest.Op) bool { return blobcore.Size(op.Parts) > proxyBytesMax }
+	large := func(op blobtest.Op) bool { return blobstore.Size(op.Parts) > proxyBytesMax }
 	return x.Node(i).Faults.Add(blobtest.Fault{Match: large, Before: blobtest.ErrFault}).Remove
 }
 
@@ -49,7 +49,7 @@ func TestLogsLeaveNodeWhoseLargeUploadsFail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "refused, move" {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inLinked(t, 3, func(x *linked) {
 				log := x.logAt(follower, x.Client(), "large")
@@ -84,7 +84,7 @@ func TestLogsLeaveNodeWhoseLargeUploadsFail(t *testing.T) {
 // The witnesses make only small writes, so the first node with a large one is found sick.
 func TestLogsMoveOnceIfLargeUploadsFailAtAllNodes(t *testing.T) {
 	t.Parallel()
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	inLinked(t, 3, func(x *linked) {
 		log := x.logAt(follower, x.Client(), "large")
 		var ends []func()

@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -133,7 +133,7 @@ func TestClusterGoesAroundSickNode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.variant {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inSteady(t, steadySetup{journals: c.journals, pause: 250 * time.Millisecond}, func(x *steady) {
 				name := x.Node(c.sick).Name
@@ -248,7 +248,7 @@ func (x *steady) requireNothingMoves(ends ...func()) {
 
 func TestNothingMovesIfStoreFailsForAll(t *testing.T) {
 	t.Parallel()
-	throttled := &blobcore.ThrottledError{Err: blobtest.ErrFault}
+	throttled := &blobstore.ThrottledError{Err: blobtest.ErrFault}
 	for name, fault := range map[string]nodeFault{
 		"slow":      slowBucket,
 		"down":      bucketCut(Stalled),
@@ -257,7 +257,7 @@ func TestNothingMovesIfStoreFailsForAll(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "refuses" {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inSteady(t, steadySetup{journals: true, pause: 500 * time.Millisecond}, func(x *steady) {
 				began := time.Now()
@@ -316,7 +316,7 @@ func TestVerdictOutlastsLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "transfer" {
-				testlevel.Slow(t)
+				testenv.Slow(t)
 			}
 			inSteady(t, steadySetup{nodes: 5, pause: 250 * time.Millisecond}, func(x *steady) {
 				name := x.Node(follower).Name

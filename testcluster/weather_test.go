@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
@@ -75,7 +75,7 @@ func inWeather(t *testing.T, expect map[string]int, script func(w *weather)) {
 		w.acked(some)
 		script(w)
 		w.acked(some)
-		enough := testlevel.Pick(some, enough)
+		enough := testenv.Pick(some, enough)
 		if missing := enough - w.ledger.Entries(Acknowledged); missing > 0 {
 			w.acked(missing)
 		}
@@ -174,7 +174,7 @@ var quickWeather = map[string]bool{
 // TestWeather is the bad weather of a cluster: see the names.
 func TestWeather(t *testing.T) {
 	t.Parallel()
-	zombies := testlevel.Scale(1, 2)
+	zombies := testenv.Scale(1, 2)
 	for _, c := range []struct {
 		name   string
 		expect map[string]int
@@ -435,7 +435,7 @@ func TestWeather(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if !quickWeather[c.name] {
-				testlevel.FullOnly(t, "each case takes seconds")
+				testenv.FullOnly(t, "each case takes seconds")
 			}
 			inWeather(t, c.expect, c.script)
 		})

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -21,8 +21,8 @@ var ErrCut = errors.New("testcluster: the node is cut off from its store")
 
 // World is what outlives a node: a store and a data directory.
 type World struct {
-	Raw blobcore.Raw // the store; nodes do not close it
-	Dir string       // data directory; empty: metadata in memory, and one boot only
+	Raw blobstore.Raw // the store; nodes do not close it
+	Dir string        // data directory; empty: metadata in memory, and one boot only
 	// Config is that of all nodes; Store, DataDir and Listener are filled in.
 	Config node.Config
 	// Network lets the nodes serve, and Dial and Proc.Client reach them; nil:
@@ -30,7 +30,7 @@ type World struct {
 	Network *Network
 	// Options are those of the bucket. It hedges only if HedgePercent is set, so that a fault that holds one request
 	// holds its call.
-	Options blobcore.Options
+	Options blobstore.Options
 }
 
 // Proc is one life of a node: a process, but for its memory.
@@ -80,7 +80,7 @@ func (p *Proc) Open(ctx context.Context) error {
 		options.HedgePercent = -1
 	}
 	c := p.world.Config
-	c.Store = blobcore.New(&line{raw: p.Faults, dead: p.disconnected}, options)
+	c.Store = blobstore.New(&line{raw: p.Faults, dead: p.disconnected}, options)
 	c.DataDir = p.world.Dir
 	if net := p.world.Network; net != nil {
 		c.Listener = net.Listen()
@@ -212,6 +212,6 @@ func KeepRaftOnly(dir string) error {
 }
 
 // keepOpen is a store that outlives the buckets on it.
-type keepOpen struct{ blobcore.Raw }
+type keepOpen struct{ blobstore.Raw }
 
 func (keepOpen) Close() error { return nil }

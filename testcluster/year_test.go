@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -56,7 +56,7 @@ type year struct {
 // merged; and every entry that is left is where it was, through every node and
 // through one that has just come.
 func TestYear(t *testing.T) {
-	testlevel.FullOnly(t, "simulates a year of metadata, which takes long")
+	testenv.FullOnly(t, "simulates a year of metadata, which takes long")
 	bubble.Test(t, func(t *testing.T) {
 		y := &year{T: t, Cluster: New(t, 3, WithConfig(func(_ int, c *node.Config) {
 			c.Log = wal.Settings{CutFragments: 1, FlushInterval: 50 * time.Millisecond}

@@ -8,17 +8,15 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/logsettings"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/storedconfig"
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/loginfo"
-	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/changelog"
+	"github.com/wpd-io/wpd/wal/loginfo"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/logsettings"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // Create implements logservice.Catalog.
@@ -62,7 +60,7 @@ func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	if err := logsettings.Check(c, s.cfg.refusesJournals()); err != nil {
 		return fsm.LogConfig{}, err
 	}
-	return storedconfig.StoredConfig(c), nil
+	return loginfo.StoredConfig(c), nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo { return loginfo.Of(m) }
@@ -119,7 +117,7 @@ func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Ti
 		return err
 	})
 	if err == nil {
-		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.DescribeLosses(m, id) })
+		s.meta.View(func(m *fsm.State) { info.AcceptedLosses = visibility.DescribeLosses(m, id) })
 	}
 	return info, err
 }
@@ -246,7 +244,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), trashops.TrashOptions{Routine: !keep})
+	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), TrashOptions{Routine: !keep})
 	err = metadata.Refusal(err)
 	if keep {
 		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), old.TrimPoint(before), err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/producers"
+	"github.com/wpd-io/wpd/wal/producers"
 )
 
 // Append implements logservice.Appends.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // refusalLook is how often a node checks whether it still takes logs, while an attach waits.

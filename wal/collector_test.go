@@ -12,15 +12,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/gc"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // uncached makes every read of a node go to the bucket.
@@ -61,7 +61,7 @@ func (g *group) collect() gc.Report {
 	g.Helper()
 	v := g.meta.view("collector", 0)
 	defer g.meta.close(v)
-	r, err := gc.New(gc.Config{Store: blobcore.New(g.mem, blobcore.Options{}), Meta: collector{v, g}, Interval: time.Hour}).Collect(g.Context(), logservice.Cycle{})
+	r, err := gc.New(gc.Config{Store: blobstore.New(g.mem, blobstore.Options{}), Meta: collector{v, g}, Interval: time.Hour}).Collect(g.Context(), logservice.Cycle{})
 	require.NoError(g, err)
 	return r
 }

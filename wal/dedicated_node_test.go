@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -78,7 +78,7 @@ func TestDedicatedThroughNode(t *testing.T) {
 		expect := testcluster.Expect{AcknowledgedMin: 1000}
 		require.NoError(t, testcluster.Check(l, all, expect).Err())
 		require.NoError(t, p.Stop())
-		all, err = testcluster.ReadBucket(t.Context(), blobcore.New(w.Raw, blobcore.Options{}), load.AllLogs(), l)
+		all, err = testcluster.ReadBucket(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), load.AllLogs(), l)
 		require.NoError(t, err)
 		require.NoError(t, testcluster.Check(l, all, expect).Err(), "from the bucket alone")
 	})

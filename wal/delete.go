@@ -8,21 +8,20 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
 // Delete implements logservice.Catalog. It runs on the log's writer, so that no later append is acknowledged. Any node can
 // delete a log that has no writer.
 func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
-	return deleteLog(ctx, s, r.Log, trashops.TrashOptions{Owner: r.Owner})
+	return deleteLog(ctx, s, r.Log, TrashOptions{Owner: r.Owner})
 }
 
 // deleteLog is Delete with options for the trash.
-func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.TrashOptions) error {
+func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o TrashOptions) error {
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
@@ -62,7 +61,7 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashops.Tr
 }
 
 // proposeDelete deletes a log, and returns its last metadata.
-func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o trashops.TrashOptions) (*fsm.Log, error) {
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o TrashOptions) (*fsm.Log, error) {
 	r, err := s.undo.ProposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err

@@ -38,7 +38,7 @@
 //
 // This package has the state of each log's writer, and the one write path (write.go). Below
 // wal/internal, package reading serves reads, package chains opens and seals chains, and package
-// metadata talks to Meta. Each of them imports only the later ones. Package protocols has the state of
+// metadata talks to Meta. Each of them imports only the later ones. Package producers has the state of
 // HTTP streams, Kafka producers and transactions, and the steps by which a write changes it.
 //
 // # Lock order

@@ -6,13 +6,13 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/idlelogs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/retention"
 )
 
-// evictUnused keeps the table near idlelogs.IdlePolicy.Resident, as far as its logs are unused. It sleeps while the table is small.
+// evictUnused keeps the table near logbudget.IdlePolicy.Resident, as far as its logs are unused. It sleeps while the table is small.
 func evictUnused(s *Service) {
 	for {
 		select {
@@ -21,7 +21,7 @@ func evictUnused(s *Service) {
 			return
 		}
 		for s.logs.isLarge() {
-			if retry.Sleep(s.tasks.Context(), idlelogs.IdleLimits.Sweep) != nil {
+			if retry.Sleep(s.tasks.Context(), logbudget.IdleLimits.Sweep) != nil {
 				return
 			}
 			if s.logs.sweep() {
@@ -45,14 +45,14 @@ func (t *logTable) sweep() (evicted bool) {
 func (t *logTable) isLarge() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return len(t.byID) > idlelogs.IdleLimits.Resident
+	return len(t.byID) > logbudget.IdleLimits.Resident
 }
 
 // evict drops a log from a large table, unless something uses it. An attached log stays attached: see resume.
 func (t *logTable) evict(l *log) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.byID) <= idlelogs.IdleLimits.Resident || t.byID[l.id] != l || l.read.Held() || !l.gate.tryLock() {
+	if len(t.byID) <= logbudget.IdleLimits.Resident || t.byID[l.id] != l || l.read.Held() || !l.gate.tryLock() {
 		return false
 	}
 	m, err := t.meta.Log(l.id)

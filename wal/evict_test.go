@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/idlelogs"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // untilEvicted is more than the two sweeps after which an unused log is evicted.
@@ -23,9 +23,9 @@ const untilEvicted = 3 * time.Second
 
 // evicting is inGroup with nodes that keep no unused log, and replace a chain for perChain idle ones.
 func evicting(t *testing.T, perChain int, f func(g *group), names ...string) {
-	old := idlelogs.IdleLimits
-	idlelogs.IdleLimits = idlelogs.IdlePolicy{Sweep: time.Second, Idle: time.Hour, PerChain: perChain}
-	t.Cleanup(func() { idlelogs.IdleLimits = old })
+	old := logbudget.IdleLimits
+	logbudget.IdleLimits = logbudget.IdlePolicy{Sweep: time.Second, Idle: time.Hour, PerChain: perChain}
+	t.Cleanup(func() { logbudget.IdleLimits = old })
 	inGroup(t, f, names...)
 }
 
@@ -131,12 +131,12 @@ func TestChainLeavesIdleLogsBehind(t *testing.T) {
 			for _, w := range writers {
 				w.puts(1)
 			}
-			time.Sleep(idlelogs.IdleLimits.Idle / 2)
+			time.Sleep(logbudget.IdleLimits.Idle / 2)
 		}
 		require.EqualValues(g, 2*logs, g.attachments(), "logs that keep returning stay attached")
 		require.Equal(g, fsm.ChainOpen, g.chain(2).State)
 
-		time.Sleep(idlelogs.IdleLimits.Idle)
+		time.Sleep(logbudget.IdleLimits.Idle)
 		require.Equal(g, fsm.ChainSealed, g.chain(2).State)
 		for _, w := range writers {
 			require.Equal(g, w.all, a.all(w.id, api.Level{Linearizable: true}))

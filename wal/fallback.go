@@ -2,7 +2,7 @@ package wal
 
 import (
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // fallsBack reports whether a log that asks for journals is on a bucket chain.

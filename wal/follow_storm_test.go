@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -222,9 +222,9 @@ func (s *storm) wireTrouble() {
 // without a gap; a linearizable tail hides nothing that was acknowledged before
 // it was asked for, and any other nothing that is older than it says.
 func TestFollowersInStorm(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	s := seed(t)
-	rounds := testlevel.Pick(1, 4)
+	rounds := testenv.Pick(1, 4)
 	if testing.Short() {
 		rounds = 1
 	}

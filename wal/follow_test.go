@@ -15,10 +15,10 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // requests counts the requests that a node has made of its store.
@@ -479,7 +479,7 @@ func TestFeedErrors(t *testing.T) {
 // it, cost at most two requests a fragment, of followers at the tail as of those
 // that come later; and so do those of many logs.
 func TestManyReaders(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	for _, logs := range []int{1, 50} {
 		inGroup(t, func(g *group) {
 			a, b := g.node("a"), g.node("b")

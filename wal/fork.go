@@ -9,11 +9,11 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // Fork implements logservice.Catalog.

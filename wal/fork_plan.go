@@ -10,11 +10,11 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/snapshots"
 	"github.com/wpd-io/wpd/wal/metadata"
 	"github.com/wpd-io/wpd/wal/reading"
+	"github.com/wpd-io/wpd/wal/snapshots"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // forkPlanner decides where a log may be forked, and which snapshots the fork keeps. Forks of logs and of topics

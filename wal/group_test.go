@@ -16,10 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
@@ -128,7 +128,7 @@ func (g *group) start(name string, change func(*wal.Config)) *member {
 func (m *member) open(change func(*wal.Config)) error {
 	c := wal.Config{
 		// A local store has no limit for its link, so the buffer alone bounds what a chain takes.
-		Store: blobcore.NewAt(m.line, blobcore.Place{Local: true}, blobcore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1}),
+		Store: blobstore.NewAt(m.line, blobstore.Place{Local: true}, blobstore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1}),
 		Meta:  m.view, Window: 4, FragmentBytes: 64 << 10, CutFragments: 8, Peers: &end{m.g.wires, m.name},
 		ScrubBytesPerSec: -1, // tests count what is read
 		Identity:         metadata.Identity{Cluster: m.g.cluster, Incarnation: 1, Node: identity(m.name), Boot: m.view.boot, Nonce: fragment.Nonce{m.name[0], byte(m.view.boot)}},
@@ -239,7 +239,7 @@ func (g *group) create(name string, c api.LogConfig) fragment.LogID {
 
 // line is what lies between a node and its store.
 type line struct {
-	blobcore.Raw
+	blobstore.Raw
 	ctx context.Context
 	cut context.CancelFunc
 }
@@ -398,7 +398,7 @@ func (g *group) check(l *testcluster.Ledger, names []string, expect testcluster.
 	for _, m := range g.alive() {
 		m.stop()
 	}
-	all, err := testcluster.ReadBucket(g.Context(), blobcore.New(g.mem, blobcore.Options{}), names, l)
+	all, err := testcluster.ReadBucket(g.Context(), blobstore.New(g.mem, blobstore.Options{}), names, l)
 	require.NoError(g, err)
 	require.NoError(g, testcluster.Check(l, all, expect).Err(), "from the bucket alone")
 }

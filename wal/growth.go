@@ -18,7 +18,7 @@ type growth struct {
 	grown []map[fragment.LogID]struct{}
 }
 
-// WatchGrowth returns a new agenda.Grown, for one caller.
+// WatchGrowth returns a new retention.Grown, for one caller.
 func (s *Service) WatchGrowth() func() (logs []fragment.LogID, complete bool) {
 	g := &s.logs.growth
 	g.mu.Lock()

@@ -13,9 +13,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // infosAtOnce is how many logs List describes concurrently. Each may need indexes that are not in the cache.
@@ -161,6 +161,6 @@ func listedInfo(ctx context.Context, s *Service, id fragment.LogID, called time.
 	if !idle {
 		return infoAsOf(ctx, s, id, called)
 	}
-	s.meta.View(func(m *fsm.State) { info.AcceptedLosses = lost.DescribeLosses(m, id) })
+	s.meta.View(func(m *fsm.State) { info.AcceptedLosses = visibility.DescribeLosses(m, id) })
 	return info, nil
 }

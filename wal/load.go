@@ -5,8 +5,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/producers"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/producers"
 )
 
 // loadFree loads the state of an unattached log. It returns false if the log has been attached in the meantime.

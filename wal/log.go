@@ -9,13 +9,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/catalog"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/producers"
-	"github.com/wpd-io/wpd/wal/internal/protocols"
+	"github.com/wpd-io/wpd/wal/catalog"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/producers"
 	"github.com/wpd-io/wpd/wal/reading"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // log is one log as this node writes and reads it.
@@ -55,7 +54,7 @@ type log struct {
 	// from the bucket alone then knows every log that may have lost entries.
 	entering    bool
 	producers   producers.Table
-	protocols   protocols.ProtocolState // of streams, Kafka producers and transactions
+	protocols   producers.ProtocolState // of streams, Kafka producers and transactions
 	tickets     txn.Tickets
 	recordTimes fragment.TimeSteps // the next attachment begins with them
 	ttl         ttlState

@@ -10,12 +10,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/idlelogs"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/producers"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/producers"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // logTable holds the logs that this node uses. A log enters it when it is acquired, and leaves when it is deleted or evicted.
@@ -126,7 +126,7 @@ func (t *logTable) add(id fragment.LogID) (_ *log, resumed bool, _ error) {
 	l := t.newLog(m)
 	resumed = l.resume(m, t.chains, t.anonymousMax)
 	t.byID[id] = l
-	if len(t.byID) > idlelogs.IdleLimits.Resident {
+	if len(t.byID) > logbudget.IdleLimits.Resident {
 		select {
 		case t.grown <- struct{}{}:
 		default:

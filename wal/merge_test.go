@@ -6,10 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -66,7 +66,7 @@ func TestMergedCuts(t *testing.T) {
 				for _, m := range g.alive() {
 					m.stop()
 				}
-				all, err := testcluster.ReadBucket(g.Context(), blobcore.New(g.mem, blobcore.Options{}), []string{"x"}, testcluster.NewLedger(1, nil))
+				all, err := testcluster.ReadBucket(g.Context(), blobstore.New(g.mem, blobstore.Options{}), []string{"x"}, testcluster.NewLedger(1, nil))
 				require.NoError(g, err)
 				require.Len(g, all[0].Entries, len(w.all))
 				require.Empty(g, all[0].Lost)

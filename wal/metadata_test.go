@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
 // fakeMeta is a group's raft log: commands in one order. Each node applies it

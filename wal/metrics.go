@@ -7,13 +7,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/internal/telemetry"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // metrics counts what a Service does. Stats and the exported metrics read the same counters.
 type metrics struct {
-	*metricset.Metrics
+	*telemetry.Metrics
 	start time.Time
 
 	batches, entries, bytes atomic.Uint64 // acknowledged, each once
@@ -30,7 +30,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	set := &metricset.Metrics{Prefix: "wpd_wal_"}
+	set := &telemetry.Metrics{Prefix: "wpd_wal_"}
 	m := &metrics{
 		Metrics: set, start: time.Now(),
 		ackSeconds: set.Histogram("ack_seconds", "Time from the arrival of a batch until it was acknowledged, including the wait for buffer space. A rise means a slower store, or more bytes than it takes.", prometheus.ExponentialBuckets(0.0005, 2, 16)), // 0.5 ms to 16 s

@@ -19,12 +19,11 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // inPrefixGroup has the nodes a, b and c, with transactions, collection, and indexes of many small blocks.
@@ -64,14 +63,14 @@ func (r *readModel) clone() *readModel {
 // prefixReader applies one stream to a readModel, and checks that the stream itself repeats nothing.
 type prefixReader struct {
 	*readModel
-	prefixread.PrefixStream
+	api.PrefixStream
 	g     *group
 	given map[fragment.LogID]fragment.LSN
 }
 
 func (m *member) readPrefix(model *readModel) *prefixReader {
 	m.g.Helper()
-	st, err := m.Service.Reads().ReadPrefix(m.g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
+	st, err := m.Service.Reads().ReadPrefix(m.g.Context(), api.PrefixRequest{Prefix: "p/", From: model.position, Follow: true}, 1, m.Service.Read)
 	require.NoError(m.g, err)
 	m.g.Cleanup(func() { require.NoError(m.g, st.Close()) })
 	model.position = st.Position()
@@ -79,7 +78,7 @@ func (m *member) readPrefix(model *readModel) *prefixReader {
 }
 
 // page applies the next page. It returns context.DeadlineExceeded if none comes within a second.
-func (r *prefixReader) page() (prefixread.PrefixPage, error) {
+func (r *prefixReader) page() (api.PrefixPage, error) {
 	r.g.Helper()
 	ctx, cancel := context.WithTimeout(r.g.Context(), time.Second)
 	defer cancel()
@@ -196,7 +195,7 @@ func TestPrefixReadRepeatsNothingWhenCompactionPassesIt(t *testing.T) {
 		x.puts(5)
 		y.puts(5)
 		all := c.readPrefix(newReadModel("")).drain()
-		fromTail := c.readPrefix(newReadModel(prefixread.PrefixTail)).drain()
+		fromTail := c.readPrefix(newReadModel(api.PrefixTail)).drain()
 		away := all.clone()
 		x.puts(20)
 		g.collect()
@@ -229,7 +228,7 @@ func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
 				}
 				return nil
 			})
-			st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: prefixread.PrefixTail, Follow: follow}, 1, c.Service.Read)
+			st, err := c.Service.Reads().ReadPrefix(g.Context(), api.PrefixRequest{Prefix: "p/", From: api.PrefixTail, Follow: follow}, 1, c.Service.Read)
 			require.NoError(g, err)
 			require.Equal(g, follow, grown.Swap(true), "only a follower looks up the ends")
 			busy.puts(20)
@@ -262,7 +261,7 @@ func TestPrefixReadReturnsHeldEntriesWithTheirMarker(t *testing.T) {
 		live := c.readPrefix(newReadModel("")).drain()
 		live.has(w.id, "before")
 		early, late := live.clone(), live.clone()
-		fromTail := c.readPrefix(newReadModel(prefixread.PrefixTail))
+		fromTail := c.readPrefix(newReadModel(api.PrefixTail))
 
 		w.put("after the position")
 		resumed := b.readPrefix(early).drain()
@@ -321,7 +320,7 @@ func TestPrefixReadReportsALossAndGoesOn(t *testing.T) {
 		for err == nil {
 			_, err = r.page()
 		}
-		loss, ok := errors.AsType[*prefixread.PrefixLossError](err)
+		loss, ok := errors.AsType[*api.PrefixLossError](err)
 		require.True(g, ok, "%v", err)
 		require.Equal(g, "p/x", loss.Name)
 		require.Equal(g, []fragment.LSN{3, 4}, []fragment.LSN{loss.Loss.From, loss.Loss.To})
@@ -371,7 +370,7 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 		c.readPrefix(newReadModel("")).drain()
 		g.wires.hold("c", "a")
 		w.puts(1)
-		st, err := c.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/"}, 1, c.Service.Read)
+		st, err := c.Service.Reads().ReadPrefix(g.Context(), api.PrefixRequest{Prefix: "p/"}, 1, c.Service.Read)
 		require.NoError(g, err)
 		page, err := st.Next(g.Context())
 		require.NoError(g, err)
@@ -386,12 +385,12 @@ func TestPrefixReadWithoutFollowEndsWhenCaughtUp(t *testing.T) {
 
 func TestPrefixReadRefusesAPositionFromTheFuture(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
-		scope := prefixread.PrefixScope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
+		scope := api.PrefixScope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
 		open := g.chains("a")[0].Epoch
-		for _, point := range []prefixread.PrefixPoint{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []prefixread.ChainEnd{{Epoch: open, N: 3}}}} {
+		for _, point := range []api.PrefixPoint{{Epoch: 99}, {Log: 99}, {Epoch: open, Open: []api.ChainEnd{{Epoch: open, N: 3}}}} {
 			for _, m := range g.alive() {
-				from := scope.Encode(prefixread.PrefixPosition{From: point})
-				_, err := m.Service.Reads().ReadPrefix(g.Context(), prefixread.PrefixRequest{Prefix: "p/", From: from}, 1, m.Service.Read)
+				from := scope.Encode(api.PrefixPosition{From: point})
+				_, err := m.Service.Reads().ReadPrefix(g.Context(), api.PrefixRequest{Prefix: "p/", From: from}, 1, m.Service.Read)
 				require.ErrorIs(g, err, api.ErrInvalid)
 				require.ErrorContains(g, err, "beyond what the cluster holds")
 			}
@@ -449,7 +448,7 @@ func (s *prefixStorm) step(n int) {
 }
 
 func TestPrefixReadEndsWithWhatTheLogsHold(t *testing.T) {
-	for seed := range uint64(testlevel.Pick(testlevel.Scale(4, 12), 300)) {
+	for seed := range uint64(testenv.Pick(testenv.Scale(4, 12), 300)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inPrefixGroup(t, func(g *group) {
 				s := &prefixStorm{group: g, rnd: rand.New(rand.NewPCG(seed, 0)), open: map[*writer]func(bool){}, saved: []*readModel{newReadModel("")}}

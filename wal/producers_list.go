@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/producers"
+	"github.com/wpd-io/wpd/wal/producers"
 )
 
 // Producer implements logservice.Appends.

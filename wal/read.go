@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/reading"
 )
 
@@ -77,7 +77,7 @@ func (s *Service) Prefetched() int64 { return s.reads.Prefetched() }
 // Feed streams the durable fragments of a chain that this node writes to another node. Messages have at most
 // segment.FeedFrameMax bytes; they are shared and must not be changed. Errors: that of send or ctx; api.ErrMoved if the
 // chain has ended or is not this node's; *api.BusyError if send is too slow or there are too many feeds.
-func (s *Service) Feed(ctx context.Context, epoch fragment.Epoch, subscription *feedslices.FeedSubscription, send func(message []byte) error) error {
+func (s *Service) Feed(ctx context.Context, epoch fragment.Epoch, subscription *segment.FeedSubscription, send func(message []byte) error) error {
 	return s.chains.Feed(ctx, epoch, subscription, send)
 }
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // doReadOnly is streamWriter.Do on a read-only instance. Only the writer knows and renews a log's time to live, so such

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
@@ -81,7 +81,7 @@ func (x *timeIndexer) on(meta *metadata.Client) bool {
 func (x *timeIndexer) examine(meta *metadata.Client, batches []fragment.Batch) timestamps {
 	t := timestamps{headers: fragment.BoundAt(math.MinInt64)}
 	for _, b := range batches {
-		if b.Len() == 0 || b.Codec() == fragment.CodecKafka || largebatch.IsLargeBatch(b) || !x.on(meta) {
+		if b.Len() == 0 || b.Codec() == fragment.CodecKafka || memlimit.IsLargeBatch(b) || !x.on(meta) {
 			return timestamps{}
 		}
 		millis, untimed, err := b.HeaderTimeMax()

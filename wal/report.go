@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // loadSpan is the period over which append rates are averaged.

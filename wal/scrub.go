@@ -5,10 +5,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/internal/scrub"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/scrub"
 )
 
 // ScrubProblem is an object that is damaged, missing or foreign. If known, it includes the range of one log's entries that

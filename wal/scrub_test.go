@@ -13,13 +13,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // scrubbing makes a node scrub once a minute, as fast as it can, and cut nothing
@@ -37,7 +37,7 @@ type storeRead struct {
 
 // readings is a store that notes what is read of it.
 type readings struct {
-	blobcore.Raw
+	blobstore.Raw
 	mu  sync.Mutex
 	all []storeRead
 }

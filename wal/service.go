@@ -8,18 +8,16 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
-	"github.com/wpd-io/wpd/wal/internal/scrub"
-	"github.com/wpd-io/wpd/wal/internal/snapshots"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
-	"github.com/wpd-io/wpd/wal/internal/trashops"
-	"github.com/wpd-io/wpd/wal/internal/values"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/encryption"
 	"github.com/wpd-io/wpd/wal/metadata"
 	"github.com/wpd-io/wpd/wal/reading"
+	"github.com/wpd-io/wpd/wal/scrub"
+	"github.com/wpd-io/wpd/wal/snapshots"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // Service is this node's logs. The router makes a logservice.Logs of it.
@@ -32,7 +30,7 @@ type Service struct {
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
-	values   values.ValueSpans
+	values   ValueSpans
 	saving   snapshots.Unfinished
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
@@ -40,7 +38,7 @@ type Service struct {
 	metrics  *metrics
 	topics   *localTopics
 	forks    *forkPlanner
-	undo     *trashops.Trash
+	undo     *Trash
 	draining atomic.Bool
 	reports  reports
 	attaches attaches
@@ -88,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.meta.Abandoned = s.chains.Abandoned()
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
-	s.values = values.ValueSpans{Meta: s.meta, Logs: s, Pending: values.SelectPending()}
+	s.values = ValueSpans{Meta: s.meta, Logs: s, Pending: SelectPending()}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,

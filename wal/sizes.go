@@ -2,7 +2,7 @@ package wal
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/snapshots"
+	"github.com/wpd-io/wpd/wal/snapshots"
 )
 
 // TrimFenced implements logservice.Retention.

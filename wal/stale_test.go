@@ -8,14 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -238,7 +238,7 @@ func TestSlowSecondSealer(t *testing.T) {
 					require.NoError(g, m.Err())
 					require.Equal(g, want, m.all(id, api.Level{Linearizable: true}), m.name)
 				}
-				report, err := offline.Verify(g.Context(), blobcore.New(g.mem, blobcore.Options{}), offline.VerifyOptions{})
+				report, err := offline.Verify(g.Context(), blobstore.New(g.mem, blobstore.Options{}), offline.VerifyOptions{})
 				require.NoError(g, err)
 				for _, p := range report.Problems {
 					require.Regexp(g, "^nodes/", p.Object, "a group writes no boot records, but all else is there: %v", p)

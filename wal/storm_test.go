@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -250,7 +250,7 @@ func TestStorm(t *testing.T) {
 			})
 		})
 	}
-	rounds := testlevel.Pick(2, 10)
+	rounds := testenv.Pick(2, 10)
 	if testing.Short() {
 		rounds = 2
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // errLogClosed refuses a batch for a log that was closed over HTTP.

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -29,7 +28,7 @@ type borrower struct {
 
 func (r *replay) borrow(log int, request api.ReadRequest) *borrower {
 	request.Log = r.logs[log].ID()
-	request.Memory = &readmem.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: borrowedBytes}
+	request.Memory = &api.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: borrowedBytes}
 	stream, err := r.Node.Logs().Read(r.Context(), request)
 	require.NoError(r, err)
 	r.Cleanup(func() { require.NoError(r, stream.Close()) })

@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -165,7 +165,7 @@ func TestReplayReadsEachObjectOnce(t *testing.T) {
 	// A request also fetches gaps of up to 256 KiB, and the scheduler decides which slices become gaps. With few logs
 	// that would not average out, so their compacted slices are larger.
 	const rounds = 48
-	logs, size := testlevel.Pick(50, 1000), testlevel.Pick(6<<10, 4<<10)
+	logs, size := testenv.Pick(50, 1000), testenv.Pick(6<<10, 4<<10)
 	fragmentBytes := int64(logs * size)
 	for _, c := range []struct {
 		name        string

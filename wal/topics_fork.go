@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // Fork implements topics.Forker.

@@ -10,12 +10,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
 	"github.com/wpd-io/wpd/wal/reading"
+	"github.com/wpd-io/wpd/wal/tasks"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // leaseCheckEvery is how soon waiting consumers are sent away from a node that is cut off.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // appendTrace traces a sampled append at its log's writer. It is nil if the append is not sampled. Each span is created

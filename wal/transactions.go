@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // repeatedTxnsMax is up to how many open transactions every batch of one repeats the log's state, so that

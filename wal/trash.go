@@ -5,18 +5,16 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
-	"github.com/wpd-io/wpd/wal/internal/trashops"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // Trash returns the calls on the trash.
-func (s *Service) Trash() *trashops.Trash { return s.undo }
+func (s *Service) Trash() *Trash { return s.undo }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
 func (s *Service) SetTrashNode(n trash.Node) { s.undo.Node = n }
 
-func newUndo(s *Service) *trashops.Trash {
+func newUndo(s *Service) *Trash {
 	stateOf := func(ctx context.Context, m *fsm.Log) (state fragment.LogState, err error) {
 		err = s.meta.RetryStale(ctx, func() (err error) {
 			state, _, err = s.reads.StateOf(ctx, m)
@@ -25,12 +23,12 @@ func newUndo(s *Service) *trashops.Trash {
 		return state, err
 	}
 	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
-	return &trashops.Trash{
-		Meta: s.meta, Keys: s.keys, GapWatch: timegap.NewGapWatch(), StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals(),
+	return &Trash{
+		Meta: s.meta, Keys: s.keys, GapWatch: trash.NewGapWatch(), StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals(),
 	}
 }
 
-// recordRestored implements trashops.Trash.Record. It gives the log up again, so that its first use places it.
+// recordRestored implements Trash.Record. It gives the log up again, so that its first use places it.
 func recordRestored(ctx context.Context, s *Service, id fragment.LogID) error {
 	l, err := s.logs.acquire(ctx, id)
 	if err != nil {

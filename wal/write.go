@@ -10,16 +10,16 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/protocols"
+	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/producers"
 )
 
 // write is one append on its way into a chain: batches of a log and a change of its state, which
 // are stored together or not at all. Every front end's append becomes one.
 type write struct {
 	batches []fragment.Batch
-	change  protocols.ProtocolChange
+	change  producers.ProtocolChange
 	ready   int // see api.AppendRequest.ReadyBytes
 	times   timestamps
 	done    func(api.Ack, error)

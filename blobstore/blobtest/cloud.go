@@ -1,8 +1,8 @@
 package blobtest
 
 import (
-	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 )
 
 // LikeS3 wraps a store in a model of S3 Standard. A create takes 40 ms at the median and 200 ms at the 99th

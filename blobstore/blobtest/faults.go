@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
 	"github.com/wpd-io/wpd/internal/base/retry"
-	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
 )
 
 // Kind is a kind of call of a [blobstore.Raw].

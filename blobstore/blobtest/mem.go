@@ -11,9 +11,9 @@ import (
 
 	"github.com/google/btree"
 
+	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 )
 
 // Mem is a store in memory. Close does nothing, so that a test can close what

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	blobstore "github.com/wpd-io/wpd/internal/storage/blobcore" // the name under which users know its types
 )
 
 // Run checks that a store keeps the contract of [blobstore.Raw]. open returns a

@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -24,7 +24,7 @@ func TestCloudProfiles(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem := blobtest.NewMem()
 				store := cloudmodel.New(mem, profile, 1)
-				b := blobcore.New(store, blobcore.Options{})
+				b := blobstore.New(store, blobstore.Options{})
 				defer b.Close()
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 				defer cancel()
@@ -52,11 +52,11 @@ func TestOutlastsThrottling(t *testing.T) {
 		o := doctor.SmallLarge(short())
 		o.Progress = func(what string, _, _ int) {
 			if strings.HasPrefix(what, "an object is listed") {
-				rule = f.Add(blobtest.Fault{Kind: blobtest.List, Before: &blobcore.ThrottledError{Err: blobtest.ErrFault}})
+				rule = f.Add(blobtest.Fault{Kind: blobtest.List, Before: &blobstore.ThrottledError{Err: blobtest.ErrFault}})
 				time.AfterFunc(20*time.Second, rule.Remove)
 			}
 		}
-		r, err := doctor.Examine(t.Context(), blobcore.New(f, blobcore.Options{}), o)
+		r, err := doctor.Examine(t.Context(), blobstore.New(f, blobstore.Options{}), o)
 		require.NoError(t, err)
 		requireVerdicts(t, r, none)
 		require.Greater(t, rule.Hits(), 10)

@@ -11,8 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // round tells each process to run one race per key, all at the same time. It is sent as one line of JSON, and so is the
@@ -26,20 +25,20 @@ type round struct {
 }
 
 // run takes part in the races.
-func (h round) run(ctx context.Context, raw blobcore.Raw) [][]race.RaceClaim {
+func (h round) run(ctx context.Context, raw blobstore.Raw) [][]blobstore.RaceClaim {
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
 	create := func(ctx context.Context, key string, parts [][]byte) error {
 		err := raw.Create(ctx, key, parts)
-		if status, _, _ := blobcore.Told(err); status == http.StatusTooManyRequests {
-			return race.ErrTooFrequent
+		if status, _, _ := blobstore.Told(err); status == http.StatusTooManyRequests {
+			return blobstore.ErrTooFrequent
 		}
 		return err
 	}
-	claims := make([][]race.RaceClaim, len(h.Keys))
+	claims := make([][]blobstore.RaceClaim, len(h.Keys))
 	var wg sync.WaitGroup
 	for i, key := range h.Keys {
-		wg.Go(func() { claims[i] = race.Race(ctx, create, key, h.Name, h.Each, h.Bytes) })
+		wg.Go(func() { claims[i] = blobstore.Race(ctx, create, key, h.Name, h.Each, h.Bytes) })
 	}
 	wg.Wait()
 	return claims
@@ -56,7 +55,7 @@ func NewCrew(in io.Writer, out io.Reader) *Crew { return &Crew{in, bufio.NewRead
 
 // race runs a round in the process. It has no timeout: the code that started the process must end it, and thereby its
 // output, when its context ends.
-func (c *Crew) race(h round) ([][]race.RaceClaim, error) {
+func (c *Crew) race(h round) ([][]blobstore.RaceClaim, error) {
 	if err := json.NewEncoder(c.in).Encode(h); err != nil {
 		return nil, fmt.Errorf("another process of the race: %w", err)
 	}
@@ -64,7 +63,7 @@ func (c *Crew) race(h round) ([][]race.RaceClaim, error) {
 	if err != nil {
 		return nil, fmt.Errorf("another process of the race has ended: %w", err)
 	}
-	var claims [][]race.RaceClaim
+	var claims [][]blobstore.RaceClaim
 	if err := json.Unmarshal(line, &claims); err != nil {
 		return nil, fmt.Errorf("another process of the race says %.200q: %w", line, err)
 	}
@@ -77,7 +76,7 @@ func (c *Crew) race(h round) ([][]race.RaceClaim, error) {
 // Serve runs in a Crew's process. It takes part in the races that are requested on in, and answers on out, until in
 // ends. Neither that nor the end of ctx is an error. The end of ctx stops a race, and Serve then returns at the next
 // line or the end of in.
-func Serve(ctx context.Context, bucket *blobcore.Bucket, in io.Reader, out io.Writer) error {
+func Serve(ctx context.Context, bucket *blobstore.Bucket, in io.Reader, out io.Writer) error {
 	lines := json.NewDecoder(in)
 	answers := json.NewEncoder(out)
 	for {

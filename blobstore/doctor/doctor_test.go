@@ -24,9 +24,9 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/testcluster/bubble"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -37,7 +37,7 @@ func short() doctor.Options {
 }
 
 // crew makes n members that race on a bucket, in this process, by way of pipes.
-func crew(t *testing.T, b *blobcore.Bucket, n int) (members []*doctor.Crew) {
+func crew(t *testing.T, b *blobstore.Bucket, n int) (members []*doctor.Crew) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	for range n {
@@ -77,7 +77,7 @@ var none = map[string]doctor.Verdict{}
 func TestGood(t *testing.T) {
 	for name, url := range map[string]string{"mem": "mem://", "file": "file://" + t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
-			b, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+			b, err := drivers.Open(t.Context(), url, blobstore.Options{})
 			require.NoError(t, err)
 			defer b.Close()
 			o := short()
@@ -130,7 +130,7 @@ func TestUnsafeServers(t *testing.T) {
 			u.Window = 10 * time.Millisecond // of which each create that comes alone takes one
 			h := httptest.NewServer(u)
 			defer h.Close()
-			b, err := blobstore.Open(t.Context(), fakes3.URL(h.Listener.Addr().String(), "bucket"), blobcore.Options{})
+			b, err := drivers.Open(t.Context(), fakes3.URL(h.Listener.Addr().String(), "bucket"), blobstore.Options{})
 			require.NoError(t, err)
 			defer b.Close()
 			o := doctor.SmallLarge(short())
@@ -265,7 +265,7 @@ func TestFlaws(t *testing.T) {
 		"lets others win later":            "stays",
 	} {
 		t.Run(how, func(t *testing.T) {
-			r, err := doctor.Examine(t.Context(), blobcore.New(newFlawed(how), blobcore.Options{}), doctor.SmallLarge(short()))
+			r, err := doctor.Examine(t.Context(), blobstore.New(newFlawed(how), blobstore.Options{}), doctor.SmallLarge(short()))
 			require.NoError(t, err)
 			requireVerdicts(t, r, map[string]doctor.Verdict{promise: doctor.Broken})
 			require.Equal(t, doctor.Broken, r.Result)
@@ -276,12 +276,12 @@ func TestFlaws(t *testing.T) {
 // TestUnclear: requests that fail, processes that die and a time that is over are
 // no broken promises, and no kept ones either.
 func TestUnclear(t *testing.T) {
-	faulty := func(faults ...blobtest.Fault) (*blobtest.Faults, *blobcore.Bucket) {
+	faulty := func(faults ...blobtest.Fault) (*blobtest.Faults, *blobstore.Bucket) {
 		f := blobtest.NewFaults(blobtest.NewMem())
 		for _, x := range faults {
 			f.Add(x)
 		}
-		return f, blobcore.New(f, blobcore.Options{BackoffMin: time.Millisecond, MaxAttempts: 2})
+		return f, blobstore.New(f, blobstore.Options{BackoffMin: time.Millisecond, MaxAttempts: 2})
 	}
 	o := doctor.SmallLarge(short())
 	t.Run("no create of a race is answered", func(t *testing.T) {
@@ -366,7 +366,7 @@ func TestStalls(t *testing.T) {
 		defer cancel()
 		o := doctor.SmallLarge(short())
 		o.Rounds = 250
-		r, err := doctor.Examine(ctx, blobcore.New(f, blobcore.Options{}), o)
+		r, err := doctor.Examine(ctx, blobstore.New(f, blobstore.Options{}), o)
 		require.NoError(t, ctx.Err())
 		require.Positive(t, rule.Hits())
 		return r, err
@@ -409,7 +409,7 @@ func TestRefusesAndHangsUp(t *testing.T) {
 			fault.Kind, fault.Skip = blobtest.Create, 1
 			fault.Match = func(op blobtest.Op) bool { return strings.HasSuffix(op.Key, c.suffix) }
 			rule := f.Add(fault)
-			r, err := doctor.Examine(t.Context(), blobcore.New(f, blobcore.Options{}), doctor.SmallLarge(short()))
+			r, err := doctor.Examine(t.Context(), blobstore.New(f, blobstore.Options{}), doctor.SmallLarge(short()))
 			require.NoError(t, err)
 			requireVerdicts(t, r, c.want)
 			require.Equal(t, 4, rule.Hits())
@@ -428,7 +428,7 @@ func TestBrokenBeforeUnclear(t *testing.T) {
 		o := o
 		// A process that takes part in the first heat, and dies then.
 		o.Crew = []*doctor.Crew{doctor.NewCrew(io.Discard, strings.NewReader("[[],[],[],[]]\n"))}
-		r, err := doctor.Examine(t.Context(), blobcore.New(newFlawed("lets all win"), blobcore.Options{}), o)
+		r, err := doctor.Examine(t.Context(), blobstore.New(newFlawed("lets all win"), blobstore.Options{}), o)
 		require.NoError(t, err)
 		requireVerdicts(t, r, map[string]doctor.Verdict{"one-winner": doctor.Broken, "one-winner-8mib": doctor.Unclear})
 		require.Contains(t, r.Findings[0].Seen, "wrong in 4 of 4 races")
@@ -438,7 +438,7 @@ func TestBrokenBeforeUnclear(t *testing.T) {
 		// Those that were replaced can't be read any more, but for one, which is
 		// read when all others have failed.
 		f := blobtest.NewFaults(newFlawed("lets others win later"))
-		b := blobcore.New(f, blobcore.Options{BackoffMin: time.Millisecond, MaxAttempts: 2})
+		b := blobstore.New(f, blobstore.Options{BackoffMin: time.Millisecond, MaxAttempts: 2})
 		ctx, cancel := context.WithCancel(t.Context())
 		var waiting sync.WaitGroup
 		var fails *blobtest.Rule
@@ -466,7 +466,7 @@ func TestBrokenBeforeUnclear(t *testing.T) {
 
 // TestServe: a process of a crew ends with its input, and refuses what is no race.
 func TestServe(t *testing.T) {
-	b := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	b := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	var out bytes.Buffer
 	require.NoError(t, doctor.Serve(t.Context(), b, strings.NewReader(""), &out))
 	require.Error(t, doctor.Serve(t.Context(), b, strings.NewReader("nonsense"), &out))
@@ -484,7 +484,7 @@ func (failing) Write([]byte) (int, error) { return 0, errors.New("nobody reads")
 
 func ExampleExamine() {
 	ctx := context.Background()
-	bucket, err := blobstore.Open(ctx, "mem://", blobcore.Options{})
+	bucket, err := drivers.Open(ctx, "mem://", blobstore.Options{})
 	if err != nil {
 		panic(err)
 	}

@@ -11,9 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 )
 
 const (
@@ -25,7 +24,7 @@ const (
 	manyAtOnce = 16
 	// largeBytes is the size of a full fragment, smallBytes that of one with an
 	// entry of 1 KiB.
-	largeBytes = rawlimit.RawObjectBytesMax
+	largeBytes = RawObjectBytesMax
 	smallBytes = 1344
 )
 
@@ -81,8 +80,8 @@ func (o Options) withDefaults() Options {
 // exam is one examination.
 type exam struct {
 	opts   Options
-	bucket *blobcore.Bucket
-	raw    blobcore.Raw
+	bucket *blobstore.Bucket
+	raw    blobstore.Raw
 	prefix string // of all keys
 	report *Report
 
@@ -101,15 +100,15 @@ type exam struct {
 //
 // If ctx has a deadline, each check gets only a part of the time, and is unclear if
 // that runs out.
-func Examine(ctx context.Context, bucket *blobcore.Bucket, opts Options) (*Report, error) {
-	if err := blobcore.RequireSorted(bucket); err != nil {
+func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
+	if err := blobstore.RequireSorted(bucket); err != nil {
 		return nil, err
 	}
 	opts = opts.withDefaults()
 	// This view does not hedge. A hedged create could bring a deleted object back, and would hide the store's latency.
 	bucket = bucket.Background()
 	x := &exam{
-		opts: opts, bucket: bucket, raw: bucket.Raw(), prefix: rawlimit.ScratchPrefix + "doctor-" + strings.ToLower(rand.Text()) + "/",
+		opts: opts, bucket: bucket, raw: bucket.Raw(), prefix: ScratchPrefix + "doctor-" + strings.ToLower(rand.Text()) + "/",
 		report: &Report{Bucket: bucket.URL(), Processes: 1 + len(opts.Crew)},
 		made:   make(map[string]bool), owners: make(map[string]string),
 		checkTime: checkTime(ctx),
@@ -236,7 +235,7 @@ func (x *exam) remove(ctx context.Context) string {
 		keys = append(keys, key)
 	}
 	err := each(ctx, keys, func(ctx context.Context, key string) error { return x.bucket.Delete(ctx, key) })
-	if _, lerr := rawlimit.SweepScratch(ctx, x.bucket, x.prefix, manyAtOnce); err == nil {
+	if _, lerr := SweepScratch(ctx, x.bucket, x.prefix, manyAtOnce); err == nil {
 		err = lerr
 	}
 	if err != nil {

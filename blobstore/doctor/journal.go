@@ -8,8 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 const (
@@ -23,7 +22,7 @@ const (
 
 // ExamineJournal is Examine for a journal bucket, which need not sort its listings: the caller passes the view that
 // a node uses. It also races listings against creates and deletes, and measures only small creates, one at a time.
-func ExamineJournal(ctx context.Context, bucket *blobcore.Bucket, opts Options) (*Report, error) {
+func ExamineJournal(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
 	opts.journal = true
 	return Examine(ctx, bucket, opts)
 }
@@ -107,8 +106,8 @@ func (x *exam) journalSpeed(ctx context.Context) {
 	}
 	x.progress("measure small creates", 0, 0)
 	r := run{smallBytes, 1, 1000}
-	limit := rawlimit.NewRawLimit(x.bucket, x.prefix+"speed/", 0) // the final cleanup removes its objects
-	put, err := limit.Run(ctx, rawlimit.RawRun{ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2, For: x.opts.SpeedTime})
+	limit := NewRawLimit(x.bucket, x.prefix+"speed/", 0) // the final cleanup removes its objects
+	put, err := limit.Run(ctx, RawRun{ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2, For: x.opts.SpeedTime})
 	if err == nil {
 		x.report.SmallCreates = slices.Clone(put.Creates)
 		x.report.Speeds = []Speed{speedOf("put", r, put.Creates, put.Took)}

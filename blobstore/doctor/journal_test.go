@@ -9,18 +9,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // backwardPages lists in descending order, a page at a time. With byOffset it continues at a position and not
 // behind a key, so it skips a key when one of an earlier page is deleted.
 type backwardPages struct {
-	blobcore.Raw
+	blobstore.Raw
 	byOffset bool
 }
 
@@ -58,7 +58,7 @@ func TestJournalBucketNeedsWholeListingsInAnyOrder(t *testing.T) {
 	for byOffset, want := range map[bool]map[string]doctor.Verdict{false: {}, true: {"list-race": doctor.Broken}} {
 		bubble.Test(t, func(t *testing.T) {
 			store := backwardPages{cloudmodel.New(blobtest.NewMem(), cloudmodel.Zonal(true), 1), byOffset}
-			b := blobcore.New(store, blobcore.Options{})
+			b := blobstore.New(store, blobstore.Options{})
 			o := doctor.SmallLarge(short())
 			o.Keys = 400
 			o.SpeedTime = time.Second

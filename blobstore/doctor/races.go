@@ -12,8 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/race"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // together is how many races of small objects run at the same time. Otherwise they would take most of the time on a
@@ -30,7 +29,7 @@ type tally struct {
 }
 
 func (x *exam) oneWinner(ctx context.Context) (string, error) {
-	return x.raceAll(ctx, "race", x.opts.Rounds, together, x.opts.Each, race.RaceHeadBytes)
+	return x.raceAll(ctx, "race", x.opts.Rounds, together, x.opts.Each, blobstore.RaceHeadBytes)
 }
 
 func (x *exam) oneWinnerLarge(ctx context.Context) (string, error) {
@@ -83,7 +82,7 @@ func (t *tally) text(processes int) string {
 
 // race runs the races of a round in all processes, and judges them.
 func (x *exam) race(ctx context.Context, t *tally, h round) error {
-	all := make([][][]race.RaceClaim, 1+len(x.opts.Crew)) // by process, key
+	all := make([][][]blobstore.RaceClaim, 1+len(x.opts.Crew)) // by process, key
 	var g errgroup.Group
 	for i, c := range x.opts.Crew {
 		h := h
@@ -99,7 +98,7 @@ func (x *exam) race(ctx context.Context, t *tally, h round) error {
 		return err
 	}
 	for k, key := range h.Keys {
-		var claims []race.RaceClaim
+		var claims []blobstore.RaceClaim
 		for _, process := range all {
 			claims = append(claims, process[k]...)
 		}
@@ -114,18 +113,18 @@ func (x *exam) race(ctx context.Context, t *tally, h round) error {
 }
 
 // add judges one race.
-func (t *tally) add(claims []race.RaceClaim, there string) {
+func (t *tally) add(claims []blobstore.RaceClaim, there string) {
 	t.races++
-	if race.RaceDecided(claims, there) {
+	if blobstore.RaceDecided(claims, there) {
 		t.decided++
 	}
-	if wrong := race.JudgeRace(claims, there); wrong != "" {
+	if wrong := blobstore.JudgeRace(claims, there); wrong != "" {
 		if t.wrong++; t.wrong == 1 {
 			t.first = wrong
 		}
 	}
 	for _, c := range claims {
-		if c.Outcome == race.RaceUnknown {
+		if c.Outcome == blobstore.RaceUnknown {
 			t.unanswered++
 			t.lastErr = c.Err
 		}
@@ -134,11 +133,11 @@ func (t *tally) add(claims []race.RaceClaim, there string) {
 
 // owner returns the racer whose object has the key, or "" if there is no object.
 func (x *exam) owner(ctx context.Context, key string) (string, error) {
-	head, _, err := x.bucket.ReadRange(ctx, key, 0, race.RaceHeadBytes)
+	head, _, err := x.bucket.ReadRange(ctx, key, 0, blobstore.RaceHeadBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return race.RaceOwner(head), err
+	return blobstore.RaceOwner(head), err
 }
 
 // refuses creates existing keys again with other bytes, for a small and a large object.
@@ -188,7 +187,7 @@ func hungUp(err error) bool {
 
 // conflictText is what a store says of a create of a key that it refuses.
 func conflictText(err error, key string) string {
-	status, code, ok := blobcore.Told(err)
+	status, code, ok := blobstore.Told(err)
 	switch {
 	case ok && code != "":
 		return fmt.Sprintf("%d %s", status, code)

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -48,10 +48,10 @@ func tries(ctx context.Context, attempt func() error) error {
 
 // busy reports whether the store throttles, fails inside, or cannot be reached.
 func busy(err error) bool {
-	status, _, _ := blobcore.Told(err)
+	status, _, _ := blobstore.Told(err)
 	unreachable := errors.Is(err, context.DeadlineExceeded) || errs.Has[*net.OpError](err) && !hungUp(err)
 	failsInside := status >= http.StatusInternalServerError && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EDQUOT)
-	return errs.Has[*blobcore.ThrottledError](err) || failsInside || unreachable
+	return errs.Has[*blobstore.ThrottledError](err) || failsInside || unreachable
 }
 
 // each does something for all keys, some at a time, until one fails.

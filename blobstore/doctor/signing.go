@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // Signing is the cost of hashing each upload, as S3's SDK does without TLS.
@@ -25,7 +25,7 @@ const (
 )
 
 // signingOf returns nil if the bucket's uploads are not hashed, or none were measured.
-func signingOf(b *blobcore.Bucket, speeds []Speed) *Signing {
+func signingOf(b *blobstore.Bucket, speeds []Speed) *Signing {
 	if !b.HashesPayloads() || len(speeds) == 0 {
 		return nil
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 func TestSigningIsReportedOnlyIfUploadsAreHashed(t *testing.T) {
@@ -16,7 +16,7 @@ func TestSigningIsReportedOnlyIfUploadsAreHashed(t *testing.T) {
 	for params, hashed := range map[string]bool{"": true, "&unsigned_payload=true": false} {
 		server := httptest.NewServer(fakes3.New())
 		defer server.Close()
-		b, err := blobstore.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobcore.Options{})
+		b, err := drivers.Open(t.Context(), fakes3.URL(server.Listener.Addr().String(), "b")+params, blobstore.Options{})
 		require.NoError(t, err)
 		require.NoError(t, b.Create(t.Context(), "first", nil))
 		require.NoError(t, b.Create(t.Context(), "second", make([]byte, 1<<20)))

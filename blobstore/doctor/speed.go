@@ -11,8 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // parallel is the concurrency of the parallel measurements: a node's default window.
@@ -53,8 +52,8 @@ func (x *exam) speeds(ctx context.Context) {
 	for i, r := range []run{{smallBytes, 1, 2000}, {smallBytes, parallel, 4000}, {x.opts.large, 1, 16}, {x.opts.large, parallel, 48}} {
 		x.progress("measure requests of "+fmt.Sprint(r.bytes)+" bytes", i, 4)
 		prefix := fmt.Sprintf("%sspeed-%d/", x.prefix, i)
-		limit := rawlimit.NewRawLimit(x.bucket, prefix, uint64(i))
-		put, err := limit.Run(ctx, rawlimit.RawRun{
+		limit := NewRawLimit(x.bucket, prefix, uint64(i))
+		put, err := limit.Run(ctx, RawRun{
 			ObjectBytes: r.bytes, Concurrency: r.concurrency, Objects: r.objectsMax, ObjectsMin: 2 * r.concurrency, For: x.opts.SpeedTime,
 		})
 		if err == nil && r.bytes == smallBytes && r.concurrency == parallel {
@@ -142,7 +141,7 @@ func histogram(times []time.Duration) []Bucket {
 }
 
 // clockOf asks the bucket; nil: it can't tell.
-func clockOf(b *blobcore.Bucket) *Clock {
+func clockOf(b *blobstore.Bucket) *Clock {
 	least, most, ok := b.ClockOffset()
 	if !ok {
 		return nil

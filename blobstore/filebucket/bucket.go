@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/blobstore/storecall"
+	"github.com/wpd-io/wpd/internal/base/uncleared"
 )
 
 // Bucket is a directory of objects. It makes one attempt at each operation and

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -104,7 +103,7 @@ func (d *diskDir) CreateTemp() (Temp, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("open O_TMPFILE", err)
 	}
-	dirowner.GiveUnnamed(d.fd, fd, d.disk.root.Held().Root.Name())
+	localdisk.GiveUnnamed(d.fd, fd, d.disk.root.Held().Root.Name())
 	return &diskTemp{fd: fd}, nil
 }
 

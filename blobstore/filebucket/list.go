@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 )
 
 // pageNames bounds the names of one directory held in memory at a time, about

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wpd-io/wpd/testcluster/nobody"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func keys(t *testing.T, b *Bucket) []string {
@@ -91,7 +91,7 @@ func TestOpenLeavesNothing(t *testing.T) {
 }
 
 func TestOpenReadOnly(t *testing.T) {
-	nobody.RunAsNobody(t, func(t *testing.T) {
+	testenv.RunAsNobody(t, func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.Chmod(dir, 0o500); err != nil {
 			t.Fatal(err)

@@ -3,13 +3,13 @@ package filebucket_test
 import (
 	"testing"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestSuite(t *testing.T) {
-	blobtest.Run(t, func(t *testing.T) blobcore.Raw {
+	blobtest.Run(t, func(t *testing.T) blobstore.Raw {
 		b, err := filebucket.Open(t.TempDir())
 		if err != nil {
 			t.Fatal(err)

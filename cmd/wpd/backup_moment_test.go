@@ -11,20 +11,20 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
 func TestBackupIsOfOneMomentOrFails(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
 		url := connect.FileURL(t.TempDir())
-		files, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+		files, err := drivers.Open(t.Context(), url, blobstore.Options{})
 		require.NoError(t, err)
 		faults := blobtest.NewFaults(files.Raw())
-		store := blobcore.New(faults, blobcore.Options{})
+		store := blobstore.New(faults, blobstore.Options{})
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		w := base.Serve(node.Config{Store: store})
 		w.AppendNumbers("orders", 1, 5)

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
 func TestErrorsAsJSON(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAdviceWorks(t *testing.T) {
 
 // Every command and flag that advice names exists.
 func TestAdviceNamesRealCommands(t *testing.T) {
-	root := rootcmd.New(nil, io.Discard, io.Discard)
+	root := cli.New(nil, io.Discard, io.Discard)
 	flags := map[string]bool{"help": true}
 	eachCommand(root, func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { flags[f.Name] = true })

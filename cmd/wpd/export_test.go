@@ -13,14 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 func exportReport(w *clitest.World, args ...string) (r export.Report) {
@@ -198,7 +198,7 @@ func TestExportFollowsEncryptedBucket(t *testing.T) {
 
 // TestExportKilledOnS3 kills an export whose upload hangs, and lands only after its death.
 func TestExportKilledOnS3(t *testing.T) {
-	testlevel.FullOnly(t, "it sets variables of the environment, and so runs alone")
+	testenv.FullOnly(t, "it sets variables of the environment, and so runs alone")
 	s3 := clitest.NewS3(t)
 	fakes3.Setenv(t)
 	w := &clitest.World{T: t, Flags: []string{"--bucket", s3.BucketURL() + "&prefix=wal/", "--data-dir", t.TempDir()}}
@@ -216,7 +216,7 @@ func TestExportKilledOnS3(t *testing.T) {
 
 	w.AppendNumbers("orders", 6, 2)
 	require.EqualValues(t, 8, exportReport(w, "orders", "--to", to).Tail)
-	store, err := blobstore.Open(t.Context(), to, blobcore.Options{})
+	store, err := drivers.Open(t.Context(), to, blobstore.Options{})
 	require.NoError(t, err)
 	defer store.Close()
 	var names []string
@@ -229,7 +229,7 @@ func TestExportKilledOnS3(t *testing.T) {
 
 // TestExportKilled kills an export to a directory, and lets two at once finish it.
 func TestExportKilled(t *testing.T) {
-	testlevel.FullOnly(t, "it exports 128 MiB")
+	testenv.FullOnly(t, "it exports 128 MiB")
 	t.Parallel()
 	const entries, entryBytes = 128, 1 << 20
 	w := clitest.ServerWorld(t)

@@ -11,15 +11,15 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
 // Every command says how it is used: what for, the long of it, and an example.
 func TestHelp(t *testing.T) {
-	root := rootcmd.New(nil, io.Discard, io.Discard)
+	root := cli.New(nil, io.Discard, io.Discard)
 	n := 0
 	eachCommand(root, func(cmd *cobra.Command) {
 		if cmd.Hidden || cmd.Name() == "help" {
@@ -114,7 +114,7 @@ func TestEveryConnectingCommandTakesCredentials(t *testing.T) {
 			visit(sub)
 		}
 	}
-	visit(rootcmd.New(nil, io.Discard, io.Discard))
+	visit(cli.New(nil, io.Discard, io.Discard))
 }
 
 // eachCommand calls do for a command and all below it.

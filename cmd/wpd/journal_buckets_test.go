@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/fakeexpress"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 var quickDoctor = []string{"doctor", "--quick", "--rounds", "4", "--processes", "1"}
@@ -60,8 +60,8 @@ func TestOperatorSeesJournalBuckets(t *testing.T) {
 }
 
 func TestDoctorForecastsDirectoryBucket(t *testing.T) {
-	fakeexpress.SetExpressEnv(t)
-	express := fakeexpress.StartExpress(t, fakeexpress.ExpressOptions{PageKeys: 30})
+	fakes3.SetExpressEnv(t)
+	express := fakes3.StartExpress(t, fakes3.ExpressOptions{PageKeys: 30})
 	code, stdout, stderr := clitest.Run(append(doctorArgs("mem://", express.URL()), "-o", "json")...)
 	require.Zero(t, code, "%s%s", stdout, stderr)
 	var report struct {

@@ -21,11 +21,11 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/keycmd"
+	"github.com/wpd-io/wpd/internal/cli/securitycmd"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // keyWorld is a server with a key store, and the flags that reach its parts.
@@ -72,9 +72,9 @@ func (w *keyWorld) with(base *clitest.World, store, master string) *clitest.Worl
 }
 
 func (w *keyWorld) keyOf(log string) string {
-	var s keycmd.KeyStatus
+	var s securitycmd.KeyStatus
 	require.NoError(w.T, json.Unmarshal([]byte(w.with(w.server, "keys", "old.key").OK("key", "status", "-o", "json")), &s))
-	return s.Keys[slices.IndexFunc(s.Keys, func(k keycmd.KeyUse) bool { return k.Log == log })].ID.String()
+	return s.Keys[slices.IndexFunc(s.Keys, func(k securitycmd.KeyUse) bool { return k.Log == log })].ID.String()
 }
 
 // eraseKey calls the server without the checks of wpd key erase.

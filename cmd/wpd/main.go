@@ -1,4 +1,4 @@
-// Command wpd is the write-ahead log service and its command line. Package internal/cli/rootcmd
+// Command wpd is the write-ahead log service and its command line. Package internal/cli
 // lists the commands, each of which has a package in internal/cli. The commands have their tests here
 // and in internal/cli/e2e.
 package main
@@ -6,12 +6,12 @@ package main
 import (
 	"os"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
 //go:generate go run . config docs --write ../../docs/reference/configuration.md
 //go:generate go run . command-docs ../../docs/reference/commands
 //go:generate go run ../../internal/dev/metricdoc ../..
 
-func main() { os.Exit(cmdline.RunProcess(rootcmd.Run)) }
+func main() { os.Exit(cmdline.RunProcess(cli.Run)) }

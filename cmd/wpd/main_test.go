@@ -11,12 +11,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
-func TestMain(m *testing.M) { os.Exit(clitest.Main(m, rootcmd.Run)) }
+func TestMain(m *testing.M) { os.Exit(clitest.Main(m, cli.Run)) }
 
 func TestVersion(t *testing.T) {
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func TestOfflineCommandsOnCollectedBucket(t *testing.T) {

@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/testcluster/nobody"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func TestWriteProtectedBucket(t *testing.T) {
 	t.Setenv(clitest.RunEnv, "") // the child process runs this test, not a command
-	nobody.RunAsNobody(t, func(t *testing.T) {
+	testenv.RunAsNobody(t, func(t *testing.T) {
 		w := clitest.EmbeddedWorld(t, t.TempDir())
 		w.AppendNumbers("a", 1, 3)
 		objects := strings.TrimPrefix(w.Bucket, "file://")

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/tools/restore"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // TestRestoreCommand restores a log of an embedded node into a server of another cluster, and into the node itself.

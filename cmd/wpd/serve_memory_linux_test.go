@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestServeIdleMemory measures the program itself, without the tests in it. Some starts get a huge page, which
 // adds up to 2 MiB, so the smallest of several counts.
 func TestServeIdleMemory(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory")
+	testenv.FullOnly(t, "measures memory")
 	binary := clitest.Built(t)
 	dropFromPageCache(t, binary)
 	var sizes []int

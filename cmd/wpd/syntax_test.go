@@ -13,14 +13,14 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 )
 
 func TestSyntaxOfEveryFlag(t *testing.T) {
-	root := rootcmd.New(nil, io.Discard, io.Discard)
+	root := cli.New(nil, io.Discard, io.Discard)
 	require.Zero(t, cmdline.Execute(t.Context(), root, []string{"version"}))
 	texts := []string{"string", "stringSlice", "stringArray", "name", "dir", "file", "URL", "URLs", "address", "addresses", "origins", "word", "listeners", "names", "claim", "type"}
 	numbers := 0

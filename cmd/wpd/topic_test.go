@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/topiccmd"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func shownTopic(w *clitest.World, name string) (j topiccmd.TopicJSON) {

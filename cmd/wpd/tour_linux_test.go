@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestTourNode runs the single node of docs/start/tour.md. The gate runs it at the size that is written there.
@@ -19,7 +19,7 @@ func TestTourNode(t *testing.T) {
 	t.Parallel()
 	script := tourScript(t, "## Run it",
 		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench", " 2000000 ", " 64MiB ")
-	lines, benchMiB := testlevel.Scale(500_000, 2_000_000), testlevel.Scale(4, 64)
+	lines, benchMiB := testenv.Scale(500_000, 2_000_000), testenv.Scale(4, 64)
 	out := runScript(t, strings.NewReplacer(" 2000000 ", fmt.Sprintf(" %d ", lines), " 64MiB ", fmt.Sprintf(" %dMiB ", benchMiB)).Replace(script))
 	require.Contains(t, out, output.Count(lines), "what log show says")
 	require.Contains(t, out, "whole", "what verify says")
@@ -28,7 +28,7 @@ func TestTourNode(t *testing.T) {
 
 // TestTourCluster runs the tour's cluster as it is written.
 func TestTourCluster(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	t.Parallel()
 	out := runScript(t, tourScript(t, "## Run several",
 		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify"))
@@ -47,7 +47,7 @@ func TestTourCluster(t *testing.T) {
 
 // TestTourSecured runs the tour's secured cluster as it is written.
 func TestTourSecured(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	t.Parallel()
 	out := runScript(t, tourScript(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create"))
 	require.Contains(t, out, "\norder 1\n", "what read prints")

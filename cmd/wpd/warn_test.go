@@ -18,12 +18,12 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -116,7 +116,7 @@ func TestWarnsOfItemsThatMakeRoom(t *testing.T) {
 
 // fillableStore refuses creates as a full disk does.
 type fillableStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	full atomic.Bool
 }
 
@@ -129,10 +129,10 @@ func (s *fillableStore) Create(ctx context.Context, key string, parts [][]byte) 
 
 func TestWarnsOfNoUndoOnAFullDisk(t *testing.T) {
 	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
-		memory, err := blobstore.Open(t.Context(), "mem://", blobcore.Options{})
+		memory, err := drivers.Open(t.Context(), "mem://", blobstore.Options{})
 		require.NoError(t, err)
 		disk := &fillableStore{Raw: memory.Raw()}
-		store := blobcore.New(disk, blobcore.Options{})
+		store := blobstore.New(disk, blobstore.Options{})
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		w := base.Serve(node.Config{Store: store})
 		w.OK("log", "create", "a")

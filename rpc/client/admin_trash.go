@@ -5,8 +5,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // TrashWindow returns how long the trash keeps an item. 0 means that it is off.

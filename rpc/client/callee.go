@@ -3,7 +3,7 @@ package client
 import (
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
+	"github.com/wpd-io/wpd/rpc"
 )
 
 // guard returns the options that make the calls of c name their node, if Config.Callee is set.
@@ -12,7 +12,7 @@ func (c *conn) guard() []grpc.DialOption {
 	if callee == nil {
 		return nil
 	}
-	return wrongnode.CalleeGuard{Callee: func() string { return callee(c.node.addr) }, Drop: c.drop}.DialOptions()
+	return rpc.CalleeGuard{Callee: func() string { return callee(c.node.addr) }, Drop: c.drop}.DialOptions()
 }
 
 // drop retires a connection that leads to the wrong node. The caller has a call on it, whose release closes it.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Service is the log service of a cluster, reached over the network. It implements logservice.Service, and is

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/frames"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -110,7 +109,7 @@ func isAddr(addr string) bool {
 	return err == nil && len(addr) <= addrBytesMax
 }
 
-var framePool = &frames.FramePool{BufferPool: mem.DefaultBufferPool()}
+var framePool = &rpc.FramePool{BufferPool: mem.DefaultBufferPool()}
 
 // connect makes a connection to a node, which connects when it is used.
 func connect(c *Config, addr string, dial rpc.Dialer, opts ...grpc.DialOption) (*grpc.ClientConn, error) {

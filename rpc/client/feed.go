@@ -10,13 +10,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/base/uncleared"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // feed is one gRPC stream of a reader. A goroutine receives chunks and checks that they match the request. It is at
@@ -201,7 +200,7 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 	var b []byte
 	size := int(m.GetBytes())
 	if f.r.Memory.Frees() {
-		c.Buffer = readmem.NewReadBufferWith(size, uncleared.Bytes)
+		c.Buffer = api.NewReadBufferWith(size, uncleared.Bytes)
 		b = c.Buffer.Bytes()
 	} else {
 		b = uncleared.Bytes(size)

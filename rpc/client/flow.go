@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/inflight"
+	"github.com/wpd-io/wpd/internal/limits/inflight"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -35,7 +34,7 @@ func TestDialRefusesANodeThatWouldIgnoreSettings(t *testing.T) {
 func TestCallThatTheNodeLacks(t *testing.T) {
 	s := (&fake{}).serve(t).client(t)
 	_, filter := s.Filter(t.Context(), api.FilterRequest{ReadRequest: api.ReadRequest{Log: 1}, Where: "size > 1"})
-	_, prefix := s.ReadPrefix(t.Context(), prefixread.PrefixRequest{Prefix: "a/"})
+	_, prefix := s.ReadPrefix(t.Context(), api.PrefixRequest{Prefix: "a/"})
 	for _, err := range []error{filter, prefix} {
 		require.ErrorIs(t, err, api.ErrInvalid)
 		require.NotErrorIs(t, err, api.ErrUnavailable)

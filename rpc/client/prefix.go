@@ -11,18 +11,16 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// prefixStream reads the logs under a prefix, from one call to the next. It implements prefixread.PrefixStream.
+// prefixStream reads the logs under a prefix, from one call to the next. It implements api.PrefixStream.
 type prefixStream struct {
 	pool     *pool
-	r        prefixread.PrefixRequest // From is a position once a node has answered, so a resumption never takes a new tail
-	call     *prefixCall              // nil: it has ended
+	r        api.PrefixRequest // From is a position once a node has answered, so a resumption never takes a new tail
+	call     *prefixCall       // nil: it has ended
 	outage   outage
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
@@ -37,14 +35,14 @@ type prefixCall struct {
 	err       error // why responses is closed
 }
 
-// ReadPrefix implements prefixread.PrefixReader.
-func (s *Service) ReadPrefix(ctx context.Context, r prefixread.PrefixRequest) (prefixread.PrefixStream, error) {
-	if err := prefixread.CheckPrefix(r.Prefix); err != nil {
+// ReadPrefix implements api.PrefixReader.
+func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.PrefixStream, error) {
+	if err := api.CheckPrefix(r.Prefix); err != nil {
 		return nil, err
 	}
 	if !utf8.ValidString(r.From) || len(r.From) > rpc.MessageBytesMax/2 { // it could not be sent
 		return nil, fmt.Errorf("%w: the position %.40q is malformed; want %s, %s or the position of a page",
-			api.ErrInvalid, r.From, prefixread.PrefixEarliest, prefixread.PrefixTail)
+			api.ErrInvalid, r.From, api.PrefixEarliest, api.PrefixTail)
 	}
 	st := &prefixStream{pool: s.pool, r: r}
 	if err := s.pool.attempt(ctx, anyNode, callTries, func(n *node) error { return st.open(ctx, n) }); err != nil {
@@ -96,7 +94,7 @@ func (st *prefixStream) open(ctx context.Context, n *node) error {
 
 // begin sends the request, and returns the position at which the call starts.
 func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, string, error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, prefixread.MetadataValueHeaders, "1")
+	ctx = metadata.AppendToOutgoingContext(ctx, api.MetadataValueHeaders, "1")
 	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, AllowStale: st.r.AllowStale, Strict: new(!st.r.AllowIncomplete)}
 	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
@@ -113,21 +111,21 @@ func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService
 	return in, first.GetPosition(), err
 }
 
-// Position implements prefixread.PrefixStream.
+// Position implements api.PrefixStream.
 func (st *prefixStream) Position() string { return st.r.From }
 
-// Next implements prefixread.PrefixStream.
-func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error) {
+// Next implements api.PrefixStream.
+func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 	st.outage.renewDeadline()
 	for {
 		switch {
 		case st.closed:
-			return prefixread.PrefixPage{}, api.ErrClosed
+			return api.PrefixPage{}, api.ErrClosed
 		case st.caughtUp && !st.r.Follow:
-			return prefixread.PrefixPage{}, io.EOF
+			return api.PrefixPage{}, io.EOF
 		case st.call == nil:
 			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
-				return prefixread.PrefixPage{}, err
+				return api.PrefixPage{}, err
 			}
 		}
 		select {
@@ -136,29 +134,29 @@ func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error)
 				return st.take(m)
 			}
 			if again, err := st.callEnded(); !again {
-				return prefixread.PrefixPage{}, err
+				return api.PrefixPage{}, err
 			}
 		case <-st.call.back:
 			st.Release()
 		case <-ctx.Done():
-			return prefixread.PrefixPage{}, ctx.Err()
+			return api.PrefixPage{}, ctx.Err()
 		}
 	}
 }
 
 // take converts a response, and advances the position.
-func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (prefixread.PrefixPage, error) {
+func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error) {
 	if m.GetPosition() == "" { // it would mean the earliest entries
 		st.Release()
-		return prefixread.PrefixPage{}, protocolErrorf("a page of a prefix has no position")
+		return api.PrefixPage{}, protocolErrorf("a page of a prefix has no position")
 	}
 	if missed := m.GetMissedDeletions(); len(missed) > 0 && !st.r.AllowIncomplete { // a node of 0.8.0 is never strict
 		st.Release()
-		return prefixread.PrefixPage{}, &readopts.MissedDeletionsError{Log: missed[0]}
+		return api.PrefixPage{}, &api.MissedDeletionsError{Log: missed[0]}
 	}
-	page := prefixread.PrefixPage{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
+	page := api.PrefixPage{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
 	for _, log := range m.GetLogs() {
-		run := prefixread.PrefixRun{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
+		run := api.PrefixRun{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
 		for i, e := range log.GetEntries() {
 			run.Entries[i] = matchFrom(e)
 		}
@@ -180,7 +178,7 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 	again, err = st.pool.streamEnded(call.used, call.err)
 	loss, lost := errors.AsType[*api.DataLossError](err)
 	details := detailsOf(call.err)
-	if details.GetWhat() == prefixread.PrefixLossIsNext {
+	if details.GetWhat() == api.PrefixLossIsNext {
 		return true, nil
 	}
 	if !lost || details.GetResume() == "" {
@@ -188,10 +186,10 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 	}
 	st.r.From = details.GetResume()
 	st.outage = outage{}
-	return false, &prefixread.PrefixLossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
+	return false, &api.PrefixLossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
 }
 
-// Release implements prefixread.PrefixStream. It ends the call, so entries may repeat afterwards.
+// Release implements api.PrefixStream. It ends the call, so entries may repeat afterwards.
 func (st *prefixStream) Release() {
 	if st.call != nil {
 		st.call.cancel()
@@ -199,7 +197,7 @@ func (st *prefixStream) Release() {
 	}
 }
 
-// Close implements prefixread.PrefixStream.
+// Close implements api.PrefixStream.
 func (st *prefixStream) Close() error {
 	st.closed = true
 	st.Release()

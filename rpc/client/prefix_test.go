@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // prefixScript answers each call with the responses that are listed for its position, and then with end.
@@ -32,7 +32,7 @@ func (p prefixScript) ReadPrefix(r *logv1.ReadPrefixRequest, s logv1.PrefixServi
 
 var errBrokenCall = status.Error(codes.Unavailable, "broken")
 
-func readPrefix(t *testing.T, s *client.Service, r prefixread.PrefixRequest) prefixread.PrefixStream {
+func readPrefix(t *testing.T, s *client.Service, r api.PrefixRequest) api.PrefixStream {
 	t.Helper()
 	stream, err := s.ReadPrefix(t.Context(), r)
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func readPrefix(t *testing.T, s *client.Service, r prefixread.PrefixRequest) pre
 	return stream
 }
 
-func wantPage(t *testing.T, stream prefixread.PrefixStream, want prefixread.PrefixPage) {
+func wantPage(t *testing.T, stream api.PrefixStream, want api.PrefixPage) {
 	t.Helper()
 	page, err := stream.Next(t.Context())
 	require.NoError(t, err)
@@ -56,10 +56,10 @@ func TestPrefixResumesFromItsLastPosition(t *testing.T) {
 			"p1":   {{Position: "p1"}, {Position: "p2", CaughtUp: true}},
 			"p2":   {{Position: "p2"}, {Position: "p3", CaughtUp: true}},
 		}}}
-		stream := readPrefix(t, f.serve(t).client(t), prefixread.PrefixRequest{From: prefixread.PrefixTail, Follow: true})
+		stream := readPrefix(t, f.serve(t).client(t), api.PrefixRequest{From: api.PrefixTail, Follow: true})
 		require.Equal(t, "p1", stream.Position())
-		wantPage(t, stream, prefixread.PrefixPage{Position: "p2", CaughtUp: true})
-		wantPage(t, stream, prefixread.PrefixPage{Position: "p3"})
+		wantPage(t, stream, api.PrefixPage{Position: "p2", CaughtUp: true})
+		wantPage(t, stream, api.PrefixPage{Position: "p3"})
 	})
 }
 
@@ -72,7 +72,7 @@ func TestPrefixRefusesWhatWouldLoseItsPlace(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			f := &fake{prefixes: prefixScript{responses: map[string][]*logv1.ReadPrefixResponse{"": responses}}}
-			stream, err := f.serve(t).client(t).ReadPrefix(t.Context(), prefixread.PrefixRequest{})
+			stream, err := f.serve(t).client(t).ReadPrefix(t.Context(), api.PrefixRequest{})
 			if err == nil {
 				_, err = stream.Next(t.Context())
 				require.Equal(t, "p1", stream.Position())

@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -284,7 +283,7 @@ func (s *session) outcome(err error, b *batch) error {
 // foreign is pool.foreign for the error that broke the stream.
 func (s *session) foreign(err error) error {
 	why := rpc.FromStatus(err, false)
-	if !isWrongCluster(why) && !wrongnode.IsWrongNode(err) {
+	if !isWrongCluster(why) && !rpc.IsWrongNode(err) {
 		return err
 	}
 	s.refused = !s.answered

@@ -9,11 +9,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 func transactionsOf(c *conn) logv1.TransactionServiceClient {
@@ -55,7 +54,7 @@ func streamAtomic(c logv1.TransactionServiceClient, ctx context.Context, q *logv
 	if err != nil {
 		return nil, err
 	}
-	for _, piece := range upload.SplitUpload(q) {
+	for _, piece := range rpc.SplitUpload(q) {
 		err := stream.Send(piece)
 		if errors.Is(err, io.EOF) {
 			break // CloseAndRecv says why

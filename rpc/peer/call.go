@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -107,7 +107,7 @@ func askOn[A any](ctx context.Context, c *Client, to health.Callee, urgent bool,
 // broken returns the error for a call or feed that got no answer.
 func (c *Client) broken(ctx context.Context, addr string, sent bool, err error) error {
 	switch s, ok := status.FromError(err); {
-	case wrongnode.IsWrongNode(err):
+	case rpc.IsWrongNode(err):
 		return &BrokenError{Addr: addr, Err: fmt.Errorf("%w: %s", health.ErrWrongNode, s.Message())}
 	case ctx.Err() != nil:
 		err = ctx.Err()

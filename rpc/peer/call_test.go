@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"

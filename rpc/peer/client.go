@@ -9,9 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -161,7 +160,7 @@ func (c *Client) forgetLocked() {
 
 func (c *Client) connectLocked(to health.Callee) (*conn, error) {
 	x := &conn{to: to, slots: make(chan struct{}, callsMax)}
-	cc, err := c.cfg.connect(to.Addr, wrongnode.CalleeGuard{Callee: func() string { return to.Identity }, Drop: func() { c.drop(x) }})
+	cc, err := c.cfg.connect(to.Addr, rpc.CalleeGuard{Callee: func() string { return to.Identity }, Drop: func() { c.drop(x) }})
 	if err != nil {
 		return nil, err
 	}

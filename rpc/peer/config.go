@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 )
 
 const (
@@ -63,7 +62,7 @@ func (c *Config) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // connect makes a gRPC connection, which connects when it is used.
-func (c *Config) connect(addr string, guard wrongnode.CalleeGuard) (*grpc.ClientConn, error) {
+func (c *Config) connect(addr string, guard rpc.CalleeGuard) (*grpc.ClientConn, error) {
 	opts := append(guard.DialOptions(),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(rpc.FeedBytesMax+messageHeadBytes),

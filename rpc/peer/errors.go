@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -79,7 +78,7 @@ func reasonOf(e *Error) peerv1.ErrorReason {
 // fromStatus returns the error that the other node sent, or nil if the status has none. A refusal by the wrong node
 // is no answer of the node that was meant.
 func fromStatus(err error) error {
-	if wrongnode.IsWrongNode(err) {
+	if rpc.IsWrongNode(err) {
 		return nil
 	}
 	for _, d := range status.Convert(err).Details() {

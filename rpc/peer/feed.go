@@ -10,7 +10,7 @@ import (
 
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 )
 
 // Feed gives the messages of a chain's feed. Next is not safe for concurrent

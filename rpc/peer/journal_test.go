@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/storage/journal/journaltest"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
+	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/segment/journal/journaltest"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 

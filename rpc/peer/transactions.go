@@ -7,8 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -44,7 +43,7 @@ func RegisterTransactions(cluster string, serve TransactFunc) func(grpc.ServiceR
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterTransactionServiceServer(r, &transactionService{
 			peers: service{cluster: cluster}, serve: serve,
-			appends: upload.NewUploadReceiver(CallTimeout), stages: upload.NewUploadReceiver(CallTimeout),
+			appends: rpc.NewUploadReceiver(CallTimeout), stages: rpc.NewUploadReceiver(CallTimeout),
 		})
 	}
 }
@@ -54,7 +53,7 @@ type transactionService struct {
 	peers service // checks the caller
 	serve TransactFunc
 	// An append waits for its stages, so they must not share their memory.
-	appends, stages *upload.UploadReceiver
+	appends, stages *rpc.UploadReceiver
 }
 
 func (s *transactionService) Transact(ctx context.Context, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {

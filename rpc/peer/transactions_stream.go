@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
+	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,7 +28,7 @@ func transactInPieces(c peerv1.TransactionServiceClient, ctx context.Context, q 
 	if err != nil {
 		return nil, err
 	}
-	for _, piece := range upload.SplitUpload(entries) {
+	for _, piece := range rpc.SplitUpload(entries) {
 		err := stream.Send(&peerv1.TransactStreamRequest{Request: bare, Piece: piece})
 		if errors.Is(err, io.EOF) {
 			break // CloseAndRecv says why
@@ -59,7 +59,7 @@ func (s *transactionService) TransactStream(stream peerv1.TransactionService_Tra
 			return fmt.Errorf("%w: the stream must begin with an append, or with the stage of one part", api.ErrInvalid)
 		}
 	}
-	entries, release, err := receiver.Receive(ctx, "", first.GetPiece(), func() (*upload.UploadPiece, error) {
+	entries, release, err := receiver.Receive(ctx, "", first.GetPiece(), func() (*rpc.UploadPiece, error) {
 		m, err := stream.Recv()
 		return m.GetPiece(), err
 	})

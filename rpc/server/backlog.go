@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/rpc/internal/frames"
+	"github.com/wpd-io/wpd/rpc"
 )
 
 const (
@@ -59,8 +59,8 @@ func (b *backlog) add(c *call, n int) (w readPause, late []*call) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	buffer := n
-	if n > frames.FrameBytes/4 {
-		buffer = frames.FrameBytes // see frames.FramePool
+	if n > rpc.FrameBytes/4 {
+		buffer = rpc.FrameBytes // see rpc.FramePool
 	}
 	b.setLocked(c, c.buffered.bytes+n, c.buffered.cost+frameCost+buffer)
 	p := b.accountLocked(c)

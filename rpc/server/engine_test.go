@@ -9,15 +9,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/router"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/logservice/servicetest"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
@@ -33,7 +33,7 @@ func newEngine(t testing.TB, c wal.Config) (*engine, *blobtest.Mem) {
 	t.Helper()
 	mem := blobtest.NewMem()
 	faults := blobtest.NewFaults(mem)
-	store := blobcore.New(faults, blobcore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1})
+	store := blobstore.New(faults, blobstore.Options{RequestTimeout: time.Second, BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond, HedgePercent: -1})
 	c.Logger = slog.New(slog.DiscardHandler)
 	member, err := cluster.Open(t.Context(), cluster.Config{Bucket: store, Logger: c.Logger})
 	require.NoError(t, err)

@@ -10,10 +10,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
-	"github.com/wpd-io/wpd/rpc/server/internal/appendstream"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 // entryService is wpd.log.v1.EntryService.
@@ -21,7 +20,7 @@ type entryService struct {
 	logv1.UnimplementedEntryServiceServer
 	s       *Server
 	waiting *waitingAppends
-	streams *appendstream.StreamSet
+	streams *StreamSet
 }
 
 var errTooManyEntries = &api.BusyError{What: "too many bytes of AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}

@@ -12,17 +12,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/logcall"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.EntryService_ReadEntriesServer) error {
@@ -101,7 +100,7 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, tim
 		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
 	}
 	if isStrict(ctx, strict) {
-		r = readopts.WholeRead(r, m.GetLog())
+		r = api.WholeRead(r, m.GetLog())
 	}
 	r.Log, err = logcall.Resolve(ctx, s.logs, targetOf(m))
 	return r, err

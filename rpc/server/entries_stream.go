@@ -11,18 +11,17 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
-	"github.com/wpd-io/wpd/rpc/server/internal/appendstream"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
-func newAppendStreams(s *Server) *appendstream.StreamSet {
+func newAppendStreams(s *Server) *StreamSet {
 	receive := int(s.cfg.Limits.ReceiveBytes)
-	return appendstream.NewStreamSet(appendstream.StreamSetConfig{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
+	return NewStreamSet(StreamSetConfig{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
 }
 
 func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer) error {
@@ -57,7 +56,7 @@ func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer
 	return opened.WithLastStored(err)
 }
 
-func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.AppendStream, error) {
+func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*AppendStream, error) {
 	if m.GetLog() != "" {
 		if err := auth.From(ctx).Allow(auth.Append, m.GetLog()); err != nil {
 			return nil, err
@@ -77,7 +76,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*ap
 }
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.
-func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*appendstream.AppendStream, error) {
+func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*AppendStream, error) {
 	if x.s.cfg.ReadOnly { // to resume changes nothing, so the logs would not refuse it
 		return nil, api.ErrReadOnly
 	}
@@ -109,7 +108,7 @@ func (s *Server) mayAppendEntries(ctx context.Context, log fragment.LogID) error
 	return s.visibleForEntries(ctx, log)
 }
 
-// streamClient implements appendstream.AppendClient.
+// streamClient implements AppendClient.
 type streamClient struct {
 	s      *Server
 	stream logv1.EntryService_AppendStreamServer
@@ -148,27 +147,27 @@ func (c *streamClient) malformed(text string) error {
 	return err
 }
 
-func (c *streamClient) sendOpened(o appendstream.StreamOpened) error {
+func (c *streamClient) sendOpened(o StreamOpened) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Opened{Opened: &logv1.StreamOpened{
 		LogId: uint64(o.Log), LastSequence: o.Last, LastLsn: uint64(o.LastLSN), TailLsn: uint64(o.Tail),
 		Generation: uint64(o.Generation), Resume: o.Resume,
 	}}})
 }
 
-func (c *streamClient) Receive(ctx context.Context) (appendstream.StreamBatch, error) {
+func (c *streamClient) Receive(ctx context.Context) (StreamBatch, error) {
 	m, err := c.stream.Recv()
 	if err != nil {
-		return appendstream.StreamBatch{}, err
+		return StreamBatch{}, err
 	}
 	b := m.GetBatch()
 	if b == nil {
-		return appendstream.StreamBatch{}, c.malformed("each message after the first must be a batch")
+		return StreamBatch{}, c.malformed("each message after the first must be a batch")
 	}
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.log); err != nil {
-		return appendstream.StreamBatch{}, err
+		return StreamBatch{}, err
 	}
 	entries, refusal := entriesFrom(b.GetEntries())
-	return appendstream.StreamBatch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
+	return StreamBatch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
 }
 
 func (c *streamClient) Charge(ctx context.Context, bytes int) error {
@@ -179,7 +178,7 @@ func (c *streamClient) Trace() *tracing.Span {
 	return c.s.traceCall(c.stream.Context(), "EntryService")
 }
 
-func (c *streamClient) Send(a appendstream.StreamAnswer) error {
+func (c *streamClient) Send(a StreamAnswer) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Appended{Appended: &logv1.StreamAppended{
 		Sequence: a.Sequence, FromLsn: uint64(a.Ack.From), ToLsn: uint64(a.Ack.To), TimeMicros: int64(a.Ack.Time),
 		Durability: logv1.Durability(a.Ack.Durability),

@@ -8,10 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 // isStrict returns the value of a request's field strict, or its default. The clients of 0.8.0 that name their cluster
@@ -27,7 +26,7 @@ func isStrict(ctx context.Context, field *bool) bool {
 // by key would leave the reader with a wrong table.
 type tableCheck struct {
 	strict    bool
-	deletions readopts.Deletions
+	deletions api.Deletions
 	// cleanedTo is the end of the cleaned part if the reader may have passed a removed entry, and else 0.
 	cleanedTo fragment.LSN
 	scanned   uint64
@@ -38,7 +37,7 @@ func newTableCheck(ctx context.Context, r api.ReadRequest, strict *bool, tombsto
 	if r.From == api.FromLSN {
 		c.deletions.NeededFrom = fragment.LSN(tombstonesFrom)
 	}
-	if needed := c.deletions.ToResume(fragment.LSN(r.Value)); needed != readopts.HoldsNothing {
+	if needed := c.deletions.ToResume(fragment.LSN(r.Value)); needed != api.HoldsNothing {
 		c.cleanedTo = needed // an earlier call has read in the cleaned part
 	}
 	c.deletions.Start(r.From)
@@ -51,7 +50,7 @@ func (c *tableCheck) tombstonesFrom() *uint64 { return new(uint64(c.deletions.Ne
 // checkPage is called before a page that begins at an LSN is sent.
 func (c *tableCheck) checkPage(at fragment.LSN, p api.FilterPage) error {
 	if c.deletions.Observe(at, p.Cleaned) && c.strict {
-		return &readopts.MissedDeletionsError{LSN: at, Tombstone: c.deletions.Missed}
+		return &api.MissedDeletionsError{LSN: at, Tombstone: c.deletions.Missed}
 	}
 	if p.Counts.Scanned-c.scanned < uint64(p.Next-at) {
 		c.cleanedTo = max(c.cleanedTo, p.Cleaned.To)
@@ -75,7 +74,7 @@ func (c *tableCheck) checkEnd(ctx context.Context, logs filter.Logs, r api.ReadR
 		}
 	}
 	if c.cleanedTo > end {
-		return &readopts.ReplacedValuesError{LSN: end, CleanedTo: c.cleanedTo}
+		return &api.ReplacedValuesError{LSN: end, CleanedTo: c.cleanedTo}
 	}
 	return io.EOF
 }

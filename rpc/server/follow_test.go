@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -23,7 +23,7 @@ import (
 // TestFollowersWithTheirConnections: each follower has a connection of its
 // own, over TCP.
 func TestFollowersWithTheirConnections(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory")
+	testenv.FullOnly(t, "measures memory")
 	s := serveTCP(t, server.Config{Logs: &script{read: func(context.Context, api.ReadRequest) (api.Stream, error) {
 		return &source{at: 1, next: func(ctx context.Context) (api.Chunk, error) {
 			<-ctx.Done()
@@ -89,7 +89,7 @@ func TestIdleFollowers(t *testing.T) {
 		_, reads := w.Stats()
 		require.Equal(t, logs*(each+1), reads)
 
-		var asked idletest.RequestCounter
+		var asked blobtest.RequestCounter
 		w.engine.faults.Hook(asked.Hook)
 		bytes := func() float64 { return w.metric("wpd_rpc_received_bytes_total") + w.metric("wpd_rpc_sent_bytes_total") }
 		quiet := bytes()

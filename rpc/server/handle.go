@@ -16,11 +16,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/wrongnode"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -112,7 +111,7 @@ func (c *call) mayBegin(ctx context.Context) error {
 		return err
 	}
 	// This comes first, because the caller takes an error about the cluster for an answer of the node that it meant.
-	if err := wrongnode.CheckCallee(md, c.s.cfg.Identity); err != nil {
+	if err := rpc.CheckCallee(md, c.s.cfg.Identity); err != nil {
 		return err
 	}
 	for _, cluster := range md.Get(rpc.MetadataCluster) {

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	attacks "github.com/wpd-io/wpd/rpc/siege"
@@ -52,7 +52,7 @@ func TestWrongPreface(t *testing.T) {
 // TestSilentSockets: those that say nothing, or stop in the middle of their
 // hello, are closed after the handshake's time; those that have said hello stay.
 func TestSilentSockets(t *testing.T) {
-	testlevel.FullOnly(t, "needs short timeouts in real time")
+	testenv.FullOnly(t, "needs short timeouts in real time")
 	x := besiege(t, server.Limits{HandshakeTimeout: 500 * time.Millisecond})
 	var silent []net.Conn
 	for i := range 200 {
@@ -81,7 +81,7 @@ func TestSilentSockets(t *testing.T) {
 // TestHalfPreface: gRPC, which would send its settings at once, does not get a connection
 // before all of its preface is there, in however many pieces that comes.
 func TestHalfPreface(t *testing.T) {
-	testlevel.FullOnly(t, "needs short timeouts in real time")
+	testenv.FullOnly(t, "needs short timeouts in real time")
 	x := besiege(t, server.Limits{HandshakeTimeout: 2 * time.Second})
 	answer := func(preface string) []byte {
 		c, err := x.dial(t.Context())
@@ -217,7 +217,7 @@ func TestLyingLengths(t *testing.T) {
 // TestHundredMegabytes: an entry of 100 MB, fifty times at once: each is
 // refused as a limit, whatever comes of it.
 func TestHundredMegabytes(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	var all sync.WaitGroup
 	piece := make([]byte, rpc.AppendFrameBytes-100)
@@ -240,7 +240,7 @@ func TestHundredMegabytes(t *testing.T) {
 // server takes calls. Some are ended for others, and who sends whole ones is served. It
 // takes more memory than other attacks: the server can't tell at once who won't go on.
 func TestHalfMessages(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	reports := make(chan attacks.Report, 1)
 	config := attacks.Config{Addr: x.addr, Attack: "half messages", Time: 5 * time.Second, Log: 1}
@@ -274,7 +274,7 @@ func TestHalfMessages(t *testing.T) {
 // TestRapidResets: calls that are begun and taken back at once. The connection
 // is closed after a number of them.
 func TestRapidResets(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	for _, c := range []struct {
 		name string
 		call func(r *raw, stream uint32)
@@ -313,7 +313,7 @@ func TestRapidResets(t *testing.T) {
 // whose request never comes, and calls that then do nothing. What is too much
 // is refused at once, and the former end by themselves.
 func TestHalfOpenStreams(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	const connections, each = 80, 250
 	for _, c := range []struct {
 		name    string
@@ -375,7 +375,7 @@ func TestHalfOpenStreams(t *testing.T) {
 // TestFarDeadlines: calls that are refused, and had ten thousand years: gRPC
 // would keep a timer for each that is refused too early.
 func TestFarDeadlines(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{WaitingCalls: 1, CrowdRate: 1 << 20, StallTimeout: time.Hour})
 	r := x.raw(false)
 	stream := uint32(1)
@@ -399,7 +399,7 @@ func TestFarDeadlines(t *testing.T) {
 // TestDeafReaders: a hundred of them, on connections that are not read at
 // all, though their windows are wide open.
 func TestDeafReaders(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{SlowBytes: 8 << 20})
 	const connections, each = 4, 25
 	for range connections {
@@ -419,7 +419,7 @@ func TestDeafReaders(t *testing.T) {
 
 // TestStreamsOfOneConnection: more than 320 at a time are refused by HTTP/2.
 func TestStreamsOfOneConnection(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	r := x.raw(false)
 	for i := range uint32(1000) {
@@ -436,7 +436,7 @@ func TestStreamsOfOneConnection(t *testing.T) {
 // TestFloods: frames that ask for an answer, from a client that reads them and
 // from one that does not.
 func TestFloods(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	for _, c := range []struct {
 		name  string
 		frame func(r *raw, i uint32)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // importService is wpd.log.v1.ImportService. The rules of its calls check the permission create.
@@ -114,7 +114,7 @@ func (r *receiver) open(b *incoming) (fragment.Batch, error) {
 	if err != nil || header.Importer() == 0 {
 		return b.openOfProducer()
 	}
-	var turn largebatch.LargeBatchTurn
+	var turn memlimit.LargeBatchTurn
 	defer turn.Release()
 	if err := turn.TakeFor(r.a.ctx, header); err != nil {
 		return fragment.Batch{}, fmt.Errorf("%w: wait for memory to verify a large batch: %v", api.ErrUnavailable, err)

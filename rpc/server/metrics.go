@@ -3,12 +3,12 @@ package server
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // metrics are those of one server.
 type metrics struct {
-	metricset.Metrics
+	telemetry.Metrics
 	calls          *prometheus.CounterVec // by method and code
 	running        prometheus.Gauge
 	appends        prometheus.Gauge
@@ -26,7 +26,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{Metrics: metricset.Metrics{Prefix: "wpd_rpc_"}}
+	m := &metrics{Metrics: telemetry.Metrics{Prefix: "wpd_rpc_"}}
 	m.calls = m.CounterVec("calls_total", "Calls that ended, by method and gRPC code. Internal ones are bugs, or a disk that fails.", "method", "code")
 	m.running = m.Gauge("calls", "Calls in progress, streams included; at its limit, calls are refused.")
 	m.appends = m.Gauge("append_streams", "Append streams: about one for each client.")

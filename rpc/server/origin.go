@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/wal/changelog"
 )
 
 // withOrigin lets the node's log say where a change came from.

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/inflight"
+	"github.com/wpd-io/wpd/internal/limits/inflight"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -13,16 +13,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice/servicetest"
 )
 
 // leader renews whatever it is asked to. A proposal hangs.
@@ -58,7 +58,7 @@ func renew(t testing.TB, c *peer.Client) error {
 // in all the same, and their renewals get through, on connections that are there
 // and on new ones.
 func TestRenewalsUnderSiege(t *testing.T) {
-	testlevel.FullOnly(t, "measures memory under a flood")
+	testenv.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{Connections: 100})
 	kept := x.follower()
 	require.NoError(t, renew(t, kept))
@@ -334,7 +334,7 @@ func (*agedLogs) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN,
 // TestSilentNode: a connection that was let in as one of a node has no more time
 // than others until it speaks HTTP/2.
 func TestSilentNode(t *testing.T) {
-	testlevel.FullOnly(t, "needs short timeouts in real time")
+	testenv.FullOnly(t, "needs short timeouts in real time")
 	l := bufconn.Listen(1 << 10)
 	s := serveOn(t, server.Config{
 		Logs: &script{}, Limits: server.Limits{Connections: 1, HandshakeTimeout: 100 * time.Millisecond},

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -21,18 +20,18 @@ type prefixService struct {
 // frees what it has fetched if the client stalls.
 func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.PrefixService_ReadPrefixServer) error {
 	convert := valuesTo
-	if len(metadata.ValueFromIncomingContext(stream.Context(), prefixread.MetadataValueHeaders)) > 0 {
+	if len(metadata.ValueFromIncomingContext(stream.Context(), api.MetadataValueHeaders)) > 0 {
 		convert = entriesTo
 	}
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
-		request := prefixread.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
+		request := api.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
 		request.AllowStale = m.GetAllowStale()
 		source, err := x.s.logs.ReadPrefix(ctx, request)
 		if err != nil {
 			return err
 		}
 		defer source.Close() //nolint:errcheck // it only frees memory
-		page := prefixread.PrefixPage{Position: source.Position()}
+		page := api.PrefixPage{Position: source.Position()}
 		sentEntries := false
 		for {
 			sentEntries = sentEntries || len(page.Runs) > 0 || len(page.MissedDeletions) > 0
@@ -44,7 +43,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 				return err
 			}
 			page, err = source.Next(ctx)
-			switch loss, lost := errors.AsType[*prefixread.PrefixLossError](err); {
+			switch loss, lost := errors.AsType[*api.PrefixLossError](err); {
 			case lost && sentEntries:
 				return errLossIsNext
 			case lost:
@@ -58,15 +57,15 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 
 // errLossIsNext takes the place of a loss in a call that has sent entries. Some gRPC libraries drop unread responses when
 // an error arrives, and a client that went on behind the loss would skip their entries.
-var errLossIsNext = &api.BusyError{What: prefixread.PrefixLossIsNext}
+var errLossIsNext = &api.BusyError{What: api.PrefixLossIsNext}
 
 // prefixLoss gives rpc.ToError the details of a loss.
-type prefixLoss struct{ *prefixread.PrefixLossError }
+type prefixLoss struct{ *api.PrefixLossError }
 
 func (e prefixLoss) LogName() string { return e.Name }
 func (e prefixLoss) Resume() string  { return e.Position }
 
-func prefixPageTo(page prefixread.PrefixPage, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
+func prefixPageTo(page api.PrefixPage, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
 	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}
 	for _, run := range page.Runs {
 		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})

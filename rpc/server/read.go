@@ -11,14 +11,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/membership/health"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // readStall is how long a reader may block one message before the server frees what it holds for that reader.
@@ -43,11 +42,11 @@ type reading struct {
 	src     api.Stream // nil: to be opened again
 	rest    api.Chunk  // fetched from src, not sent yet
 	now     outgoingChunk
-	buffer  *readmem.ReadBuffer // of the last chunk of src; may be nil
+	buffer  *api.ReadBuffer // of the last chunk of src; may be nil
 }
 
 func newReading(s *Server, asked *logv1.ReadRequest, r api.ReadRequest, stream grpc.ServerStream) *reading {
-	r.Memory = &readmem.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
+	r.Memory = &api.ReadMemory{BorrowChunks: true, FreesChunks: true, CopiedBytes: rpc.ReadFrameBytes}
 	x := &reading{s: s, asked: asked, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
@@ -127,7 +126,7 @@ func (x *reading) chunk() error {
 	x.mu.Lock()
 	c := x.nextChunk()
 	var whole *rpc.ReadFrame
-	if x.now.bytes <= rpc.ReadFrameBytes { // see readmem.ReadMemory.CopiedBytes
+	if x.now.bytes <= rpc.ReadFrameBytes { // see api.ReadMemory.CopiedBytes
 		whole = x.nextFrame()
 		x.now.end()
 	}

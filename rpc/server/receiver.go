@@ -5,15 +5,15 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/inflight"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/internal/base/uncleared"
+	"github.com/wpd-io/wpd/internal/limits/inflight"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 // receiver is the receiving side of an Append stream. It assembles batches from their parts, checks them, and passes

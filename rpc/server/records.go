@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // recordService is wpd.log.v1.RecordService.
@@ -121,7 +121,7 @@ func (x *recordService) decode(ctx context.Context, sent topics.Sent, c topics.C
 	o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
 	o.AppendTime = o.AppendTime || records.HasAppendTime(sent.Bytes)
 	if o.NeedsCoder(sent.Bytes) {
-		var turn largebatch.LargeBatchTurn
+		var turn memlimit.LargeBatchTurn
 		if err := turn.Take(ctx); err != nil {
 			return topics.Batch{}, err
 		}

@@ -18,15 +18,14 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
 
-	"github.com/wpd-io/wpd/internal/admission/inflight"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
+	"github.com/wpd-io/wpd/internal/limits/inflight"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/rpc/internal/frames"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Server serves a node's logs. Safe for concurrent use.
@@ -64,7 +63,7 @@ type Server struct {
 	receivers        sync.WaitGroup // of Append streams
 	closed           sync.Once
 
-	logConns, logResets, logRefused, logErrors, logTLS loglimit.LogLimiter
+	logConns, logResets, logRefused, logErrors, logTLS telemetry.LogLimiter
 }
 
 // The HTTP/2 flow-control windows. They are fixed, because gRPC would grow them to 16 MiB per stream. The stream window
@@ -110,7 +109,7 @@ func New(c Config) (*Server, error) {
 		grpc.InTapHandle(s.tap),
 		grpc.ReadBufferSize(0), // see conn
 		grpc.WriteBufferSize(writeBufferBytes),
-		experimental.BufferPool(&frames.FramePool{BufferPool: mem.DefaultBufferPool()}),
+		experimental.BufferPool(&rpc.FramePool{BufferPool: mem.DefaultBufferPool()}),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(l.Streams+spareStreams(l))),
 		grpc.MaxHeaderListSize(rpc.HeaderBytesMax),

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func (s *retentionService) TrimLogFenced(ctx context.Context, r *logv1.TrimLogFencedRequest) (*logv1.TrimLogFencedResponse, error) {

@@ -16,7 +16,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -206,7 +206,7 @@ func TestLimitsBehindTLS(t *testing.T) {
 		"rapid resets": TestRapidResets, "half-open streams": TestHalfOpenStreams, "deaf readers": TestDeafReaders,
 	} {
 		t.Run(name, func(t *testing.T) {
-			testlevel.FullOnly(t, "repeats a test of the plain server")
+			testenv.FullOnly(t, "repeats a test of the plain server")
 			test(t)
 		})
 	}

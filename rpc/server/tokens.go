@@ -3,9 +3,9 @@ package server
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // tokenService is wpd.admin.v1.TokenService.

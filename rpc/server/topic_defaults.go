@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // topicDefaultsService is wpd.log.v1.TopicDefaultsService.

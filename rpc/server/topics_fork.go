@@ -3,9 +3,9 @@ package server
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // topicForker is a topicfork.Service.

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // waitingAppends bounds the bytes of the AppendEntries, AppendIf and AppendRecords calls that wait for their outcome.

@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice/servicetest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/siege"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice/servicetest"
 )
 
 // logs are a service with one log, of which only the tail can be had.
@@ -44,7 +44,7 @@ func serve(t *testing.T) (addr string) {
 // Each attack does what it says, ends when it should, leaves nothing behind,
 // and the server is there all the time.
 func TestAttacks(t *testing.T) {
-	testlevel.FullOnly(t, "floods a server for seconds of real time")
+	testenv.FullOnly(t, "floods a server for seconds of real time")
 	took := map[string]func(r siege.Report) bool{
 		"half-open streams":  func(r siege.Report) bool { return r.Streams >= 20_000 && r.Ended > 1000 && r.Ended <= r.Streams },
 		"silent sockets":     func(r siege.Report) bool { return r.Connections >= 400 && r.Streams == 0 },

@@ -8,12 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 // brieflyVersioned enables versioning only for the time of each create.
 type brieflyVersioned struct {
-	blobcore.Raw
+	blobstore.Raw
 	store *ceph
 }
 
@@ -26,15 +26,15 @@ func (v brieflyVersioned) Create(ctx context.Context, key string, parts [][]byte
 // Ceph honours the condition again when it is tested, but the create has replaced an object.
 func TestCephVersioningSuspendedBeforeTheTest(t *testing.T) {
 	store := startCeph(t)
-	b, err := blobstore.Open(t.Context(), store.url, blobcore.Options{HedgePercent: -1})
+	b, err := drivers.Open(t.Context(), store.url, blobstore.Options{HedgePercent: -1})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
 	require.NoError(t, b.Probe(t.Context()))
 	require.NoError(t, b.Create(t.Context(), "seal", []byte("seal")))
 
-	view := b.Through(func(raw blobcore.Raw) blobcore.Raw { return brieflyVersioned{raw, store} })
+	view := b.Through(func(raw blobstore.Raw) blobstore.Raw { return brieflyVersioned{raw, store} })
 	err = view.Create(t.Context(), "seal", []byte("fragment"))
-	require.ErrorAs(t, err, new(*blobcore.ProbeError))
+	require.ErrorAs(t, err, new(*blobstore.ProbeError))
 	require.ErrorContains(t, err, "versioning was enabled briefly")
 	stored, _, err := b.ReadRange(t.Context(), "seal", 0, 100)
 	require.NoError(t, err)

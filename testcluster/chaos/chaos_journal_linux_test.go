@@ -10,9 +10,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // chaosJournalLog has journal durability all the time.
@@ -59,7 +59,7 @@ func (c *chaos) journaled() (n int) {
 // test ends before anything is collected.
 func (s *chaosStore) recovered() int {
 	ctx := s.t.Context()
-	b, err := blobstore.Open(ctx, s.url, blobcore.Options{})
+	b, err := drivers.Open(ctx, s.url, blobstore.Options{})
 	require.NoError(s.t, err)
 	defer b.Close() //nolint:errcheck // it was only read
 	var writer *fragment.Opening

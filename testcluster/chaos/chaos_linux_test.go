@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // chaosStallMax is how long a run may go on without coming nearer to the faults that it wants. The whole run has no
@@ -54,7 +54,7 @@ type chaos struct {
 // TestChaos kills, stops and cuts off whatever takes part, as a seed has it,
 // and holds what is left against all that was promised.
 func TestChaos(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	c := newChaos(t, nil)
 	c.run()
 	c.audit()

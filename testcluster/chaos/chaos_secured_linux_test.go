@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 	"github.com/wpd-io/wpd/testcluster/tamper"
@@ -20,7 +20,7 @@ const chaosRetention = 10 * time.Second
 // TestChaosSecured is TestChaos with TLS, tokens, encrypted gossip and only encrypted logs, while
 // retention, compaction and collection run every few seconds.
 func TestChaosSecured(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	c := newChaos(t, func(cl *cluster) {
 		cl.secure = newCredentials(t, filepath.Join(cl.dir, "certs"))
 		cl.more = []string{"--gc-interval", "2s", "--compaction-delay", "2s", "--encrypt-new-logs"}

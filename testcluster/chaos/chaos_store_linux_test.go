@@ -13,12 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 var cloudFlag = flag.Bool("cloud", false, "put limited links and the model of S3 in front of the store of the chaos tests")
@@ -126,7 +126,7 @@ func (s *chaosStore) calm() {
 // that of their chain's seal, or behind it.
 func (s *chaosStore) behindSeals(paths []string) (behind int) {
 	ctx := context.Background() // it may be the last thing that a test does
-	b, err := blobstore.Open(ctx, s.url, blobcore.Options{})
+	b, err := drivers.Open(ctx, s.url, blobstore.Options{})
 	require.NoError(s.t, err)
 	defer b.Close() //nolint:errcheck // it was only read
 	for _, path := range paths {
@@ -152,10 +152,10 @@ func (s *chaosStore) behindSeals(paths []string) (behind int) {
 // keep copies the bucket into a directory, as a file:// bucket.
 func (s *chaosStore) keep(dir string) {
 	ctx := context.Background() // the test's is over
-	from, err := blobstore.Open(ctx, s.url, blobcore.Options{})
+	from, err := drivers.Open(ctx, s.url, blobstore.Options{})
 	require.NoError(s.t, err)
 	defer from.Close() //nolint:errcheck // it was only read
-	to, err := blobstore.Open(ctx, connect.FileURL(dir), blobcore.Options{})
+	to, err := drivers.Open(ctx, connect.FileURL(dir), blobstore.Options{})
 	require.NoError(s.t, err)
 	defer to.Close() //nolint:errcheck // every create was checked
 	for key, err := range from.List(ctx, "", "") {

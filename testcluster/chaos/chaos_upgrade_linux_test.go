@@ -10,15 +10,15 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // TestUpgradeFromLatestRelease upgrades a cluster of the latest release node by node, and then raises its
 // feature level if there is a higher one, while all clients of TestChaos run.
 // Each version also takes over from a killed node of the other.
 func TestUpgradeFromLatestRelease(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
+	testenv.FullOnly(t, "builds the released binary, and restarts real processes")
 	releases := compat.Releases()
 	latest := releases[len(releases)-1]
 	released := latest.Binary(t)

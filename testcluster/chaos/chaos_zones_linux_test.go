@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // TestChaosWithJournalBuckets has three directories as journal buckets. Between random faults, all nodes die
 // together with one of those: first it returns, and then it is empty.
 func TestChaosWithJournalBuckets(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	var zones []string
 	c := newChaos(t, func(cl *cluster) {
 		var urls []string

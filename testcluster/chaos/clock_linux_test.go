@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // clockEnv names the file that says how far the clock of a node is ahead: see testdata/movable_clock.go.
@@ -21,7 +21,7 @@ const clockEnv = "WPD_TEST_CLOCK"
 // TestWeatherClock moves the wall clock of one node by a day, both ways. Nothing
 // but package time can tell: the monotonic clock and all timers go on.
 func TestWeatherClock(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	if runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
 		t.Skipf("time.Now can be replaced on amd64 and arm64 only: the jump to another one is not known for %s", runtime.GOARCH)

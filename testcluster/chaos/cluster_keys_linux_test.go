@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // addKeyStore gives the nodes, which are not started yet, a key store and a master key.
@@ -28,7 +28,7 @@ func (cl *cluster) keys() keys.Store {
 	ctx := cl.t.Context()
 	master, err := keystore.OpenMaster(ctx, cl.masterKey, "")
 	require.NoError(cl.t, err)
-	place, err := blobstore.Open(ctx, cl.keyStore, blobcore.Options{})
+	place, err := drivers.Open(ctx, cl.keyStore, blobstore.Options{})
 	require.NoError(cl.t, err)
 	cl.t.Cleanup(func() { require.NoError(cl.t, place.Close()) })
 	store, err := keystore.Open(ctx, place, master)

@@ -13,13 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestHTTPProducerThroughKill: an HTTP producer talks to the log's writer, which is killed
 // twice. It repeats each unanswered request at the next node, and every message is stored once.
 func TestHTTPProducerThroughKill(t *testing.T) {
-	testlevel.FullOnly(t, "three processes, and two takeovers in real time")
+	testenv.FullOnly(t, "three processes, and two takeovers in real time")
 	ctx := t.Context()
 	cl := newCluster(t, 3, func(cl *cluster) { cl.more = []string{"--http-api"} })
 	var urls []string

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -14,7 +14,7 @@ import (
 // scenario after the other, each with an audit of its own. TestChaos has more of
 // them, at any time.
 func TestWeather(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	cl := newCluster(t, 3, nil)
 	cl.runScenario(t, "kill writer and leader", map[string]int{"kill": 5}, func(sc *scenario) {

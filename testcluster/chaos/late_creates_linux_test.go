@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
@@ -25,7 +25,7 @@ const requestTakes = 20 * time.Millisecond
 // TestWeatherStore holds creates of a writer back in a proxy in front of the
 // store, and lets them land after the take-over, the last one first.
 func TestWeatherStore(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	store := newMemoryStore(t)
 	proxies := make(map[int]*storeProxy) // by the node behind it
 	cl := newCluster(t, 3, func(cl *cluster) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
@@ -325,7 +325,7 @@ func (o *outage) audit() error {
 	if err := o.end(); err != nil {
 		return err
 	}
-	bucket, err := blobstore.Open(ctx, o.bucket, blobcore.Options{})
+	bucket, err := drivers.Open(ctx, o.bucket, blobstore.Options{})
 	if err != nil {
 		return err
 	}

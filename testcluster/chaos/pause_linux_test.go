@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,7 +22,7 @@ const stopFor = 3 * leaseTTL
 // TestWeatherStops stops the process of a writer for three leases (SIGSTOP), and
 // lets it go on. Logs do not move by themselves: what is taken over stays there.
 func TestWeatherStops(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	cl := newCluster(t, 3, func(cl *cluster) { cl.more = []string{"--moves-per-second", "0"} })
 	cl.runScenario(t, "stop the writer", map[string]int{"stop": 1}, func(sc *scenario) {

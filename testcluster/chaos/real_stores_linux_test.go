@@ -3,14 +3,14 @@ package chaos
 import (
 	"testing"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
 // TestWeatherStores kills nodes of clusters whose buckets are on real object
 // stores.
 func TestWeatherStores(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	stores.Each(t, func(t *testing.T, server *stores.Server) {
 		cl := newCluster(t, 3, func(cl *cluster) { cl.bucket, cl.enough = server.URL(t), 3000 })
 		cl.runScenario(t, "kill the writer and then all", map[string]int{"kill": 4}, func(sc *scenario) {

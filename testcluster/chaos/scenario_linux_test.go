@@ -17,11 +17,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 var seedFlag = flag.Uint64("seed", rand.Uint64(), "what all that is drawn starts from; by default a new one each time")
@@ -292,7 +292,7 @@ func (sc *scenario) audit() {
 	code, stdout, stderr := clitest.Run("verify", "--bucket", sc.bucket)
 	require.Zero(sc, code, "%s\n%s", stdout, stderr)
 	require.Contains(sc, stdout, "whole")
-	bucket, err := blobstore.Open(sc.Context(), sc.bucket, blobcore.Options{})
+	bucket, err := drivers.Open(sc.Context(), sc.bucket, blobstore.Options{})
 	require.NoError(sc, err)
 	defer bucket.Close() //nolint:errcheck // it was only read
 	total := sc.alone("the bucket", bucket, testcluster.ReadBucket)
@@ -303,7 +303,7 @@ func (sc *scenario) audit() {
 
 // alone reads everything from the bucket, without a node, and returns how many entries
 // were acknowledged.
-func (sc *scenario) alone(through string, bucket *blobcore.Bucket,
+func (sc *scenario) alone(through string, bucket *blobstore.Bucket,
 	read func(context.Context, segment.Store, []string, *testcluster.Ledger) ([]testcluster.Contents, error),
 ) (total int) {
 	sc.Helper()

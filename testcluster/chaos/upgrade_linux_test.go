@@ -18,14 +18,14 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestWeatherVersions restarts a cluster under load, node by node, from the
 // binary of the last commit whose code is another one to the present binary. Then
 // it has the cluster meet a command of a version to come.
 func TestWeatherVersions(t *testing.T) {
-	testlevel.FullOnly(t, "faults on real processes, in real time")
+	testenv.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	old, missing := previousBinary(t)
 	present := clitest.Built(t)

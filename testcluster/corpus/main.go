@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func main() {
@@ -98,7 +98,7 @@ func (x target) keep(ctx context.Context, fuzzFor time.Duration) error {
 func run(ctx context.Context, dir, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir = dir
-	c.Env = append(os.Environ(), testlevel.Setting)
+	c.Env = append(os.Environ(), testenv.Setting)
 	var stderr strings.Builder
 	c.Stderr = &stderr
 	out, err := c.Output()

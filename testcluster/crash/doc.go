@@ -22,7 +22,7 @@
 //
 // # Tests
 //
-// The tests of wpd that use this package are in testcluster/internal/faults.
+// The tests of wpd that use this package are in testcluster/faults.
 //
 // TestCrashPoints records a node with a real data directory and file:// bucket. Every
 // operation is a crash point, tried with several subsets of the unsynced data. The ledger of

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // trialMax bounds the run of a test. One that hits it has found nothing: its own
@@ -40,7 +40,7 @@ func try(ctx context.Context, tree, check string) (trial, error) {
 		"-run=" + anchored(test), pkg}, flags...)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = tree
-	cmd.Env = append(os.Environ(), testlevel.Setting)
+	cmd.Env = append(os.Environ(), testenv.Setting)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.StdoutPipe()

@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
 // caller makes calls of every kind, each with a deadline that it has to keep. It makes
@@ -216,14 +215,14 @@ func (c *caller) delete(ctx context.Context) error {
 
 // deleteErased deletes the erased logs that a recovery has brought back without their keys, as
 // an operator must.
-func (c *caller) deleteErased(ctx context.Context, r *recoveries.RecoveredCluster) error {
+func (c *caller) deleteErased(ctx context.Context, r *RecoveredCluster) error {
 	for _, x := range c.own {
 		if !x.encrypted || !x.doomed {
 			continue
 		}
 		log, err := r.Client().Log(ctx, x.name)
 		if err == nil {
-			err = recoveries.ResumeRecovered(ctx, log)
+			err = ResumeRecovered(ctx, log)
 		}
 		if err == nil {
 			err = r.Client().Delete(ctx, x.name)

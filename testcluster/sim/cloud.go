@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -35,7 +35,7 @@ func (w *world) cloudOptions() []testcluster.Option {
 	if !allOnCloud && w.seed/3%3 != 0 {
 		return nil
 	}
-	wrap := func(raw blobcore.Raw) blobcore.Raw {
+	wrap := func(raw blobstore.Raw) blobstore.Raw {
 		w.cloud = cloudmodel.New(raw, cloudProfile(), w.seed)
 		return w.cloud
 	}

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -111,9 +111,9 @@ func runContention(t testcluster.TB, seed uint64, result *Result) {
 func (c *contention) startNodes() {
 	profile := cloudmodel.S3()
 	profile.Hung = 0 // nothing answers in time beside a request that hangs, unless it happens to be hedged
-	cloud := func(raw blobcore.Raw) blobcore.Raw { return cloudmodel.New(raw, profile, c.seed) }
-	link := func(i int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw {
-		*o = blobcore.Options{Registerer: c.newRegistry()}
+	cloud := func(raw blobstore.Raw) blobstore.Raw { return cloudmodel.New(raw, profile, c.seed) }
+	link := func(i int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw {
+		*o = blobstore.Options{Registerer: c.newRegistry()}
 		return c.addLink(i, raw, o)
 	}
 	configure := func(_ int, conf *node.Config) {

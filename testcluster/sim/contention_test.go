@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
 
@@ -34,5 +34,5 @@ func contentionSeeds() []uint64 {
 		return seeds(contentionPairs() * 3 / 2)
 	}
 	all := []uint64{16, 25, 56, 4, 7, 17, 18, 38, 45}
-	return all[:testlevel.Cases(min(testlevel.Scale(2, 3), seedsFew), 2*seedsFew+1)]
+	return all[:testenv.Cases(min(testenv.Scale(2, 3), seedsFew), 2*seedsFew+1)]
 }

@@ -13,15 +13,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -56,10 +55,10 @@ type copier struct {
 }
 
 type takenCopy struct {
-	recoveries.CopyBucket
+	CopyBucket
 	kind   string
 	at     time.Duration
-	checks []recoveries.CheckRecovery
+	checks []CheckRecovery
 }
 
 func newCopier(w *world, journalCopies int) *copier {
@@ -92,9 +91,9 @@ func (c *copier) backUpAtRandom(ctx context.Context, rnd *rand.Rand) {
 }
 
 // begin notes what was promised so far.
-func (c *copier) begin(kind string, checks ...recoveries.CheckRecovery) takenCopy {
+func (c *copier) begin(kind string, checks ...CheckRecovery) takenCopy {
 	return takenCopy{
-		CopyBucket: recoveries.CopyBucket{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
+		CopyBucket: CopyBucket{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
 		kind:       kind, at: time.Since(c.w.start), checks: append(slices.Clone(checks), c.w.relay.promise()),
 	}
 }
@@ -115,7 +114,7 @@ func (c *copier) keep(taken takenCopy, bucket *blobtest.Mem) {
 
 // copyCluster keeps what a kill of all nodes would leave now: once with the journals, and once without.
 // Some of the former also get the metadata of a running node, however far behind it is.
-func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.CheckRecovery) {
+func (c *copier) copyCluster(rnd *rand.Rand, checks ...CheckRecovery) {
 	synctest.Wait() // no other goroutine runs until this one sleeps, so all copies are of one moment
 	c.w.logf("the bucket and the journals are copied")
 	whole := c.begin(withJournals, checks...)
@@ -136,7 +135,7 @@ func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.CheckRecovery)
 	}
 	if c.w.zones != nil {
 		for _, z := range c.w.zones.all() {
-			whole.JournalStores = append(whole.JournalStores, blobcore.New(scatter(z.Clone()), blobcore.Options{}))
+			whole.JournalStores = append(whole.JournalStores, blobstore.New(scatter(z.Clone()), blobstore.Options{}))
 		}
 	}
 	for log, chain := range c.w.seals.Exposed() {
@@ -176,7 +175,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 	defer stop()
 	taken := c.begin(fromBackup)
 	report, err := node.Backup(ctx, n, node.BackupConfig{
-		ToStore: blobcore.New(c.target, blobcore.Options{}), Progress: func(backup.Progress) { stop() },
+		ToStore: blobstore.New(c.target, blobstore.Options{}), Progress: func(backup.Progress) { stop() },
 		Keep: node.BackupKeepNone, // the copy is recovered in place
 	})
 	if errs.Has[*backup.DamageError](err) {
@@ -197,7 +196,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 }
 
 // recoverAll ends the cluster, and recovers and checks each copy.
-func (c *copier) recoverAll(checks ...recoveries.CheckRecovery) {
+func (c *copier) recoverAll(checks ...CheckRecovery) {
 	// A recovery takes no journals of a node that holds its data directory.
 	for _, i := range c.w.All() {
 		c.w.Node(i).Kill()
@@ -213,7 +212,7 @@ func (c *copier) recoverAll(checks ...recoveries.CheckRecovery) {
 	}
 }
 
-func (c *copier) recover(taken takenCopy, checks []recoveries.CheckRecovery) error {
+func (c *copier) recover(taken takenCopy, checks []CheckRecovery) error {
 	ctx, cancel := context.WithTimeout(c.w.Context(), recoveryTime)
 	defer cancel()
 	report, err := taken.Recover(ctx, slices.Concat(taken.checks, checks)...)

@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/testcluster"
 )
 

@@ -5,11 +5,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 const kafkaRecordsMin = 20
@@ -92,7 +91,7 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 }
 
 // checkTransactions checks a recovered cluster. Only missing journals may tear a transaction.
-func (w *world) checkTransactions(ctx context.Context, r *recoveries.RecoveredCluster) error {
+func (w *world) checkTransactions(ctx context.Context, r *RecoveredCluster) error {
 	incomplete := r.Backup != nil && len(r.Backup.Incomplete) > 0
 	if incomplete || len(r.Report.Lost) > 0 {
 		return nil

@@ -13,8 +13,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The keys of Result.Space for the followers of a prefix.
@@ -46,7 +46,7 @@ func (v view) clone() view {
 }
 
 func earliestView() view {
-	return view{position: prefixread.PrefixEarliest, last: make(map[wpd.LogID]wpd.LSN)}
+	return view{position: api.PrefixEarliest, last: make(map[wpd.LogID]wpd.LSN)}
 }
 
 // prefixFollower follows a prefix through one node after another. It checks the order of what it gets, and leaves the
@@ -180,11 +180,11 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	c.began = time.Since(c.w.start)
 	c.from = c.view.position
 	if c.atTail {
-		c.from = prefixread.PrefixTail
+		c.from = api.PrefixTail
 	}
 	c.inBucket = c.audit.knownEnds(c.prefix, c.mayWrite)
 	c.previous = make(map[wpd.LogID]wpd.LSN)
-	stream, err := c.client.Service().ReadPrefix(ctx, prefixread.PrefixRequest{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
+	stream, err := c.client.Service().ReadPrefix(ctx, api.PrefixRequest{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (c *prefixCall) startAtTail(ctx context.Context, position string) {
 }
 
 // next also uses the stream after the errors that leave it usable.
-func (c *prefixCall) next(ctx context.Context, stream prefixread.PrefixStream) (prefixread.PrefixPage, error) {
+func (c *prefixCall) next(ctx context.Context, stream api.PrefixStream) (api.PrefixPage, error) {
 	for c.rnd != nil && c.rnd.IntN(4) == 0 {
 		hasty, cancel := context.WithTimeout(ctx, dice{Rand: c.rnd}.under(100*time.Millisecond))
 		page, err := stream.Next(hasty)
@@ -246,7 +246,7 @@ func (c *prefixCall) next(ctx context.Context, stream prefixread.PrefixStream) (
 }
 
 // linger is what the follower does between two pages. While it stalls, compaction and collection overtake it.
-func (c *prefixCall) linger(ctx context.Context, stream prefixread.PrefixStream) {
+func (c *prefixCall) linger(ctx context.Context, stream api.PrefixStream) {
 	if c.rnd == nil {
 		return
 	}
@@ -266,7 +266,7 @@ func (c *prefixCall) linger(ctx context.Context, stream prefixread.PrefixStream)
 	}
 }
 
-func (c *prefixCall) apply(page prefixread.PrefixPage) error {
+func (c *prefixCall) apply(page api.PrefixPage) error {
 	if c.caughtUp && (page.CaughtUp || !c.follow) {
 		return errors.New("a page that must not exist follows the one that has CaughtUp")
 	}
@@ -276,7 +276,7 @@ func (c *prefixCall) apply(page prefixread.PrefixPage) error {
 		}
 	}
 	c.view.position = page.Position
-	c.view.midRound = c.from == prefixread.PrefixEarliest && len(page.Runs) > 0 && !c.caughtUp && !page.CaughtUp
+	c.view.midRound = c.from == api.PrefixEarliest && len(page.Runs) > 0 && !c.caughtUp && !page.CaughtUp
 	if page.CaughtUp {
 		c.caughtUp = true
 		c.w.did(prefixCatchUps, 1)
@@ -287,7 +287,7 @@ func (c *prefixCall) apply(page prefixread.PrefixPage) error {
 	return nil
 }
 
-func (c *prefixCall) applyRun(run prefixread.PrefixRun) error {
+func (c *prefixCall) applyRun(run api.PrefixRun) error {
 	if !strings.HasPrefix(run.Name, c.prefix) || fsm.Internal(run.Name) {
 		return errors.New("it is internal, or outside the prefix")
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -217,7 +216,7 @@ func (q *quiet) holdAndStop(ctx context.Context) error {
 	}
 	q.closing.Wait()
 	q.stopAll()
-	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *recoveries.RecoveredCluster) error {
+	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *RecoveredCluster) error {
 		recovered, err := r.Client().Log(ctx, log.Name())
 		if err != nil {
 			return fmt.Errorf("the log that was held before the stop: %w", err)

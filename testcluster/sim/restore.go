@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 )
@@ -43,7 +43,7 @@ func (r *restorer) run(ctx context.Context, rnd *rand.Rand) {
 
 func (r *restorer) restore(ctx context.Context, rnd *rand.Rand, taken takenCopy) error {
 	c := restore.Config{
-		Copy: blobcore.New(taken.Bucket.(*blobtest.Mem).Clone(), blobcore.Options{}), Name: oneOf(rnd, logs...), As: fmt.Sprint("restored-", r.steps), Client: r.client,
+		Copy: blobstore.New(taken.Bucket.(*blobtest.Mem).Clone(), blobstore.Options{}), Name: oneOf(rnd, logs...), As: fmt.Sprint("restored-", r.steps), Client: r.client,
 	}
 	var err error
 	if c.Keys, err = openKeys(ctx, taken.Keys); err != nil {

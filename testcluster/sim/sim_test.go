@@ -11,11 +11,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/figures"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 var (
@@ -201,7 +201,7 @@ func stormSeeds() []uint64 {
 	if *seedFlag != 0 || *seedsFlag != 0 {
 		return all
 	}
-	return testlevel.Scale(all[:1], all)
+	return testenv.Scale(all[:1], all)
 }
 
 // seeds are those to run. A run for the record has so many fixed ones.
@@ -214,7 +214,7 @@ func seeds(forTheRecord int) (all []uint64) {
 	}
 	fixed := *seedsFlag
 	if fixed == 0 {
-		fixed = figures.Scale(testlevel.Pick(min(2, seedsFew), seedsFew), forTheRecord)
+		fixed = figures.Scale(testenv.Pick(min(2, seedsFew), seedsFew), forTheRecord)
 	}
 	for i := range fixed {
 		all = append(all, uint64(i+1))

@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // hostCount is on how many hosts the instances of a stateless run start. Clients know all of them.
@@ -61,7 +60,7 @@ func (w *world) deploy(live func(*deployment)) {
 	d := &deployment{world: w}
 	d.stateless = true
 	d.records = newRecords(d.bucket)
-	d.seals = recoveries.RecoveryWatch(d.records)
+	d.seals = RecoveryWatch(d.records)
 	if d.zones != nil {
 		d.zones.deployment = d
 	}
@@ -84,7 +83,7 @@ func (w *world) deploy(live func(*deployment)) {
 }
 
 func (d *deployment) makeHosts() {
-	cloud := func(raw blobcore.Raw) blobcore.Raw {
+	cloud := func(raw blobstore.Raw) blobstore.Raw {
 		d.cloud = cloudmodel.New(raw, cloudProfile(), d.seed)
 		return d.cloud
 	}
@@ -315,5 +314,5 @@ func (d *deployment) auditBucket(ctx context.Context, expect testcluster.Expect)
 		return err
 	}
 	d.ledger.Keys = keystore.NewCache(store, slog.New(slog.DiscardHandler))
-	return testcluster.CheckBucket(ctx, blobcore.New(d.bucket, blobcore.Options{}), d.ledger.Logs(), d.ledger, expect)
+	return testcluster.CheckBucket(ctx, blobstore.New(d.bucket, blobstore.Options{}), d.ledger.Logs(), d.ledger, expect)
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 const strayFences = "fences in collected keys" // a key of Result.Space

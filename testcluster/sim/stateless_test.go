@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/figures"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // TestStateless runs seeds of a stateless node: see the package comment.
@@ -47,7 +47,7 @@ func TestStateless(t *testing.T) {
 
 // statelessSeeds are those to run. The quick run has one, in which every kind of takeover must take effect.
 func statelessSeeds() []uint64 {
-	if *seedFlag == 0 && *seedsFlag == 0 && !testlevel.Full() {
+	if *seedFlag == 0 && *seedsFlag == 0 && !testenv.Full() {
 		return []uint64{2}
 	}
 	return seeds(60)

@@ -6,10 +6,10 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
 // store has the store do badly to some nodes, or to all.
@@ -19,7 +19,7 @@ func (d dice) store() fault {
 		fault blobtest.Fault
 	}{
 		{"refuses", blobtest.Fault{Before: blobtest.ErrFault}},
-		{"throttles", blobtest.Fault{Before: &blobcore.ThrottledError{Err: blobtest.ErrFault}}},
+		{"throttles", blobtest.Fault{Before: &blobstore.ThrottledError{Err: blobtest.ErrFault}}},
 		{"loses-replies", blobtest.Fault{After: blobtest.ErrFault}},
 		{"delays", blobtest.Fault{Delay: 100*time.Millisecond + d.under(4*time.Second)}},
 		{"hangs", blobtest.Fault{Hang: true}},

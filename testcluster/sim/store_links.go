@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 )
 
 // storeLink is a node's link to the store, and its shape without a fault.
@@ -15,7 +15,7 @@ type storeLink struct {
 }
 
 // addLink gives node i a link without limits. It is for testcluster.WithNodeStore.
-func (w *world) addLink(i int, raw blobcore.Raw, _ *blobcore.Options) blobcore.Raw {
+func (w *world) addLink(i int, raw blobstore.Raw, _ *blobstore.Options) blobstore.Raw {
 	link := &storeLink{Link: cloudmodel.NewLink(raw, cloudmodel.LinkShape{}, w.seed+uint64(i))}
 	w.storeLinks.Store(i, link)
 	return link.Link

@@ -9,8 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/tableload"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/testcluster"
 )
 
 // The keys of Result.Space for compaction by key.
@@ -23,7 +22,7 @@ const tablePause = 10 * time.Second // between two appends
 
 // table uses a log that is compacted by key.
 type table struct {
-	tableload.Table
+	testcluster.Table
 	w      *world
 	client *wpd.Client
 }
@@ -79,7 +78,7 @@ func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 }
 
 // checkCopy replays the log in a recovered cluster, which may be older than the log.
-func (t *table) checkCopy(ctx context.Context, r *recoveries.RecoveredCluster) error {
+func (t *table) checkCopy(ctx context.Context, r *RecoveredCluster) error {
 	if r.HasLost(t.Name) {
 		return t.giveUp(ctx, r.Client())
 	}
@@ -96,7 +95,7 @@ func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
 	if err != nil {
 		return err
 	}
-	if err := recoveries.ResumeRecovered(ctx, log); err != nil {
+	if err := ResumeRecovered(ctx, log); err != nil {
 		return err
 	}
 	tail, err := log.Tail(ctx, wpd.Linearizable())

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestWorkloads runs each workload alone, so that the failure of one hides no other: see the package comment.
@@ -30,7 +30,7 @@ func TestWorkloads(t *testing.T) {
 
 // workloadSeeds are those to run. The quick run has one.
 func workloadSeeds() []uint64 {
-	if *seedFlag == 0 && *seedsFlag == 0 && !testlevel.Full() {
+	if *seedFlag == 0 && *seedsFlag == 0 && !testenv.Full() {
 		return []uint64{1}
 	}
 	return seeds(20)

@@ -17,15 +17,14 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -95,7 +94,7 @@ type world struct {
 	relay      *relay
 	copier     *copier
 	bucket     *blobtest.Mem
-	seals      *recoveries.RecoveryStore
+	seals      *RecoveryStore
 	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
 	zones      *zones            // nil unless the nodes have journal buckets
 	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
@@ -115,7 +114,7 @@ func newWorld(t testcluster.TB, seed uint64, result *Result) *world {
 	bucket := blobtest.NewMem()
 	return &world{
 		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
-		bucket: bucket, seals: recoveries.RecoveryWatch(bucket),
+		bucket: bucket, seals: RecoveryWatch(bucket),
 	}
 }
 

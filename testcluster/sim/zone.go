@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // The keys in a journal bucket. The checks know them independently of package bucketjournal.
@@ -162,16 +162,16 @@ func (z *zone) emptyUnlessFenced(chains []fragment.Epoch) bool {
 }
 
 // scattered lists as a directory bucket does: only whole folders, unsorted, and each part at another moment.
-type scattered struct{ blobcore.Raw }
+type scattered struct{ blobstore.Raw }
 
-func scatter(raw blobcore.Raw) blobcore.Raw { return scattered{raw} }
+func scatter(raw blobstore.Raw) blobstore.Raw { return scattered{raw} }
 
 // List implements blobstore.Raw.
 func (s scattered) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	const parts = 3
 	return func(yield func(string, error) bool) {
 		if after != "" || prefix != "" && !strings.HasSuffix(prefix, "/") {
-			yield("", fmt.Errorf("%w: a directory bucket cannot list %q after %q", blobcore.ErrKey, prefix, after))
+			yield("", fmt.Errorf("%w: a directory bucket cannot list %q after %q", blobstore.ErrKey, prefix, after))
 			return
 		}
 		order := maphash.MakeSeed()

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -66,8 +66,8 @@ func (zs *zones) all() []*zone {
 }
 
 // stores is for testcluster.WithJournalStores.
-func (zs *zones) stores(i int) map[string]blobcore.Raw {
-	stores := make(map[string]blobcore.Raw)
+func (zs *zones) stores(i int) map[string]blobstore.Raw {
+	stores := make(map[string]blobstore.Raw)
 	for _, z := range zs.all() {
 		way := z.faults
 		if zs.deployment != nil && i >= hostCount {

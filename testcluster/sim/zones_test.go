@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
@@ -54,7 +54,7 @@ func TestJournalBuckets(t *testing.T) {
 
 // journalBucketSeeds is like seeds, but has only the quick ones unless the run is full.
 func journalBucketSeeds(forTheRecord int, quick ...uint64) []uint64 {
-	if *seedFlag == 0 && *seedsFlag == 0 && !testlevel.Full() {
+	if *seedFlag == 0 && *seedsFlag == 0 && !testenv.Full() {
 		return quick
 	}
 	return seeds(forTheRecord)

@@ -17,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// URL makes a bucket and returns its URL, for blobstore.Open. What opens it needs
+// URL makes a bucket and returns its URL, for drivers.Open. What opens it needs
 // the environment that [Server.Setenv] or [Server.Env] gives.
 func (s *Server) URL(t testing.TB) string {
 	t.Helper()

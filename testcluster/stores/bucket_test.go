@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
@@ -24,7 +24,7 @@ func TestTakeAway(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, proxy.Close()) })
 	s.SetenvVia(t, proxy.Addr())
 	url := s.URLVia(t, proxy.Addr())
-	b, err := blobstore.Open(t.Context(), url, blobcore.Options{MaxAttempts: 2})
+	b, err := drivers.Open(t.Context(), url, blobstore.Options{MaxAttempts: 2})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	body := make([]byte, 256<<10)

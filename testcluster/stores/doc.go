@@ -3,7 +3,7 @@
 // ends with its test.
 //
 //	stores.Each(t, func(t *testing.T, s *stores.Server) {
-//		b, err := blobstore.Open(t.Context(), s.URL(t), blobstore.Options{})
+//		b, err := drivers.Open(t.Context(), s.URL(t), blobstore.Options{})
 //		…
 //	})
 //

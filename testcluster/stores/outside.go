@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 // Outside lets tests in bubbles of testing/synctest use buckets of the real
@@ -77,7 +77,7 @@ func (o *Outside) Open(url string) (*Bucket, error) {
 	b := &Bucket{outside: o}
 	var err error
 	o.do(func(ctx context.Context) {
-		b.bucket, err = blobstore.Open(ctx, url+sep+"prefix=test-"+rand.Text()+"/", blobcore.Options{})
+		b.bucket, err = drivers.Open(ctx, url+sep+"prefix=test-"+rand.Text()+"/", blobstore.Options{})
 	})
 	if err != nil {
 		return nil, err

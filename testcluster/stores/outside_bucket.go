@@ -8,8 +8,8 @@ import (
 	"math"
 	"os"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // createTriesMax is more than the connections that a few refused creates leave.
@@ -20,11 +20,11 @@ const createTriesMax = 10
 // does not look at its ctx.
 type Bucket struct {
 	outside *Outside
-	bucket  *blobcore.Bucket
-	raw     blobcore.Raw
+	bucket  *blobstore.Bucket
+	raw     blobstore.Raw
 }
 
-var _ blobcore.Raw = (*Bucket)(nil)
+var _ blobstore.Raw = (*Bucket)(nil)
 
 // Create implements [blobstore.Raw].
 func (b *Bucket) Create(ctx context.Context, key string, parts [][]byte) (err error) {

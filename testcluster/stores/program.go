@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 const (
@@ -91,8 +91,8 @@ func programOf(k Kind) (program, error) {
 // the environment asks for one, so that they are the same on every machine.
 func find(k Kind) (program, string, error) {
 	p, path, err := locate(k)
-	if err == nil && !testlevel.Full() && !Required() && os.Getenv(s3Env) == "" {
-		err = fmt.Errorf("%s is an external server: runs with %s or %s=required", p.name, testlevel.Setting, wantEnv)
+	if err == nil && !testenv.Full() && !Required() && os.Getenv(s3Env) == "" {
+		err = fmt.Errorf("%s is an external server: runs with %s or %s=required", p.name, testenv.Setting, wantEnv)
 	}
 	return p, path, err
 }

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -27,8 +27,8 @@ func TestServers(t *testing.T) {
 			s := stores.Start(t, kind)
 			s.Setenv(t)
 			require.Equal(t, kind, s.Kind())
-			open := func(url string) *blobcore.Bucket {
-				b, err := blobstore.Open(t.Context(), url, blobcore.Options{MaxAttempts: 1})
+			open := func(url string) *blobstore.Bucket {
+				b, err := drivers.Open(t.Context(), url, blobstore.Options{MaxAttempts: 1})
 				require.NoError(t, err)
 				t.Cleanup(func() { require.NoError(t, b.Close()) })
 				return b

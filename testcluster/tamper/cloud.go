@@ -3,7 +3,7 @@ package tamper
 import (
 	"net/http"
 
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 )
 
 // ModelS3 gives requests the latencies and the rare faults of the model of S3 in docs/reference/benchmarks.md,

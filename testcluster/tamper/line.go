@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 )
 
 // Line is how the way to the server is. The zero value is without bounds.

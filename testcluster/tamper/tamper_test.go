@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 	"github.com/wpd-io/wpd/testcluster/tamper"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // patience is the timeout of requests and waits that must succeed.

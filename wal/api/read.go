@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 )
 
 // Level says how fresh an answer must be. The zero Level accepts what the node already knows, which may lag.
@@ -63,7 +62,7 @@ type ReadRequest struct {
 	// notices the growth.
 	WholeTopic bool
 	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
-	Memory *readmem.ReadMemory
+	Memory *ReadMemory
 }
 
 // Stream gives a log's batches in order. Not safe for concurrent use.
@@ -98,7 +97,7 @@ type Chunk struct {
 	// because the log's writer did not answer.
 	TailUnconfirmed bool
 	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.
-	Buffer *readmem.ReadBuffer
+	Buffer *ReadBuffer
 	// Private is false unless ReadRequest.Memory asks for it. It says that the caller may change the entries of Batches.
 	Private bool
 }

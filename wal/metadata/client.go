@@ -11,13 +11,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // Timeout bounds a wait for the metadata, or for a change of a log's writer, in a call that has no earlier deadline.
@@ -150,7 +149,7 @@ func (s *Client) Refresh(ctx context.Context) error {
 
 // ConfirmListing is Confirm for a listing at the default level. Its error names the way to accept less.
 func (s *Client) ConfirmListing(ctx context.Context) error {
-	return readopts.OfferStale(s.Confirm(ctx))
+	return api.OfferStale(s.Confirm(ctx))
 }
 
 // WatchShare is the ratio of pause to work for a watcher that examines every log. It keeps the watcher below a tenth of

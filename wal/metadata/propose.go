@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // Writable returns api.ErrReadOnly on a read-only instance. A call that works before it proposes begins with this.

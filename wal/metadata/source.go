@@ -7,7 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
 // Source is the replicated metadata as this package needs it. Safe for concurrent

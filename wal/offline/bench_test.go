@@ -4,10 +4,10 @@ import (
 	"context"
 	"testing"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -17,7 +17,7 @@ import (
 func BenchmarkLongChain(b *testing.B) {
 	const fragments = 100_000
 	ctx := b.Context()
-	store := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	c := segment.Chain{Cluster: fragment.ClusterID{1}, Epoch: 1, Node: node, Boot: 1, Nonce: fragment.Nonce{1}, Window: 64}
 	w, err := segment.Create(ctx, store, c, segment.Options{FragmentBytes: 1, Commit: func(context.Context, segment.Cut) error { return nil }})
 	if err != nil {

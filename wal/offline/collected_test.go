@@ -12,8 +12,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -414,7 +414,7 @@ func (s *interrupted) List(ctx context.Context, prefix, after string) iter.Seq2[
 // a chain, and is followed by false seals.
 func collectAtEveryStep(t *testing.T, use func(w *managed, a *model, store segment.Store)) {
 	for _, before := range []string{"no checkpoint", "collected"} {
-		for n, reached := 1, true; reached; n += testlevel.Pick(3, 1) {
+		for n, reached := 1, true; reached; n += testenv.Pick(3, 1) {
 			w := newManaged(t)
 			gone := w.log("gone")
 			w.write(1, gone)

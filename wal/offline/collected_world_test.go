@@ -12,10 +12,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -128,7 +128,7 @@ func (w *managed) compact() {
 }
 
 func (w *managed) compactChain(e fragment.Epoch) error {
-	_, err := repack.New(repack.Config{Store: w.store, Meta: w}).Chain(w.t.Context(), e, true)
+	_, err := compaction.New(compaction.Config{Store: w.store, Meta: w}).Chain(w.t.Context(), e, true)
 	return err
 }
 

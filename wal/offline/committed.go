@@ -6,8 +6,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // Stable returns the first LSN of the oldest transaction that has no marker in the bucket, or else End.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestEveryDamage loses every object of a small bucket in turn, cuts it at many
@@ -36,7 +36,7 @@ func TestEveryDamage(t *testing.T) {
 	require.Empty(t, healthy.verify())
 	require.True(t, healthy.report().OK())
 
-	step := testlevel.Pick(41, 17) // no multiple of a field's size
+	step := testenv.Pick(41, 17) // no multiple of a field's size
 	if testing.Short() {
 		step = 41
 	}

@@ -6,13 +6,12 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
+	"github.com/wpd-io/wpd/wal/encryption"
 )
 
 // keys returns what decrypts the bucket's batches.
-func (b *Bucket) keys() bucketread.ReaderKeys {
-	return bucketread.ReaderKeys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
+func (b *Bucket) keys() ReaderKeys {
+	return ReaderKeys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
 }
 
 func (b *Bucket) keyError(log fragment.LogID, key fragment.KeyID, cause error) error {

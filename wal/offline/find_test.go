@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -16,7 +16,7 @@ import (
 // cut off them, and which stays of logs are on them; before and after a seal.
 func TestFinder(t *testing.T) {
 	w := newWorld(t)
-	_, err := offline.NewFinder(t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{}), offline.Options{})
+	_, err := offline.NewFinder(t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), offline.Options{})
 	require.ErrorIs(t, err, fs.ErrNotExist, "a bucket of nobody's")
 	f, err := offline.NewFinder(t.Context(), w.store, offline.Options{})
 	require.NoError(t, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // forkOf returns what the metadata, or else a log's first attach record, say of its fork and its base.

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // partChecks reads both copies of the parts of indexes. Roots share parts, and each is read once.

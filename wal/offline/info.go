@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/loginfo"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/loginfo"
 )
 
 // Info describes the log as a node would. It lacks the writer, the sizes, the time of the last append and whether

@@ -2,7 +2,7 @@ package offline
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // LostObjects returns the keys of the missing or damaged objects whose content nothing else tells. They may have held

@@ -10,9 +10,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // Entry is one entry of a log.
@@ -86,7 +85,7 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 				from, r.next = r.log.First, r.log.First
 			}
 		}
-		if err != nil && !errors.Is(err, bucketread.ErrStopped) {
+		if err != nil && !errors.Is(err, ErrStopped) {
 			yield(Entry{}, fmt.Errorf("read log %s: %w", l.Ref(), err))
 		}
 	}
@@ -104,23 +103,23 @@ type reading struct {
 }
 
 // reader returns the reader of a log of b, and of its base.
-func (b *Bucket) reader(l *Log) *bucketread.Reader {
+func (b *Bucket) reader(l *Log) *Reader {
 	scan := b.scanOf(l)
-	return &bucketread.Reader{Scan: scan, ScanAhead: scan, Keys: b.keys(), Copies: b.copies, Check: b.checkFresh}
+	return &Reader{Scan: scan, ScanAhead: scan, Keys: b.keys(), Copies: b.copies, Check: b.checkFresh}
 }
 
 // run reads from r.next on, using r.bucket. checkpoint.ErrStale means that it needs a newer view, and
-// bucketread.ErrStopped that the read has ended early.
+// ErrStopped that the read has ended early.
 func (r *reading) run(ctx context.Context, o ReadOptions) error {
 	l := r.log
 	if err := r.enterCleaned(ctx, o); err != nil {
 		return err
 	}
 	if r.next < r.to {
-		err := r.bucket.reader(l).Read(ctx, bucketread.Read{
-			ReadRange: bucketread.ReadRange{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
+		err := r.bucket.reader(l).Read(ctx, Read{
+			ReadRange: ReadRange{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
 			Take:     r.take,
-			TakeOpen: func(p bucketread.ReaderPart) error { return r.takeOpen(ctx, p, o.Unmarked) },
+			TakeOpen: func(p ReaderPart) error { return r.takeOpen(ctx, p, o.Unmarked) },
 		})
 		if err != nil {
 			return err
@@ -134,9 +133,9 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 }
 
 // take yields the entries or the loss of the next part.
-func (r *reading) take(p bucketread.ReaderPart) error {
+func (r *reading) take(p ReaderPart) error {
 	r.next = p.To
-	return p.Yield(r.log.ID, func(e bucketread.ReaderEntry, err error) bool {
+	return p.Yield(r.log.ID, func(e ReaderEntry, err error) bool {
 		if err != nil {
 			return r.yield(Entry{}, err)
 		}
@@ -146,12 +145,12 @@ func (r *reading) take(p bucketread.ReaderPart) error {
 }
 
 // takeOpen ends the read at an open transaction, or skips that in a backup, unless its marker may have been in a lost object.
-func (r *reading) takeOpen(ctx context.Context, p bucketread.ReaderPart, unmarked *[]Extent) error {
+func (r *reading) takeOpen(ctx context.Context, p ReaderPart, unmarked *[]Extent) error {
 	if end, isLost := r.log.lostEnd(); isLost {
 		return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
 	}
 	if !r.log.inBackup {
-		return bucketread.ErrStopped
+		return ErrStopped
 	}
 	if unmarked != nil {
 		*unmarked = append(*unmarked, Extent{Chain: p.Extent.Epoch, Attachment: p.Extent.Attachment, From: p.From, To: p.To})
@@ -165,7 +164,7 @@ func (r *reading) lose(ctx context.Context, lost visibility.Part) error {
 	if err := r.bucket.checkFresh(ctx); err != nil {
 		return err
 	}
-	return r.take(bucketread.ReaderPart{Part: lost})
+	return r.take(ReaderPart{Part: lost})
 }
 
 // reload goes on with a newer view of the bucket b. maySkip says that the read has not begun,

@@ -5,12 +5,12 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/maintenance/readahead"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // readAhead makes b read these objects ahead, until stop is called. No other goroutine may use b at either call.
 func (b *Bucket) readAhead(ctx context.Context, keys iter.Seq[string]) (stop func()) {
-	ahead := readahead.NewReadAhead(ctx, b.store, keys)
+	ahead := segment.NewReadAhead(ctx, b.store, keys)
 	b.store = ahead
 	return func() {
 		b.store = ahead.Store

@@ -8,13 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-func (w *world) useMem() { w.store = blobcore.New(w.mem, blobcore.Options{}) }
+func (w *world) useMem() { w.store = blobstore.New(w.mem, blobstore.Options{}) }
 
 // read reads a log: its entries by LSN, and the lost ranges. What it gives must
 // be in order, without a gap.

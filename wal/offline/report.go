@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
-	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // Kind classifies a problem in one word. Scripts may rely on the values.

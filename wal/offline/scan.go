@@ -9,9 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // The reasons for lost entries that no damaged object explains.
@@ -23,10 +22,10 @@ var (
 )
 
 // scanOf returns the scan of a log of b, and of the logs of bases.
-func (b *Bucket) scanOf(l *Log) bucketread.Scan {
-	return func(ctx context.Context, ranges []bucketread.ReadRange, visit func(int, bucketread.ReaderPart) error) error {
+func (b *Bucket) scanOf(l *Log) Scan {
+	return func(ctx context.Context, ranges []ReadRange, visit func(int, ReaderPart) error) error {
 		for i, x := range ranges {
-			s := &scanning{bucket: b, log: l, next: x.From, to: x.To, visit: func(p bucketread.ReaderPart) error { return visit(i, p) }}
+			s := &scanning{bucket: b, log: l, next: x.From, to: x.To, visit: func(p ReaderPart) error { return visit(i, p) }}
 			if x.Log != l.ID {
 				s.log = cmp.Or(b.logByID(x.Log), &Log{})
 			}
@@ -44,7 +43,7 @@ type scanning struct {
 	log    *Log
 	next   fragment.LSN // that comes next
 	to     fragment.LSN // the end
-	visit  func(bucketread.ReaderPart) error
+	visit  func(ReaderPart) error
 	err    error // of visit
 
 	// These are of the place that is being read.
@@ -72,7 +71,7 @@ func (s *scanning) run(ctx context.Context) error {
 		}
 	}
 	if lost, isLost := l.lostEnd(); isLost && s.next == l.End && !s.over() {
-		return s.visit(bucketread.ReaderPart{Part: lost})
+		return s.visit(ReaderPart{Part: lost})
 	}
 	return nil
 }
@@ -157,7 +156,7 @@ func (s *scanning) batches(_ *position, n uint64, all []fragment.Batch) {
 
 // stored passes on what the range has of a batch from the object with that key.
 func (s *scanning) stored(key string, b fragment.Batch) {
-	s.pass(bucketread.ReaderPart{Part: visibility.Part{From: max(b.From(), s.next), To: min(b.To(), s.to), Batch: b}, Object: key})
+	s.pass(ReaderPart{Part: visibility.Part{From: max(b.From(), s.next), To: min(b.To(), s.to), Batch: b}, Object: key})
 }
 
 // lost implements sink.
@@ -178,10 +177,10 @@ func (s *scanning) duplicate(*position, uint64, fragment.LSN, fragment.LSN) {}
 // lose passes on what the range has of a loss.
 func (s *scanning) lose(from, to fragment.LSN, key string, cause error) {
 	lost := visibility.Part{From: max(from, s.next), To: min(to, s.to)}
-	s.pass(bucketread.ReaderPart{Part: lost.AsLost(s.log.ID, key, cause)})
+	s.pass(ReaderPart{Part: lost.AsLost(s.log.ID, key, cause)})
 }
 
-func (s *scanning) pass(p bucketread.ReaderPart) {
+func (s *scanning) pass(p ReaderPart) {
 	if p.From >= p.To || s.err != nil {
 		return
 	}

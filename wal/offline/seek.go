@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checked"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // SeekTime returns an LSN from which to read the entries of a log that were appended at t or later. All entries before

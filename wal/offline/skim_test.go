@@ -10,8 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -64,7 +64,7 @@ func TestSummariesSayWhatDirectoriesSay(t *testing.T) {
 		}
 		keys := healthy.mem.Keys(fragment.ChainsPrefix())
 		sampled := []string{key(1, 1), key(1, 2), key(1, 23), key(1, 64), key(2, 64), key(2, 65)}
-		for i := 0; i < len(keys); i += testlevel.Pick(testlevel.Scale(69, 23), 5) {
+		for i := 0; i < len(keys); i += testenv.Pick(testenv.Scale(69, 23), 5) {
 			sampled = append(sampled, keys[i])
 		}
 		for _, key := range slices.Concat(sampled, healthy.mem.Keys("index/")) {

@@ -3,7 +3,7 @@ package offline
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // noteTrash adds what only the trash needs. Readers do not see its logs, but Verify checks their entries as it

@@ -10,13 +10,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bootnonce"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // VerifyOptions tune Verify.
@@ -381,7 +380,7 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 	switch {
 	case !errors.Is(err, errOtherNonce):
 		return err
-	case bootnonce.NoncesOfTwoBoots(have, nonce.String()):
+	case checked.NoncesOfTwoBoots(have, nonce.String()):
 		v.problem(Problem{Kind: KindMismatch, Object: object, Detail: fmt.Sprintf(
 			"has nonce %s, its boot %s has %s: a clone wrote one of them, or the node's disk was rolled back", nonce, key, have)})
 	default:

@@ -8,9 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/trash"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // LostEntries returns the entries that are lost with a problem, as its chain stores them. It returns false for a
@@ -101,7 +100,7 @@ func (v *verifier) noteCleanedLosses(context.Context) error {
 			continue
 		}
 		stored := v.meta.logs[l.Base.Log]
-		for _, r := range lost.LossesInBase(stored, l) {
+		for _, r := range visibility.LossesInBase(stored, l) {
 			v.r.accepted(Problem{
 				Kind: KindHole, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name, From: r.From, To: r.To,
 				Detail: "compaction by key has gone past lost entries among these LSNs, so readers get no error there",

@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"

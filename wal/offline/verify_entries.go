@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -33,7 +33,7 @@ func (b *Bucket) wholeObjects(ctx context.Context) segment.ScanOptions {
 // checkEntries decodes every entry of an object. It runs in parallel.
 func (b *Bucket) checkEntries(ctx context.Context, x *segment.Scanned) (f entryFindings) {
 	var d fragment.Decrypter
-	var turn largebatch.LargeBatchTurn
+	var turn memlimit.LargeBatchTurn
 	defer turn.Release()
 	for _, c := range x.Contents {
 		key := b.keyOf(c.Log)

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
+	"github.com/wpd-io/wpd/wal/encryption"
 )
 
 // keys reports each key that a log or the trash needs and the key store lacks, also if the log has no entry yet.

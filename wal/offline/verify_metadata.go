@@ -7,11 +7,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/segment/checked"
 )
 
 // recoveryBase is the newest metadata that a recovery is known to find. It is not used for a running cluster.

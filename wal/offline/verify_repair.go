@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
 // Repair says what ends a problem. Scripts may rely on the values.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/storage/versions"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 )
 
 // versionsListedMax bounds Step.EarlierVersions. One problem can stand for a long run of fragments.
@@ -12,7 +12,7 @@ const versionsListedMax = 1000
 
 // afterEarlierVersions puts the search of the store's earlier versions before a step that cannot be undone.
 func (r *Report) afterEarlierVersions(step *Step, problems []Problem) *Step {
-	if !versions.VersionsPossible(r.Bucket) {
+	if !storecall.VersionsPossible(r.Bucket) {
 		return step
 	}
 	var keys []string
@@ -28,7 +28,7 @@ func (r *Report) afterEarlierVersions(step *Step, problems []Problem) *Step {
 		step.EarlierVersions = append(step.EarlierVersions, Location{r.Bucket, key})
 	}
 	if len(keys) > 0 {
-		step.Text = "First " + versions.VersionsAdvice + ". The rest applies only if the store has none. " + step.Text
+		step.Text = "First " + storecall.VersionsAdvice + ". The rest applies only if the store has none. " + step.Text
 	}
 	return step
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type world struct {
 	t           *testing.T
 	mem         *blobtest.Mem
-	store       *blobcore.Bucket
+	store       *blobstore.Bucket
 	cluster     fragment.ClusterID
 	attachments fragment.Attachment
 	logs        map[fragment.LogID]*model
@@ -50,7 +50,7 @@ const node = "n1-0123456789abcdef"
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, mem: blobtest.NewMem(), logs: make(map[fragment.LogID]*model), cluster: fragment.ClusterID{1, 2, 3}}
-	w.store = blobcore.New(w.mem, blobcore.Options{})
+	w.store = blobstore.New(w.mem, blobstore.Options{})
 	w.json("cluster.json", map[string]any{"version": 1, "cluster": w.cluster.String()})
 	return w
 }

@@ -9,11 +9,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // The cleaned part of a log is read from its base. A cleaning may replace that at any moment, and
@@ -40,7 +39,7 @@ func (s *Service) keepBase(l *Log, m *fsm.Log) *keptBase {
 }
 
 // baseOf returns the base of a log that has one, for a read with the given options.
-func (s *Service) baseOf(l *Log, m *fsm.Log, memory *readmem.ReadMemory) *base.Base {
+func (s *Service) baseOf(l *Log, m *fsm.Log, memory *api.ReadMemory) *base.Base {
 	kept := s.keepBase(l, m)
 	b := base.OnNode(kept.Base, func(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 		r.Memory = memory.Holding()

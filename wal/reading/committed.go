@@ -9,9 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A stream shows the entries of a transaction once the log has its marker. A durable state of the log's

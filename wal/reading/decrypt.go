@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
+	"github.com/wpd-io/wpd/wal/encryption"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // origin identifies the log, the key and the chain under which the batches of a fetch were stored.

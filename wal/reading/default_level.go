@@ -7,10 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A read at the default level is linearizable, with two differences (see api.Level.ByDefault). If it may end below the
@@ -26,7 +25,7 @@ func (s *Service) putsOffConfirmation(r api.ReadRequest) bool {
 	if s.meta.ReadOnly {
 		return r.Level.ByDefault && !r.Follow && r.From != api.FromTail && r.From != api.FromLast
 	}
-	return readopts.MayEndBelowTail(r)
+	return api.MayEndBelowTail(r)
 }
 
 // startUnconfirmed is startOf by the tail that this node knows. False: the read needs its confirmation at once.
@@ -47,7 +46,7 @@ func (s *Service) startUnconfirmed(ctx context.Context, l *Log, r api.ReadReques
 
 // confirm makes the confirmation that the stream has put off.
 func (st *stream) confirm(ctx context.Context) error {
-	tail, _, err := st.s.Tail(ctx, st.l, readopts.DefaultLevel())
+	tail, _, err := st.s.Tail(ctx, st.l, api.DefaultLevel())
 	if err != nil {
 		return err
 	}
@@ -63,7 +62,7 @@ func (s *Service) awaitPromised(ctx context.Context, l *Log, first fragment.LSN,
 		return s.awaitMarkerOrWriter(ctx, l, first, r.Level.MaxLag)
 	}
 	began := time.Now()
-	waiting, cancel := context.WithTimeout(ctx, readopts.TransactionWait-*waited)
+	waiting, cancel := context.WithTimeout(ctx, api.TransactionWait-*waited)
 	defer cancel()
 	err := s.awaitTransactionEnd(waiting, l, first, r.Level.MaxLag)
 	*waited += time.Since(began)
@@ -79,7 +78,7 @@ func (s *Service) awaitPromised(ctx context.Context, l *Log, first fragment.LSN,
 
 // errOpenTransaction ends a read that has waited in vain at an LSN.
 func (s *Service) errOpenTransaction(ctx context.Context, log fragment.LogID, name string, at fragment.LSN) error {
-	open := &readopts.OpenTransactionError{LSN: at, Log: name, LogID: log}
+	open := &api.OpenTransactionError{LSN: at, Log: name, LogID: log}
 	if ids := s.transactionIDs.Load(); ids != nil {
 		open.Transactions = strings.Join((*ids)(ctx, log), ", ")
 	}

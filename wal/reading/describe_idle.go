@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // DescribeIdle is Describe for a log that has no Log at this node, and it keeps nothing of the log. It returns false if

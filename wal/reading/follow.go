@@ -10,11 +10,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // followIdle is how long the node keeps following a chain that has no readers.
@@ -53,7 +52,7 @@ type follow struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	interest *feedslices.FeedInterest // the logs whose small slices the feed should carry
+	interest *segment.FeedInterest // the logs whose small slices the feed should carry
 
 	mu      sync.Mutex
 	logs    map[fragment.LogID]*Log // the logs whose tails it updates
@@ -77,7 +76,7 @@ func (s *Service) follow(c *fsm.Chain) (*follow, error) {
 	f := s.follows.chains[c.Epoch]
 	if f == nil {
 		f = &follow{
-			s: s, epoch: c.Epoch, node: c.Node, interest: feedslices.NewFeedInterest(),
+			s: s, epoch: c.Epoch, node: c.Node, interest: segment.NewFeedInterest(),
 			filled: make(chan struct{}), changed: make(chan struct{}), logs: make(map[fragment.LogID]*Log),
 		}
 		f.chain = segment.NewFollower(chainmeta.Chain(s.meta.Self.Cluster, c), chainmeta.Cuts(c.Cuts), segment.FollowerOptions{

@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 

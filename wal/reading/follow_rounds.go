@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 // rounds lets concurrent callers share one execution of a function. Unlike singleflight, it gives each

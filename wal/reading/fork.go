@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 // sharedRows is rows for an LSN in a shared extent. A row that reaches beyond the extent is cut

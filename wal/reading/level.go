@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -32,7 +31,7 @@ func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragm
 	if err == nil && level.Linearizable {
 		tail, err = s.Linear(ctx, l)
 		if level.ByDefault {
-			err = readopts.OfferStale(err)
+			err = api.OfferStale(err)
 		}
 	}
 	// A call that has got what it asks for does not wait for a further upload, nor for a seal.

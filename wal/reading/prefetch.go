@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 const (
@@ -48,9 +47,9 @@ type prefetcher struct {
 	s      *Service
 	l      *Log
 	sweep  *sweep
-	memory *readmem.ReadMemory // of the read
-	flow   uint64              // its requests share the link as one
-	wake   chan struct{}       // signals that the sweep has started to load the first slice of queue
+	memory *api.ReadMemory // of the read
+	flow   uint64          // its requests share the link as one
+	wake   chan struct{}   // signals that the sweep has started to load the first slice of queue
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
@@ -124,7 +123,7 @@ type fetch struct {
 	shared  bool // the batches may lie in a buffer of the sweep
 }
 
-func newPrefetcher(s *Service, l *Log, memory *readmem.ReadMemory) *prefetcher {
+func newPrefetcher(s *Service, l *Log, memory *api.ReadMemory) *prefetcher {
 	return &prefetcher{s: s, l: l, sweep: s.sweep, memory: memory, flow: s.sweep.link.NewFlow(), wake: make(chan struct{}, 1)}
 }
 

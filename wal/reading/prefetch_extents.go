@@ -2,7 +2,7 @@ package reading
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // Each extent of a log has its rows in another index. A log that many starts of a node have written has many short

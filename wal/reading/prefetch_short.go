@@ -2,8 +2,8 @@ package reading
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A short read, such as that of one entity's events, is over before an ordinary prefetch has grown. Its time is its

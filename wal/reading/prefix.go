@@ -15,13 +15,11 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
-// A read of a prefix goes in rounds from one prefixread.PrefixPoint to the next. A round finds the rows that the chains have
+// A read of a prefix goes in rounds from one api.PrefixPoint to the next. A round finds the rows that the chains have
 // gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go,
 // prefix_start.go). It puts no log into the node's table.
 //
@@ -41,10 +39,10 @@ const (
 	statesAtOnce = 32
 )
 
-// prefixStream implements prefixread.PrefixStream.
+// prefixStream implements api.PrefixStream.
 type prefixStream struct {
 	s      *Service
-	scope  prefixread.PrefixScope
+	scope  api.PrefixScope
 	follow bool
 	waits  bool         // for open transactions, before it has caught up
 	routed txn.ReadFunc // for that wait
@@ -54,11 +52,11 @@ type prefixStream struct {
 	idle   *time.Timer
 	closed bool
 
-	at      prefixread.PrefixPosition // of the entries that are in pages, with the one being filled
-	inRound bool                      // at.To is set
-	text    string                    // of the position that the caller has
-	toldAt  time.Time                 // when the caller got it
-	pending error                     // comes after the last page
+	at      api.PrefixPosition // of the entries that are in pages, with the one being filled
+	inRound bool               // at.To is set
+	text    string             // of the position that the caller has
+	toldAt  time.Time          // when the caller got it
+	pending error              // comes after the last page
 
 	// next has the next LSN of each log that the stream has seen, without most deleted ones.
 	next    map[fragment.LogID]fragment.LSN
@@ -70,7 +68,7 @@ type prefixStream struct {
 	held       map[fragment.LogID]fsm.Range // what waits for a marker, until the stream has caught up
 	uploads    pendingUploads               // while they are pending, no round brings it closer to having caught up
 
-	deletions   readopts.Deletions
+	deletions   api.Deletions
 	deletionsOf fragment.LogID // the log that was read last
 
 	scan   *prefixScan // nil: to be made
@@ -91,23 +89,23 @@ const (
 	caughtUp
 )
 
-// ReadPrefix is prefixread.PrefixReader's. incarnation is the router's, which positions must have. routed reads a
+// ReadPrefix is api.PrefixReader's. incarnation is the router's, which positions must have. routed reads a
 // journal log at its writer node, which has a transaction's marker long before the bucket does.
-func (s *Service) ReadPrefix(ctx context.Context, r prefixread.PrefixRequest, incarnation uint64, routed txn.ReadFunc) (prefixread.PrefixStream, error) {
-	if err := cmp.Or(prefixread.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
+func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest, incarnation uint64, routed txn.ReadFunc) (api.PrefixStream, error) {
+	if err := cmp.Or(api.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {
 		return nil, err
 	}
 	st := &prefixStream{
-		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: prefixread.PrefixScope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
+		s: s, follow: r.Follow, strict: !r.AllowIncomplete, scope: api.PrefixScope{Cluster: s.meta.Self.Cluster, Incarnation: incarnation, Prefix: r.Prefix},
 		next: make(map[fragment.LogID]fragment.LSN), held: make(map[fragment.LogID]fsm.Range), catchingUp: firstRound, loader: newLoader(s),
 	}
 	st.waits = !r.Follow && !r.AllowStale
 	st.routed = routed
 	var err error
 	switch r.From {
-	case "", prefixread.PrefixEarliest:
+	case "", api.PrefixEarliest:
 		err = st.sync(ctx)
-	case prefixread.PrefixTail:
+	case api.PrefixTail:
 		err = st.startAtTail(ctx)
 	default:
 		err = st.startAt(ctx, r.From)
@@ -129,7 +127,7 @@ func unlessDeleted(err error) error {
 	return err
 }
 
-// Position implements prefixread.PrefixStream.
+// Position implements api.PrefixStream.
 func (st *prefixStream) Position() string { return st.text }
 
 // tell makes the stream's position that of the caller.
@@ -138,7 +136,7 @@ func (st *prefixStream) tell() {
 	st.toldAt = time.Now()
 }
 
-// Release implements prefixread.PrefixStream.
+// Release implements api.PrefixStream.
 func (st *prefixStream) Release() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -162,7 +160,7 @@ func (st *prefixStream) dropScan() {
 	}
 }
 
-// Close implements prefixread.PrefixStream.
+// Close implements api.PrefixStream.
 func (st *prefixStream) Close() error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -175,18 +173,18 @@ func (st *prefixStream) Close() error {
 
 // pageBuilder is a page that is being filled.
 type pageBuilder struct {
-	prefixread.PrefixPage
+	api.PrefixPage
 	bytes int
 }
 
 func (p *pageBuilder) hasNews() bool { return len(p.Runs) > 0 || len(p.MissedDeletions) > 0 }
 
-// Next implements prefixread.PrefixStream.
-func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error) {
+// Next implements api.PrefixStream.
+func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.closed {
-		return prefixread.PrefixPage{}, api.ErrClosed
+		return api.PrefixPage{}, api.ErrClosed
 	}
 	var page pageBuilder
 	err := st.pending
@@ -203,12 +201,12 @@ func (st *prefixStream) Next(ctx context.Context) (prefixread.PrefixPage, error)
 		page.Position = st.text
 		return page.PrefixPage, nil
 	}
-	if loss, ok := errors.AsType[*prefixread.PrefixLossError](err); ok {
+	if loss, ok := errors.AsType[*api.PrefixLossError](err); ok {
 		st.advance(loss.Loss.Log, loss.Loss.To)
 		st.tell()
 		loss.Position = st.text
 	}
-	return prefixread.PrefixPage{}, err
+	return api.PrefixPage{}, err
 }
 
 func (st *prefixStream) startIdleTimer() {
@@ -291,7 +289,7 @@ func (st *prefixStream) continueRound(ctx context.Context, page *pageBuilder) (e
 	return ended, err
 }
 
-func isLoss(err error) bool { return errs.Has[*prefixread.PrefixLossError](err) }
+func isLoss(err error) bool { return errs.Has[*api.PrefixLossError](err) }
 
 func (st *prefixStream) readParts(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
 	if st.scan == nil {
@@ -339,7 +337,7 @@ func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
 // endRound reports whether the stream has caught up with this round.
 func (st *prefixStream) endRound() bool {
 	st.dropScan()
-	st.at = prefixread.PrefixPosition{From: st.at.To, Passed: st.at.Passed}
+	st.at = api.PrefixPosition{From: st.at.To, Passed: st.at.Passed}
 	st.inRound = false
 	st.forgetPassed()
 	st.forgetDeleted()

@@ -9,12 +9,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/filter"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
@@ -188,7 +186,7 @@ func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, 
 	next, seen := st.next[p.m.ID]
 	if st.deletionsOf != p.m.ID {
 		st.deletionsOf = p.m.ID
-		st.deletions = readopts.Deletions{}
+		st.deletions = api.Deletions{}
 	}
 	if isNew := !seen && p.m.ID > st.at.From.Log; isNew {
 		st.deletions.Start(api.FromEarliest)
@@ -251,7 +249,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			missed := deletions.Observe(max(st.next[id], 2), found.Cleaned)
 			if missed && st.strict {
 				r.closeEntries()
-				return false, &readopts.MissedDeletionsError{LSN: st.next[id], Tombstone: deletions.Missed, Log: r.m.Name}
+				return false, &api.MissedDeletionsError{LSN: st.next[id], Tombstone: deletions.Missed, Log: r.m.Name}
 			}
 			if !page.add(r.m, found.Matches) {
 				r.entries.Rewind(0)
@@ -266,7 +264,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			st.notePassed(r.m, lastTombstone(r.m, found))
 		case lost:
 			loss.Log = id
-			return false, &prefixread.PrefixLossError{Name: r.m.Name, Loss: loss}
+			return false, &api.PrefixLossError{Name: r.m.Name, Loss: loss}
 		case isTrimmed:
 			r.closeEntries()
 			st.advance(id, trimmed.First)
@@ -305,7 +303,7 @@ func (p *pageBuilder) add(m *fsm.Log, entries []api.Match) bool {
 	if last := len(p.Runs) - 1; last >= 0 && p.Runs[last].Log == m.ID {
 		p.Runs[last].Entries = append(p.Runs[last].Entries, entries...)
 	} else {
-		p.Runs = append(p.Runs, prefixread.PrefixRun{Name: m.Name, Log: m.ID, Entries: slices.Clone(entries)})
+		p.Runs = append(p.Runs, api.PrefixRun{Name: m.Name, Log: m.ID, Entries: slices.Clone(entries)})
 	}
 	return true
 }

@@ -12,10 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // startAt opens the stream at a position.
@@ -63,7 +62,7 @@ func (st *prefixStream) startAtTail(ctx context.Context) error {
 func (st *prefixStream) noteEnds(ctx context.Context) error {
 	var logs []*fsm.Log
 	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
-		if st.follow || compactedByKey(m) && len(logs) < prefixread.PrefixPassedMax {
+		if st.follow || compactedByKey(m) && len(logs) < api.PrefixPassedMax {
 			logs = append(logs, m)
 		}
 	})
@@ -91,7 +90,7 @@ func (st *prefixStream) noteEnds(ctx context.Context) error {
 
 // checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
 // The caller has read the chains to their ends.
-func (s *Service) checkPoint(ctx context.Context, p prefixread.PrefixPoint) error {
+func (s *Service) checkPoint(ctx context.Context, p api.PrefixPoint) error {
 	beyond := s.metadataShow(func(m *fsm.State) bool { return p.Epoch > m.HighestEpoch() || p.Log > m.HighestLog() })
 	for _, end := range p.Open {
 		if beyond {
@@ -105,13 +104,13 @@ func (s *Service) checkPoint(ctx context.Context, p prefixread.PrefixPoint) erro
 	}
 	if beyond {
 		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
-			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, prefixread.PrefixEarliest)
+			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, api.PrefixEarliest)
 	}
 	return nil
 }
 
 // chainReaches reports whether a chain has or had the objects before an end.
-func (s *Service) chainReaches(ctx context.Context, end prefixread.ChainEnd) (reaches bool, err error) {
+func (s *Service) chainReaches(ctx context.Context, end api.ChainEnd) (reaches bool, err error) {
 	err = s.meta.RetryStale(ctx, func() error {
 		c, ok := s.meta.Chain(end.Epoch)
 		if !ok || c.State == fsm.ChainSealed {

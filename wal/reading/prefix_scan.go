@@ -13,11 +13,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/chains"
 )
 
 const (
@@ -39,7 +38,7 @@ var lastKey = rowKey{Log: math.MaxUint64}
 // prefixScan returns the rows that the chains have after a point, in the order of their keys. It sees the chains as they
 // were when it was made.
 type prefixScan struct {
-	end    prefixread.PrefixPoint
+	end    api.PrefixPoint
 	chains map[fragment.Epoch]*scannedChain // those that may have such rows
 	// lacksRows says that compaction may have dropped some, whose entries are then trimmed or in a base.
 	lacksRows bool
@@ -90,7 +89,7 @@ func (s *Service) eachLogUnder(prefix string, f func(*fsm.Log)) {
 
 // chainsAfter returns the chains that may have objects after the stream's point, and the highest epoch and log.
 // It leaves out those that are dedicated to other logs.
-func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest prefixread.PrefixPoint) {
+func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest api.PrefixPoint) {
 	from := st.at.From
 	st.s.meta.View(func(m *fsm.State) {
 		add := func(e fragment.Epoch) {
@@ -108,7 +107,7 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 		for e := from.Epoch + 1; e <= m.HighestEpoch(); e++ {
 			add(e)
 		}
-		highest = prefixread.PrefixPoint{Epoch: m.HighestEpoch(), Log: m.HighestLog()}
+		highest = api.PrefixPoint{Epoch: m.HighestEpoch(), Log: m.HighestLog()}
 	})
 	return all, highest
 }
@@ -179,7 +178,7 @@ func (st *prefixStream) scanChains(ctx context.Context, onlyEnd bool) (*prefixSc
 			scan.lacksRows = scan.lacksRows || x.Compacted()
 		}
 		if view.Sealed == nil {
-			scan.end.Open = append(scan.end.Open, prefixread.ChainEnd{Epoch: meta.Epoch, N: c.to})
+			scan.end.Open = append(scan.end.Open, api.ChainEnd{Epoch: meta.Epoch, N: c.to})
 		}
 		followsAny = followsAny || f != nil
 	}

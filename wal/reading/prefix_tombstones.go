@@ -6,22 +6,21 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A stream that resumes gets a newer base from its start, so its LSN does not tell which tombstones the reader has had.
 // The position does: it has the last tombstone of each log, until a base before its point has dropped that.
 
-// neededFrom returns the readopts.Deletions.NeededFrom of a log that the stream meets for the first time.
+// neededFrom returns the api.Deletions.NeededFrom of a log that the stream meets for the first time.
 func (st *prefixStream) neededFrom(id fragment.LogID) fragment.LSN {
 	return max(st.at.Passed[id]+1, st.s.cleanedBefore(id, st.at.From))
 }
 
 // cleanedBefore returns how far a log was cleaned before a point. A reader at that point has passed all tombstones
 // below the result, even if it gets a newer base from its start.
-func (s *Service) cleanedBefore(id fragment.LogID, point prefixread.PrefixPoint) (lsn fragment.LSN) {
+func (s *Service) cleanedBefore(id fragment.LogID, point api.PrefixPoint) (lsn fragment.LSN) {
 	s.meta.View(func(state *fsm.State) {
 		m, ok := state.Log(id)
 		if !ok {
@@ -33,7 +32,7 @@ func (s *Service) cleanedBefore(id fragment.LogID, point prefixread.PrefixPoint)
 		if m.Base != nil && m.Base.Log <= point.Base {
 			lsn = max(lsn, m.Base.To)
 		} else if stored, ok := state.Log(m.Base.ID()); ok {
-			lsn = max(lsn, lost.EarlierEnd(stored.Config.Attributes, point.Base))
+			lsn = max(lsn, visibility.EarlierEnd(stored.Config.Attributes, point.Base))
 		}
 	})
 	return lsn
@@ -60,11 +59,11 @@ func lastTombstone(m *fsm.Log, page api.FilterPage) (lsn fragment.LSN) {
 // notePassed records that the reader needs no tombstone of a log up to an LSN.
 func (st *prefixStream) notePassed(m *fsm.Log, lsn fragment.LSN) {
 	before, listed := st.at.Passed[m.ID]
-	full := !listed && len(st.at.Passed) >= prefixread.PrefixPassedMax
+	full := !listed && len(st.at.Passed) >= api.PrefixPassedMax
 	if lsn <= before || full {
 		return
 	}
-	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(prefixread.LevelPrefixPassed) == nil }) {
+	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(api.LevelPrefixPassed) == nil }) {
 		return
 	}
 	if st.at.Passed == nil {
@@ -79,7 +78,7 @@ func (st *prefixStream) forgetPassed() {
 	if len(st.at.Passed) == 0 {
 		return
 	}
-	full := len(st.at.Passed) >= prefixread.PrefixPassedMax
+	full := len(st.at.Passed) >= api.PrefixPassedMax
 	st.s.meta.View(func(state *fsm.State) {
 		maps.DeleteFunc(st.at.Passed, func(id fragment.LogID, lsn fragment.LSN) bool {
 			m, exists := state.Log(id)

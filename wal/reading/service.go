@@ -17,18 +17,17 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
-	"github.com/wpd-io/wpd/internal/storage/feedslices"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/chains"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/encryption"
 	"github.com/wpd-io/wpd/wal/metadata"
+	"github.com/wpd-io/wpd/wal/tasks"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // Config is what a Service works with. wal.Config describes the settings.
@@ -98,7 +97,7 @@ type Peers interface {
 	Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error)
 	// UploadChain returns once the bucket has all that a chain had accepted at the call. node is its writer's identity.
 	UploadChain(ctx context.Context, node string, epoch fragment.Epoch) error
-	feedslices.FeedSubscriber
+	segment.FeedSubscriber
 }
 
 // FeedStream gives the messages of a feed.

@@ -5,11 +5,11 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/internal/encryption"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/encryption"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // An import stores sparse batches among the dense ones of a slice. A reader gets each as it gets a block of a base:

@@ -12,12 +12,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/eof"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // stream reads a log from a position on. It implements api.Stream.
@@ -53,7 +52,7 @@ type stream struct {
 	freshAtEnd bool      // the stream was at the end when it set freshUntil
 
 	decrypter fragment.Decrypter
-	lent      *readmem.ReadBuffer // see takeBack
+	lent      *api.ReadBuffer // see takeBack
 
 	redirects    bool // see Service.Read
 	redirectedTo fragment.Epoch

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -26,7 +25,7 @@ func (st *stream) fill(ctx context.Context, c *api.Chunk, stored []fragment.Batc
 		return nil
 	}
 	if copies && (memory.Frees() || memory.Borrows()) {
-		c.Buffer = readmem.NewReadBuffer(size)
+		c.Buffer = api.NewReadBuffer(size)
 	}
 	if memory.Borrows() {
 		st.lent = c.Buffer

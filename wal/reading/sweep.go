@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/link"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/tasks"
 )
 
 const (

@@ -5,13 +5,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 func checkWhole(m *fsm.Log, r api.ReadRequest) error {
-	return readopts.CheckWhole(r, m.Name, m.Partitions(), importing.IsRestoring(m.Import))
+	return api.CheckWhole(r, m.Name, m.Partitions(), importing.IsRestoring(m.Import))
 }
 
 // checkGrowth fails a waiting follower whose topic has grown. It would otherwise learn of that only with the next entry

@@ -16,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/wpd-io/wpd/examples/grpc/check/internal/history"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/dev/faults"
@@ -131,10 +130,10 @@ func (c *client) now() status {
 	return c.status
 }
 
-func (c *client) history() history.Client {
+func (c *client) history() Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return history.Client{Name: c.name, Term: c.term, Input: slices.Clone(c.input), Output: slices.Clone(c.output)}
+	return Client{Name: c.name, Term: c.term, Input: slices.Clone(c.input), Output: slices.Clone(c.output)}
 }
 
 // randomWords returns n words out of so few that each occurs often.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -23,7 +23,7 @@ const (
 
 // measureRates gives one primary its lines singly and in bulk, in turns, and compares the medians of its rates.
 func measureRates(ctx context.Context, command []string) (err error) {
-	store := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{})
+	store := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{})
 	defer store.Close()
 	dir, err := os.MkdirTemp("", "wpd-rate-")
 	if err != nil {

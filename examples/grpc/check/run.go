@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/examples/grpc/check/internal/history"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/dev/faults"
@@ -39,7 +38,7 @@ type run struct {
 	nextTerm    uint64
 	stopFeeding func() // of the primary
 
-	history history.History // without its clients
+	history History // without its clients
 	kills   int
 	counts  map[string]int // of what took effect
 }
@@ -205,7 +204,7 @@ func (r *run) awaitReplica() error {
 
 // verify checks the history so far. Output is taken before the log, and input after it, because the clients go on.
 func (r *run) verify() error {
-	var clients []history.Client
+	var clients []Client
 	for _, c := range r.clients {
 		clients = append(clients, c.history())
 	}
@@ -257,7 +256,7 @@ func (r *run) readSnapshot() error {
 	if err != nil {
 		return err
 	}
-	r.history.Snapshots = append(r.history.Snapshots, history.Snapshot{Next: int(s.Info().Next), Data: data})
+	r.history.Snapshots = append(r.history.Snapshots, Snapshot{Next: int(s.Info().Next), Data: data})
 	return nil
 }
 

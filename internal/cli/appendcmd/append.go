@@ -14,9 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/cli/appendrun"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -101,7 +99,7 @@ func NewCommand() *cobra.Command {
   wpd append --multi --id transfer-17 < transfer.ndjson
   wpd read old --format json | wpd append new --format json --create`,
 		Args:              c.multi.args,
-		ValidArgsFunction: complete.CompleteLogThenFile,
+		ValidArgsFunction: lookup.CompleteLogThenFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c.multi.on {
 				return c.runMulti(cmd)
@@ -162,10 +160,10 @@ func (c *appendCommand) check(cmd *cobra.Command, formats []string) error {
 }
 
 // options turns the flags into the options of the run.
-func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appendrun.RunOptions, error) {
+func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (RunOptions, error) {
 	codec, err := wpd.ParseCodec(c.compress)
 	if err != nil {
-		return appendrun.RunOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
+		return RunOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
@@ -174,7 +172,7 @@ func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appen
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))
 	}
-	return appendrun.RunOptions{
+	return RunOptions{
 		Name:          c.log,
 		File:          c.file,
 		Typed:         c.file == "-" && output.IsTerminalInput(cmd.InOrStdin()),
@@ -222,9 +220,9 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	}
 	o.GCStatus = client.GCStatus
 	if c.format == valueFormat {
-		return appendrun.AppendValueToLog(ctx, log, in, done, o)
+		return AppendValueToLog(ctx, log, in, done, o)
 	}
-	return appendrun.AppendToLog(ctx, log, in, done, o)
+	return AppendToLog(ctx, log, in, done, o)
 }
 
 // open opens the input. At a terminal, it first tells the user that it waits for input.

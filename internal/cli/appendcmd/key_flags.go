@@ -4,8 +4,6 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
-
-	"github.com/wpd-io/wpd/internal/cli/appendrun"
 )
 
 const appendKeysLong = `A log with --compact keeps the last entry of each key. --key gives all entries one key.
@@ -17,7 +15,7 @@ reads no input, --tombstone alone takes a key from each line, and JSON has
 `
 
 // entryKeyFlags are the flags that give entries keys.
-type entryKeyFlags struct{ appendrun.KeySource }
+type entryKeyFlags struct{ KeySource }
 
 func (k *entryKeyFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()

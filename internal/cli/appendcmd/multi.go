@@ -15,7 +15,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/cli/appendrun"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -77,7 +76,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // it was read only
-	parts, err := appendrun.ReadMulti(cmd.Context(), in, headers)
+	parts, err := ReadMulti(cmd.Context(), in, headers)
 	if err != nil {
 		return err
 	}
@@ -92,7 +91,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	return connect.JoinDone(c.commitMulti(ctx, cmd, logs, parts), done)
 }
 
-func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []appendrun.MultiPart) (err error) {
+func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []MultiPart) (err error) {
 	a := wpd.Atomic{ID: c.multi.id, Sequence: c.multi.sequence}
 	for _, p := range parts {
 		c.log = p.Name

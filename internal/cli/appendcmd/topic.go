@@ -10,19 +10,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/appendrun"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // topicAppendCommand is what the flags and arguments of wpd topic append say.
@@ -76,9 +74,9 @@ may be.`,
 		Args: cobra.RangeArgs(1, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 0 {
-				return complete.CompleteTopics(cmd, args, prefix)
+				return lookup.CompleteTopics(cmd, args, prefix)
 			}
-			return complete.CompleteLogThenFile(cmd, args, prefix)
+			return lookup.CompleteLogThenFile(cmd, args, prefix)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.takeArgs(args)
@@ -144,7 +142,7 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	o.GCStatus = client.GCStatus
-	return appendrun.AppendToTopic(ctx, topic, admin, in, done, appendrun.TopicOptions{
+	return AppendToTopic(ctx, topic, admin, in, done, TopicOptions{
 		RunOptions:     o,
 		Config:         config,
 		Partition:      c.partition,

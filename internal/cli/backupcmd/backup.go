@@ -9,15 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -111,7 +110,7 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	}
 	r, err := node.Backup(ctx, a, c)
 	say.Clear()
-	if e, ok := errors.AsType[*openerr.BucketError](err); ok && e.URL != blobcore.Redact(c.To) {
+	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
 		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
 	}
 	if errors.Is(err, node.ErrBackupNotOneMoment) {
@@ -179,7 +178,7 @@ func printBackup(w io.Writer, ink output.Ink, r *backup.Report, to string) error
 	notice.NeededKeys(w, r.Keys)
 	return output.Fields(w, ink, [][2]string{
 		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Time.Format(backup.TimeLayout), r.RaftIndex)},
-		{"bucket", blobcore.Redact(to)},
+		{"bucket", blobstore.Redact(to)},
 		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
 		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
 		{"history", historyText(r)},

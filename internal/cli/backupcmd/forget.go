@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -87,7 +87,7 @@ func findTargets(status *adminv1.GetStatusResponse, given string) (found []strin
 	if err != nil {
 		return nil, err
 	}
-	target := blobcore.Redact(url)
+	target := blobstore.Redact(url)
 	parsed := bucketurl.Parse(target)
 	for _, b := range all {
 		onVolume := b.GetMountPoint() != "" && bucketurl.Parse(connect.FileURL(b.GetMountPoint())) == parsed

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -19,7 +20,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/warn"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/backup/emptytarget"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -168,7 +168,7 @@ func admitEmpty(ctx context.Context, server connect.Target, c node.BackupConfig)
 	if err != nil {
 		return 0, err
 	}
-	return emptytarget.Run{URL: blobcore.Redact(c.To), Keep: c.Keep, Logger: c.Logger}.WithStatus(status).Admit(ctx)
+	return emptytarget.Run{URL: blobstore.Redact(c.To), Keep: c.Keep, Logger: c.Logger}.WithStatus(status).Admit(ctx)
 }
 
 // historyText says what the copy holds after a run.

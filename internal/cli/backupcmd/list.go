@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -117,7 +117,7 @@ func printHistory(w io.Writer, ink output.Ink, h *backup.History, bucket string)
 	if h.Missing > 0 {
 		fields = append(fields, [2]string{"missing", ink.Red(output.Plural(int(h.Missing), "more run"))})
 	}
-	fields = append(fields, [2]string{"logs", output.ShellWords("wpd", "log", "list", "--bucket", blobcore.Redact(bucket), "--at", "TIME")})
+	fields = append(fields, [2]string{"logs", output.ShellWords("wpd", "log", "list", "--bucket", blobstore.Redact(bucket), "--at", "TIME")})
 	return output.Fields(w, ink, fields)
 }
 

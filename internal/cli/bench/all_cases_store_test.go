@@ -11,13 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // bench all runs the cases of a bucket there, embedded and with a server, below a
 // prefix of its own, and leaves nothing.
 func TestBenchAllBucket(t *testing.T) {
-	testlevel.FullOnly(t, "runs benchmarks, with their sampling windows, on real processes")
+	testenv.FullOnly(t, "runs benchmarks, with their sampling windows, on real processes")
 	dir, objects := t.TempDir(), t.TempDir()
 	all := benchAll{dir: dir, place: onBucket(connect.FileURL(objects)+"?prefix=ours/", dir)}
 	for i, c := range storeCases(0.001) {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/cli/buildinfo"
-	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/base/release"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/node"
@@ -32,7 +32,7 @@ func newBenchServerCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// A Ctrl-C is for the bench, which ends us when it is done.
-			ctx, cancel := child.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
 			defer cancel()
 			return serveQuietly(ctx, cmd.OutOrStdout(), cfg)
 		},
@@ -45,7 +45,7 @@ func newBenchServerCommand() *cobra.Command {
 // serveQuietly serves on the loopback until ctx ends.
 func serveQuietly(ctx context.Context, w io.Writer, cfg node.Config) (err error) {
 	memory.Prepare(&cfg.Log)
-	v := buildinfo.ReadBuild()
+	v := release.ReadBuild()
 	cfg.Listen, cfg.HTTPListen, cfg.AllowBench, cfg.Version, cfg.Commit = "127.0.0.1:0", "127.0.0.1:0", true, v.Version, v.Commit
 	n, err := node.Open(ctx, cfg)
 	if err != nil {
@@ -84,7 +84,7 @@ func serveForBench(ctx context.Context, dir string) (addr string, stop func() er
 // startServer starts a server in a process of its own. stop must be called, and
 // ends it.
 func startServer(ctx context.Context, bucket, dataDir string) (addr string, stop func() error, err error) {
-	c, err := child.StartChild(context.WithoutCancel(ctx), "bench", "server", "--bucket", bucket, "--data-dir", dataDir)
+	c, err := cmdline.StartChild(context.WithoutCancel(ctx), "bench", "server", "--bucket", bucket, "--data-dir", dataDir)
 	if err != nil {
 		return "", nil, err
 	}
@@ -98,7 +98,7 @@ func startServer(ctx context.Context, bucket, dataDir string) (addr string, stop
 }
 
 // endServer lets a server end, and kills it if it takes too long.
-func endServer(c *child.Child) error {
+func endServer(c *cmdline.Child) error {
 	c.End()
 	late := time.AfterFunc(serverStopWait, c.Kill)
 	defer late.Stop()

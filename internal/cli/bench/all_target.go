@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 // casePlace makes a place for a case to run at, and returns the flags that name
@@ -40,8 +40,8 @@ const sweepMost = 2 * time.Minute
 // is started.
 func onBucket(bucket, dir string) casePlace {
 	return func(ctx context.Context, c benchCase) (_ []string, _ func() error, err error) {
-		place := bucketurl.Below(bucket, rawlimit.ScratchPrefix+"bench-"+newRunID()+"/")
-		objects, err := blobstore.Open(ctx, place, blobcore.Options{})
+		place := bucketurl.Below(bucket, doctor.ScratchPrefix+"bench-"+newRunID()+"/")
+		objects, err := drivers.Open(ctx, place, blobstore.Options{})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -52,7 +52,7 @@ func onBucket(bucket, dir string) casePlace {
 		remove := func() error {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sweepMost) // also after an interrupt
 			defer cancel()
-			_, err := rawlimit.SweepScratch(ctx, objects, "", 8)
+			_, err := doctor.SweepScratch(ctx, objects, "", 8)
 			return errors.Join(err, objects.Close(), os.RemoveAll(temp))
 		}
 		flags, stop, err := nodeOn(ctx, place, filepath.Join(temp, "node"), c)

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // benchJSON runs a benchmark, in memory where it can be, and returns its

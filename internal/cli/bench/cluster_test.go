@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -55,7 +55,7 @@ func benchSeveralWithStderr[R any](t *testing.T, line string) (r R, stderr strin
 
 // TestBenchDrain drains each node once, under load.
 func TestBenchDrain(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[drainResult](t, "drain --logs 20 --rate 400 --rounds 2 --calm 200ms")
 	require.True(t, r.Verified)
@@ -70,7 +70,7 @@ func TestBenchDrain(t *testing.T) {
 // TestBenchReaders follows a log at a node that was started anew. Smaller entries would come from
 // the writer's node, without a read of the store.
 func TestBenchReaders(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[readersResult](t, "readers --readers 110 --size 32KiB --rate 20 --duration 500ms")
 	require.True(t, r.Verified)
@@ -86,7 +86,7 @@ func TestBenchReaders(t *testing.T) {
 
 // TestBenchTakeover kills the writer of some logs.
 func TestBenchTakeover(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[takeoverResult](t, "takeover --logs 20 --fragments 30 --delay 5ms --rounds 2")
 	require.True(t, r.Verified)
@@ -100,7 +100,7 @@ func TestBenchTakeover(t *testing.T) {
 
 // TestBenchScale appends to three nodes, and to one.
 func TestBenchScale(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[scaleResult](t, "scale --bytes 2MiB --rounds 2 --warmup 10ms --window 2")
 	require.True(t, r.Verified)

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -49,7 +49,7 @@ type benchConfig struct {
 	profile   string // files for profiles of one measured part start with this; "": none
 	compare   string // file with earlier results; "": none
 
-	prices     []string // see price.PricesOf
+	prices     []string // see requestbudget.PricesOf
 	rawFastest bool     // look for rawAtOnce before the first round
 	// rawAtOnce is how many raw requests at once the store serves fastest; 0: not
 	// looked for, see window and readAhead.
@@ -73,7 +73,7 @@ func (c *benchConfig) window() int { return cmp.Or(c.rawAtOnce, int(max(c.log.Wi
 // at a time counts, that of a fragment of one.
 func (c *benchConfig) smallBytes() int {
 	if c.sync || c.kind == "tail" {
-		return min(smallBytes-1024+int(c.size), rawlimit.RawObjectBytesMax)
+		return min(smallBytes-1024+int(c.size), doctor.RawObjectBytesMax)
 	}
 	return smallBytes
 }
@@ -116,7 +116,7 @@ func (c *benchConfig) addLoadFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.logs, "logs", 1, "number of logs, used in turn")
 	f.IntVar(&c.rounds, "rounds", 5, "number of rounds; each measures wpd and the raw limit, and results are medians")
 	f.BoolVar(&c.rawFastest, "raw-fastest", false, "measure the raw limit at the store's fastest concurrency, found by trial, instead of --window")
-	price.AddPricesFlag(f, &c.prices)
+	requestbudget.AddPricesFlag(f, &c.prices)
 	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time for wpd and for the raw limit, before the first round")
 }
 
@@ -151,7 +151,7 @@ func (c *benchConfig) validate() error {
 	case (c.bucket == "") != (c.dataDir == "") && !strings.HasPrefix(c.bucket, "mem:"):
 		return errors.New("--bucket and --data-dir go together")
 	}
-	if _, err := price.PricesOf("", c.prices); err != nil {
+	if _, err := requestbudget.PricesOf("", c.prices); err != nil {
 		return err
 	}
 	if c.bytes == 0 && c.entries == 0 && c.duration == 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -27,7 +27,7 @@ func TestLateProxy(t *testing.T) {
 	defer func() { require.NoError(t, stop()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	b, err := blobstore.Open(ctx, s.URLVia(t, addr), blobcore.Options{})
+	b, err := drivers.Open(ctx, s.URLVia(t, addr), blobstore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
 

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/membership/voters"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 // drainBenchmark takes all logs off a node, again and again, and measures how
@@ -154,7 +154,7 @@ func fillAll(ctx context.Context, c *devcluster.Cluster) error {
 	defer cancel()
 	for {
 		nodes, err := c.Admin.Nodes(ctx)
-		voters, healthy := voters.CountVoters(nodes, devcluster.StartWait, "")
+		voters, healthy := client.CountVoters(nodes, devcluster.StartWait, "")
 		if err == nil && healthy-1 > voters/2 {
 			return nil
 		}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
 // TestFailover kills the writer, twice, under load: once it leads as well.
 func TestFailover(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[failoverResult](t, "failover --rounds 2 --rate 200")
 	require.True(t, r.Verified)
@@ -29,7 +29,7 @@ func TestFailover(t *testing.T) {
 
 // TestFailoverSignals: a paused writer is replaced only after the voters have pinged it, and one that is terminated has its idle logs too.
 func TestFailoverSignals(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[failoverResult](t, "failover --rounds 1 --rate 200 --signal TERM --logs 20 --journal")
 	require.True(t, r.Verified)

@@ -7,13 +7,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
+	"github.com/wpd-io/wpd/internal/cli/servecmd"
 )
 
 func TestMain(m *testing.M) {
 	os.Exit(clitest.MainWith(m, func() []*cobra.Command {
 		serve := &cobra.Command{Use: "serve"} // for the nodes of cluster benchmarks
-		daemon.BindServe(serve)
+		servecmd.BindServe(serve)
 		return []*cobra.Command{NewCommand(), serve}
 	}))
 }

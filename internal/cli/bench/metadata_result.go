@@ -5,8 +5,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // metadataResult is what bench metadata found. Bytes and times are the highest of all nodes,
@@ -136,7 +136,7 @@ func (r *metadataResult) checkpointField() [2]string {
 		return [2]string{"checkpoint", "not known: the nodes stopped without writing one"}
 	}
 	return [2]string{"checkpoint", fmt.Sprintf("%s  (one in each cycle of garbage collection takes %s a month for S3's creates)",
-		objectsWritten{r.CheckpointObjects, r.CheckpointBytes}, price.DollarsText(r.CheckpointDollars))}
+		objectsWritten{r.CheckpointObjects, r.CheckpointBytes}, requestbudget.DollarsText(r.CheckpointDollars))}
 }
 
 func (r *metadataResult) print(w io.Writer, ink output.Ink) error {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func TestBenchMetadata(t *testing.T) {
-	testlevel.FullOnly(t, "measures a cluster of real processes")
+	testenv.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	for flags, nodes := range map[string]int{"--nodes 3": 3, "--stateless --memory-limit 512MiB --gc-interval 1m": 1} {
 		t.Run(flags, func(t *testing.T) {

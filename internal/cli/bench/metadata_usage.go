@@ -13,12 +13,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -229,9 +229,9 @@ func (r *metadataRun) measureCheckpoint() error {
 		w := all.sum(strings.TrimPrefix(newest, checkpoint.Prefix))
 		x.CheckpointBytes = w.Bytes
 		x.CheckpointObjects = w.Objects
-		prices, _ := price.PricesOrS3("")
-		cycles := price.HoursPerMonth / node.GCConfig{}.WithDefaults().Interval.Hours()
-		x.CheckpointDollars = price.RoundDollars(prices.Requests(cycles*float64(w.Objects), 0, 0, 0))
+		prices, _ := requestbudget.PricesOrS3("")
+		cycles := requestbudget.HoursPerMonth / node.GCConfig{}.WithDefaults().Interval.Hours()
+		x.CheckpointDollars = requestbudget.RoundDollars(prices.Requests(cycles*float64(w.Objects), 0, 0, 0))
 	}
 	r.report(x.checkpointField())
 	return nil

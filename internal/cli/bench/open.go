@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -129,7 +129,7 @@ type filled struct {
 
 // crash fills a chain in a process of its own, which it kills.
 func (b *openBenchmark) crash(ctx context.Context) (*filled, error) {
-	c, err := child.StartChild(ctx, "bench", "fill", "--bucket", b.bucket, "--data-dir", b.dataDir,
+	c, err := cmdline.StartChild(ctx, "bench", "fill", "--bucket", b.bucket, "--data-dir", b.dataDir,
 		"--size", b.size.String(), "--bytes", b.bytes.String(), "--entries", strconv.FormatInt(b.entries, 10),
 		"--sync="+strconv.FormatBool(b.sync), "--cut-fragments", strconv.FormatUint(b.log.CutFragments, 10),
 		"--window", strconv.FormatUint(uint64(b.log.Window), 10))
@@ -152,11 +152,11 @@ func (b *openBenchmark) crash(ctx context.Context) (*filled, error) {
 
 // open opens a node and closes it again. seed is that of the store profile.
 func (b *openBenchmark) open(ctx context.Context, f *filled, seed uint64) (_ time.Duration, err error) {
-	bucket, err := blobstore.Open(ctx, b.bucket, blobcore.Options{})
+	bucket, err := drivers.Open(ctx, b.bucket, blobstore.Options{})
 	if err != nil {
 		return 0, err
 	}
-	bucket = b.store.apply(bucket, seed, blobcore.Options{})
+	bucket = b.store.apply(bucket, seed, blobstore.Options{})
 	if b.delay > 0 {
 		bucket = newSlowStore(bucket, lateness{creates: b.delay, others: b.delay})
 	}
@@ -199,7 +199,7 @@ func newBenchFillCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := child.UntilClosed(cmd.Context(), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilClosed(cmd.Context(), cmd.InOrStdin())
 			defer cancel()
 			return c.fillAndWait(ctx, cmd.OutOrStdout())
 		},

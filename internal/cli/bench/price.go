@@ -4,19 +4,19 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // addPrices says what the requests of all measured parts would cost in an hour of
 // the same, and for a GB of entries.
 func (r *benchResult) addPrices(bucket string, said []string) {
-	p, err := price.PricesOf(bucket, said)
+	p, err := requestbudget.PricesOf(bucket, said)
 	if err != nil || p == nil || r.Requests == nil || r.Seconds <= 0 || r.Bytes == 0 {
 		return // the flag was looked at before
 	}
 	dollars := p.Requests(float64(r.Requests.Create), float64(r.Requests.Read), float64(r.Requests.List), float64(r.Requests.Delete))
-	r.Prices, r.DollarsPerHour, r.DollarsPerGB = p.Source, price.RoundDollars(dollars/r.Seconds*3600), price.RoundDollars(dollars/float64(r.Bytes)*1e9)
+	r.Prices, r.DollarsPerHour, r.DollarsPerGB = p.Source, requestbudget.RoundDollars(dollars/r.Seconds*3600), requestbudget.RoundDollars(dollars/float64(r.Bytes)*1e9)
 }
 
 // requestsText is what was asked of the store.

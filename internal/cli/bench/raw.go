@@ -10,21 +10,21 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/node/process"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // rawLimit is the object store without wpd: the same driver, new objects.
 type rawLimit struct {
-	limit *rawlimit.RawLimit
+	limit *doctor.RawLimit
 	small int // bytes of a small object
 
 	prefix string // of all its objects
 
-	bucket      *blobcore.Bucket
-	stock       *rawlimit.RawLimit // large objects, to be read
+	bucket      *blobstore.Bucket
+	stock       *doctor.RawLimit // large objects, to be read
 	stockPrefix string
 	stocked     bool
 }
@@ -58,9 +58,9 @@ type rawPart struct {
 	removed int64  // bytes of earlier rounds that a server removed before
 }
 
-func newRawLimit(bucket *blobcore.Bucket, prefix string, small int, seed uint64) *rawLimit {
+func newRawLimit(bucket *blobstore.Bucket, prefix string, small int, seed uint64) *rawLimit {
 	stock := prefix + "read-"
-	return &rawLimit{limit: rawlimit.NewRawLimit(bucket, prefix, seed), small: small, prefix: prefix, bucket: bucket, stock: rawlimit.NewRawLimit(bucket, stock, seed), stockPrefix: stock}
+	return &rawLimit{limit: doctor.NewRawLimit(bucket, prefix, seed), small: small, prefix: prefix, bucket: bucket, stock: doctor.NewRawLimit(bucket, stock, seed), stockPrefix: stock}
 }
 
 // measure creates large objects of about so many bytes, window at once, then small
@@ -85,12 +85,12 @@ func (r *rawLimit) measureLike(ctx context.Context, window int, round *part) (*r
 }
 
 func (r *rawLimit) measureLarge(ctx context.Context, window int, bytes int64) (*rawPart, error) {
-	cpu := process.CPU()
+	cpu := telemetry.CPU()
 	large, err := r.limit.Run(ctx, largeRun(window, 2*window, bytes))
 	if err != nil {
 		return nil, err
 	}
-	return &rawPart{bytes: large.Bytes, took: large.Took, cpu: process.CPU() - cpu}, nil
+	return &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.CPU() - cpu}, nil
 }
 
 // measureReads reads large objects, atOnce at a time, then creates small ones for a while.
@@ -102,35 +102,35 @@ func (r *rawLimit) measureReads(ctx context.Context, atOnce int, bytes int64, sm
 		}
 		r.stocked = true
 	}
-	cpu := process.CPU()
+	cpu := telemetry.CPU()
 	large, err := r.stock.Read(ctx, atOnce)
 	if err != nil {
 		return nil, err
 	}
-	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: process.CPU() - cpu}
+	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.CPU() - cpu}
 	p.small, err = r.measureSmall(ctx, smallFor)
 	return p, err
 }
 
 // largeRun creates objects as large as a full fragment: about so many bytes, and
 // at least so many objects.
-func largeRun(atOnce, least int, bytes int64) rawlimit.RawRun {
-	const size = rawlimit.RawObjectBytesMax
-	return rawlimit.RawRun{ObjectBytes: size, Concurrency: atOnce, Objects: max(least, int((bytes+size-1)/size))}
+func largeRun(atOnce, least int, bytes int64) doctor.RawRun {
+	const size = doctor.RawObjectBytesMax
+	return doctor.RawRun{ObjectBytes: size, Concurrency: atOnce, Objects: max(least, int((bytes+size-1)/size))}
 }
 
 // measureSmall creates small objects one at a time for a while.
 func (r *rawLimit) measureSmall(ctx context.Context, d time.Duration) (*hdrhistogram.Histogram, error) {
-	return r.latencies(ctx, rawlimit.RawRun{ObjectBytes: r.small, Concurrency: 1, Objects: smallMax, ObjectsMin: smallMin, For: max(d, 1)})
+	return r.latencies(ctx, doctor.RawRun{ObjectBytes: r.small, Concurrency: 1, Objects: smallMax, ObjectsMin: smallMin, For: max(d, 1)})
 }
 
 // sampleSmall creates about n small objects on a store profile.
 func (r *rawLimit) sampleSmall(ctx context.Context, n int64) (*hdrhistogram.Histogram, error) {
-	return r.latencies(ctx, rawlimit.RawRun{ObjectBytes: r.small, Concurrency: sampleAtOnce, Objects: int(min(max(n, smallMin), sampleMax))})
+	return r.latencies(ctx, doctor.RawRun{ObjectBytes: r.small, Concurrency: sampleAtOnce, Objects: int(min(max(n, smallMin), sampleMax))})
 }
 
 // latencies returns the times of a run's creates.
-func (r *rawLimit) latencies(ctx context.Context, run rawlimit.RawRun) (*hdrhistogram.Histogram, error) {
+func (r *rawLimit) latencies(ctx context.Context, run doctor.RawRun) (*hdrhistogram.Histogram, error) {
 	small, err := r.limit.Run(ctx, run)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (r *rawLimit) remove(ctx context.Context) error {
 
 // slowStore is a store that answers late.
 type slowStore struct {
-	*blobcore.Bucket
+	*blobstore.Bucket
 	late lateness
 }
 
@@ -163,8 +163,8 @@ func (l lateness) create() time.Duration {
 }
 
 // newSlowStore makes a bucket out of another that answers later; it owns it.
-func newSlowStore(b *blobcore.Bucket, late lateness) *blobcore.Bucket {
-	return blobcore.New(slowStore{b, late}, blobcore.Options{})
+func newSlowStore(b *blobstore.Bucket, late lateness) *blobstore.Bucket {
+	return blobstore.New(slowStore{b, late}, blobstore.Options{})
 }
 
 // Create implements blobstore.Raw.

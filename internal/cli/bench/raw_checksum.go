@@ -9,11 +9,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
 )
 
 // The checksum loop is the reference for cold reads. Raw reads discard their
@@ -52,7 +52,7 @@ func (r *rawLimit) measureChecksumLoop(ctx context.Context, rates rawRates) erro
 
 // checksumLoop reads objects concurrently and returns their total size. It
 // checksums each byte once on arrival, and twice more in the order of keys.
-func checksumLoop(ctx context.Context, bucket *blobcore.Bucket, keys []string, atOnce int, checksum func(...[]byte) uint32) (int64, error) {
+func checksumLoop(ctx context.Context, bucket *blobstore.Bucket, keys []string, atOnce int, checksum func(...[]byte) uint32) (int64, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
 	var bytes atomic.Int64
@@ -69,7 +69,7 @@ func checksumLoop(ctx context.Context, bucket *blobcore.Bucket, keys []string, a
 					sums = append(sums, checksum(piece))
 				}
 			}
-			data, _, err := bucket.Read(ctx, storecall.Read{Key: key, Length: rawlimit.RawObjectBytesMax, Seen: func(data []byte) {
+			data, _, err := bucket.Read(ctx, storecall.Read{Key: key, Length: doctor.RawObjectBytesMax, Seen: func(data []byte) {
 				sumNewPieces(data[:len(data)-len(data)%checksumPiece])
 			}})
 			if err != nil {

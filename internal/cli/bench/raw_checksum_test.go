@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestChecksumLoop(t *testing.T) {
 	for _, url := range []string{"mem://", connect.FileURL(t.TempDir())} {
-		bucket, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+		bucket, err := drivers.Open(t.Context(), url, blobstore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, bucket.Close()) })
 		keys, total := []string{"a", "b", "c"}, 0

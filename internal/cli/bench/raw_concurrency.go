@@ -3,7 +3,7 @@ package bench
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
@@ -59,7 +59,7 @@ func (b *bench) findFastest(ctx context.Context, r *benchResult, measure func(ct
 
 // tryCreates is a measurement of few large creates.
 func (b *bench) tryCreates(ctx context.Context) (*rawPart, error) {
-	return b.at.rawCreates(ctx, fastestCreates*rawlimit.RawObjectBytesMax, 0)
+	return b.at.rawCreates(ctx, fastestCreates*doctor.RawObjectBytesMax, 0)
 }
 
 // fastestCreates is how many creates tell a rate, at least.

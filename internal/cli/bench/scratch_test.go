@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // scratchLeft are the objects that a server has made to measure its bucket.
@@ -24,7 +24,7 @@ func scratchLeft(t *testing.T, w *clitest.World) []string {
 // What a server makes to measure its bucket stays from one round to the next,
 // and is gone after the bench, in whichever way that ends.
 func TestBenchLeavesNoScratch(t *testing.T) {
-	testlevel.FullOnly(t, "samples in real time")
+	testenv.FullOnly(t, "samples in real time")
 	w := clitest.BenchServer(t, true)
 	const round = 2*2 + smallMin // objects at least
 	run := []string{"bench", "append", "--entries", "100000", "--rounds", "1000", "--window", "2", "--warmup", "0"}

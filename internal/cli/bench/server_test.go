@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -146,7 +146,7 @@ func TestBenchFollowers(t *testing.T) {
 // The store requests that the followers cause are counted: those of an append
 // in the same time are, too.
 func TestBenchFollowersRequests(t *testing.T) {
-	testlevel.FullOnly(t, "samples in real time")
+	testenv.FullOnly(t, "samples in real time")
 	w := clitest.BenchServer(t, true)
 	p := w.Start("bench", "followers", "--followers", "2", "--duration", "2s", "-o", "json")
 	awaitStatus(w, func(s *adminv1.GetStatusResponse) bool { return s.GetStats().GetReadStreams() == 2 })
@@ -166,7 +166,7 @@ func TestBenchFollowersRequests(t *testing.T) {
 
 // bench all starts a server for each case, and leaves neither it nor its files.
 func TestBenchAllDaemon(t *testing.T) {
-	testlevel.FullOnly(t, "runs benchmarks, with their sampling windows, on real processes")
+	testenv.FullOnly(t, "runs benchmarks, with their sampling windows, on real processes")
 	cases := serverCases(0.001)
 	first, last := cases[1], cases[len(cases)-1]
 	first.args = append(first.args, "--rounds", "1", "--window", "1", "--warmup", "0")

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/rpc/siege"
 )
 
@@ -30,7 +30,7 @@ func newBenchAttackCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// A Ctrl-C is for the bench, which ends us when it is done.
-			ctx, cancel := child.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
 			defer cancel()
 			cfg.Log = wpd.LogID(log)
 			report, err := siege.Run(ctx, cfg, func() { _, _ = io.WriteString(cmd.OutOrStdout(), attackBegun) })
@@ -50,11 +50,11 @@ func newBenchAttackCommand() *cobra.Command {
 
 // attacker is an attack under way, in a process of its own. It has the lowest
 // priority: real attackers have processors of their own.
-type attacker struct{ c *child.Child }
+type attacker struct{ c *cmdline.Child }
 
 // startAttack returns once the attack has begun; end must follow.
 func startAttack(ctx context.Context, cfg siege.Config) (*attacker, error) {
-	c, err := child.StartLowPriorityChild(context.WithoutCancel(ctx), "bench", "attack", "--addr", cfg.Addr, "--name", cfg.Attack,
+	c, err := cmdline.StartLowPriorityChild(context.WithoutCancel(ctx), "bench", "attack", "--addr", cfg.Addr, "--name", cfg.Attack,
 		"--duration", cfg.Time.String(), "--log", fmt.Sprint(uint64(cfg.Log)))
 	if err != nil {
 		return nil, err

@@ -15,13 +15,13 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc/siege"
 )
 
 // All attacks take place, the victims are served all the time, and nothing is left.
 func TestBenchSiege(t *testing.T) {
-	testlevel.FullOnly(t, "samples in real time")
+	testenv.FullOnly(t, "samples in real time")
 	w := clitest.BenchServer(t, true)
 	line := w.OK("bench", "siege", "--duration", "200ms", "--rounds", "1", "--rate", "50", "-o", "json")
 	var r siegeResult

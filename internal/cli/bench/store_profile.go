@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 )
 
 const storeProfileFlag = "store-profile"
@@ -42,11 +42,11 @@ func (p *storeProfile) given() bool { return p.name != "" }
 
 // apply puts the profile in front of b's store. The result has the defaults of a cloud's bucket, so it hedges even if
 // b is a directory. Closing it closes b.
-func (p *storeProfile) apply(b *blobcore.Bucket, seed uint64, opts blobcore.Options) *blobcore.Bucket {
+func (p *storeProfile) apply(b *blobstore.Bucket, seed uint64, opts blobstore.Options) *blobstore.Bucket {
 	if !p.given() {
 		return b
 	}
-	return blobcore.New(cloudmodel.New(b.Raw(), p.profile, seed), opts)
+	return blobstore.New(cloudmodel.New(b.Raw(), p.profile, seed), opts)
 }
 
 // replaceDelays returns those of the cases that have a constant delay, with the profile in its place.

@@ -12,15 +12,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/cli/servecmd"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -329,18 +329,18 @@ func newBenchNodeCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			s.NoteFlags(cmd)
-			ctx, cancel := child.UntilClosed(cmd.Context(), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilClosed(cmd.Context(), cmd.InOrStdin())
 			defer cancel()
-			bucket, err := blobstore.Open(ctx, s.Node.Bucket, blobcore.Options{})
+			bucket, err := drivers.Open(ctx, s.Node.Bucket, blobstore.Options{})
 			if err != nil {
 				return err
 			}
-			s.Node.Store = store.apply(bucket, seed, blobcore.Options{})
+			s.Node.Store = store.apply(bucket, seed, blobstore.Options{})
 			if !store.given() {
 				s.Node.Store = newSlowStore(bucket, lateness{creates: delay, others: delay})
 			}
 			defer func() { err = errors.Join(err, s.Node.Store.Close()) }()
-			return (&daemon.Daemon{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
+			return (&servecmd.Daemon{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
 		},
 	}
 	s.AddFlags(cmd)

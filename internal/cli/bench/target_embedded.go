@@ -11,17 +11,17 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/node/process"
 )
 
 // embedded is a node in this process, as a benchPlace.
 type embedded struct {
 	cfg    *benchConfig
-	bucket *blobcore.Bucket
-	direct *blobcore.Bucket     // bucket without its delay or profile
+	bucket *blobstore.Bucket
+	direct *blobstore.Bucket    // bucket without its delay or profile
 	asked  *prometheus.Registry // of the bucket alone
 	raw    *rawLimit
 	node   *node.Node // nil while none is open
@@ -29,8 +29,8 @@ type embedded struct {
 
 func openEmbedded(ctx context.Context, c *benchConfig, id string) (*embedded, error) {
 	asked := prometheus.NewRegistry()
-	opts := blobcore.Options{Registerer: asked}
-	bucket, err := blobstore.Open(ctx, c.bucket, opts)
+	opts := blobstore.Options{Registerer: asked}
+	bucket, err := drivers.Open(ctx, c.bucket, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func openEmbedded(ctx context.Context, c *benchConfig, id string) (*embedded, er
 	if c.delay+c.jitter > 0 {
 		e.bucket = newSlowStore(bucket, lateness{creates: c.delay, jitter: c.jitter})
 	}
-	unhedged := blobcore.New(e.bucket.Raw(), blobcore.Options{HedgePercent: -1}) // closed with e.bucket
+	unhedged := blobstore.New(e.bucket.Raw(), blobstore.Options{HedgePercent: -1}) // closed with e.bucket
 	e.raw = newRawLimit(unhedged, "bench/"+id+"/", c.smallBytes(), c.seed)
 	if err := e.openNode(ctx); err != nil {
 		return nil, errors.Join(err, e.close(ctx))
@@ -73,9 +73,9 @@ func (e *embedded) reopen(ctx context.Context) error {
 }
 
 func (e *embedded) usage(context.Context) (nodeUsage, error) {
-	_, rss := process.RSS()
+	_, rss := telemetry.RSS()
 	requests, err := requestsIn(e.asked)
-	return nodeUsage{cpu: process.CPU(), creates: e.node.Logs().Creates(), rss: rss, bucket: e.cfg.bucket, requests: requests, allocated: allocated()}, err
+	return nodeUsage{cpu: telemetry.CPU(), creates: e.node.Logs().Creates(), rss: rss, bucket: e.cfg.bucket, requests: requests, allocated: allocated()}, err
 }
 
 // allocated is how many bytes this process has allocated so far.
@@ -85,7 +85,7 @@ func allocated() uint64 {
 	return s[0].Value.Uint64()
 }
 
-func (e *embedded) resetPeak() { process.ResetPeakRSS() }
+func (e *embedded) resetPeak() { telemetry.ResetPeakRSS() }
 
 func (e *embedded) shared() bool { return true }
 
@@ -115,6 +115,6 @@ func (e *embedded) removeRaw(ctx context.Context) error {
 	if !e.cfg.store.given() {
 		return e.raw.remove(ctx)
 	}
-	_, err := rawlimit.SweepScratch(ctx, e.direct, e.raw.prefix, 8)
+	_, err := doctor.SweepScratch(ctx, e.direct, e.raw.prefix, 8)
 	return err
 }

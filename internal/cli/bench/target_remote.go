@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -109,10 +109,10 @@ const (
 func (r *remote) rawCreates(ctx context.Context, bytes int64, smallFor time.Duration) (*rawPart, error) {
 	window := int64(r.cfg.window())
 	p := &rawPart{}
-	left := max(2*window, (bytes+rawlimit.RawObjectBytesMax-1)/rawlimit.RawObjectBytesMax)
+	left := max(2*window, (bytes+doctor.RawObjectBytesMax-1)/doctor.RawObjectBytesMax)
 	for left > 0 {
-		n := min(left, rawObjectsMax, rawBytesMax/rawlimit.RawObjectBytesMax)
-		got, err := r.measure(ctx, rawlimit.RawObjectBytesMax, window, n)
+		n := min(left, rawObjectsMax, rawBytesMax/doctor.RawObjectBytesMax)
+		got, err := r.measure(ctx, doctor.RawObjectBytesMax, window, n)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func (r *remote) rawCreates(ctx context.Context, bytes int64, smallFor time.Dura
 		}
 		p.took += time.Duration(got.GetElapsedMicros()) * time.Microsecond
 		p.cpu += time.Duration(got.GetCpuMicros()) * time.Microsecond
-		p.bytes += n * rawlimit.RawObjectBytesMax
+		p.bytes += n * doctor.RawObjectBytesMax
 		p.removed += int64(got.GetRemovedBytes())
 		left -= n
 	}

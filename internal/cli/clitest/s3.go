@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 	"github.com/wpd-io/wpd/testcluster/tamper"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
 // S3 is a bucket of [fakes3] behind a proxy, for tests in which a process must meet a store that hangs or refuses.

@@ -10,11 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -27,7 +26,7 @@ func newClusterMoveCommand() *cobra.Command {
 appends in flight are answered first, or retried at the new node.`,
 		Example:           "  wpd cluster move orders n2",
 		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: complete.CompleteLogs,
+		ValidArgsFunction: lookup.CompleteLogs,
 	}
 	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
 		from, err := a.MoveLog(ctx, args[0], args[1])
@@ -128,7 +127,7 @@ func problemsOfOthers(ctx context.Context, server clusterView, name string) stri
 	nodes, _ := server.Nodes(ctx) // the caller has a better error
 	var problems []string
 	for _, n := range nodes {
-		if problem := voters.VoterProblem(n, math.MaxInt64); problem != "" && n.GetNodeId() != name {
+		if problem := client.VoterProblem(n, math.MaxInt64); problem != "" && n.GetNodeId() != name {
 			problems = append(problems, n.GetNodeId()+" "+problem)
 		}
 	}

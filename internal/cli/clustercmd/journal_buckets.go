@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 func addJournalBucketsFlag(cmd *cobra.Command, urls *[]string) {

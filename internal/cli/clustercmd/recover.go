@@ -16,20 +16,19 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/servecmd"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -363,7 +362,7 @@ func runAdvice(err error) error {
 	if errors.Is(err, backup.ErrRunGone) {
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
 	}
-	if errs.Has[*openerr.BucketError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, backup.ErrDamaged) { // it has not begun
+	if errs.Has[*node.BucketError](err) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, backup.ErrDamaged) { // it has not begun
 		return err
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
@@ -383,7 +382,7 @@ func recoverAdvice(err error) error {
 	case errs.Has[*cluster.DataDirError](err):
 		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}
-	return daemon.OpenAdvice(connect.RunError(err))
+	return servecmd.OpenAdvice(connect.RunError(err))
 }
 
 func journalAdvice(inBuckets bool) string {

@@ -9,13 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -94,7 +94,7 @@ func withBackup(what string, b *recovery.RecoveredBackup, bucket, member string)
 		return fmt.Sprintf("%s. It first copies %s back from the backup. It does not go back in time: everything newer than the backup stays",
 			what, output.Plural(int(b.TakenTotal), "object"))
 	}
-	what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobcore.Redact(bucket), member)
+	what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(bucket), member)
 	if b.MetadataLost {
 		what += ". The run's checkpoint is lost, so deleted logs may come back"
 	}

@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -357,7 +357,7 @@ const newTargetAdvice = "backups: give wpd backup a new target. It refuses those
 func journalBucketsArgument(r *adopt.Report, urls []string) string {
 	var shown []string
 	for _, url := range urls {
-		shown = append(shown, blobcore.Redact(url))
+		shown = append(shown, blobstore.Redact(url))
 	}
 	switch {
 	case len(shown) > 0:

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -74,7 +74,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // a link stays a link
 	}
-	f, err := dirowner.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
+	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/membership/voters"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -131,7 +131,7 @@ func awaitTolerance(ctx context.Context, waiting func(why string), list func(con
 		cancel()
 		switch {
 		case err == nil:
-			voters, healthy := voters.CountVoters(nodes, waited, "")
+			voters, healthy := client.CountVoters(nodes, waited, "")
 			if spare := healthy - (voters/2 + 1); spare > 0 {
 				return toleranceOf(nodes, voters, healthy, spare), nil
 			}
@@ -157,9 +157,9 @@ func shortfall(nodes []*adminv1.Node, within time.Duration) string {
 		all = append(all, "it has "+output.Plural(len(nodes), "node")+", and needs 3")
 	}
 	for _, n := range nodes {
-		if problem := voters.VoterProblem(n, within); problem != "" {
+		if problem := client.VoterProblem(n, within); problem != "" {
 			all = append(all, n.GetNodeId()+" "+problem)
-		} else if !voters.Votes(n) {
+		} else if !client.Votes(n) {
 			all = append(all, n.GetNodeId()+" is not a voter")
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -15,7 +15,7 @@ import (
 func DirURL(s string) (string, error) {
 	// A mistyped URL must not become a local directory.
 	if hasScheme(s) {
-		return s, blobstore.CheckURL(s)
+		return s, drivers.CheckURL(s)
 	}
 	if info, err := os.Stat(s); err == nil && !info.IsDir() {
 		return "", fmt.Errorf("%w: %s is a file; the command works with many files, so it needs a directory", api.ErrInvalid, s)

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // InitRoot gives a root command the flags and the error handling that all
@@ -54,8 +54,8 @@ func Execute(ctx context.Context, root *cobra.Command, args []string) int {
 		started = true
 		return nil
 	}
-	buckets := blobcore.OpenDefaults{Logger: output.Warnings(root.ErrOrStderr())}
-	cmd, err := root.ExecuteContextC(blobcore.WithOpenDefaults(exit.WithSettings(ctx), buckets))
+	buckets := blobstore.OpenDefaults{Logger: output.Warnings(root.ErrOrStderr())}
+	cmd, err := root.ExecuteContextC(blobstore.WithOpenDefaults(exit.WithSettings(ctx), buckets))
 	if err == nil {
 		return exit.Done
 	}

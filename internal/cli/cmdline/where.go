@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/entries/filter"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 // CheckWhere refuses a --where that is given and empty.

@@ -3,9 +3,9 @@ package config
 import (
 	"strings"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // dirOrURL is a URL that may be given as a directory.
@@ -26,7 +26,7 @@ func (v dirOrURL) Set(s string) error {
 func (s *Settings) encryptionGroup() group {
 	e := &s.Node.Encryption
 	return group{"Encryption", "Encrypted logs need a key store and one master key, the same at all nodes: see [encryption.md](../operations/encryption.md).", []*setting{
-		{key: "key_store", value: dirOrURL{text(&e.KeyStore, "URL", "a directory, file:///abs/path, s3://NAME, gs://NAME, azblob://NAME")}, unset: "none", show: blobcore.Redact,
+		{key: "key_store", value: dirOrURL{text(&e.KeyStore, "URL", "a directory, file:///abs/path, s3://NAME, gs://NAME, azblob://NAME")}, unset: "none", show: blobstore.Redact,
 			help: "Directory or URL of the place that holds the keys of encrypted logs. It must lie outside the bucket, and should keep no deleted objects. Losing it loses those logs."},
 		{key: "master_key_file", value: text(&e.MasterKeyFile, "file", "a file with 32 bytes in base64"), unset: "none", show: keystore.ShowFile,
 			help: "File with the master key, as `wpd key generate` writes it. The node reads it only when it starts."},

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 func (s *Settings) journalGroup() group {

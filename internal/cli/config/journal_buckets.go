@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // bucketsValue is a list of directories or URLs of buckets.
@@ -52,7 +52,7 @@ func redactAll(list string) string {
 		if !bucketurl.HasScheme(url) { // a comma may have cut a secret in two
 			return "(not a list of URLs)"
 		}
-		urls[i] = blobcore.Redact(url)
+		urls[i] = blobstore.Redact(url)
 	}
 	return strings.Join(urls, ",")
 }

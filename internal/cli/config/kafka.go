@@ -3,10 +3,10 @@ package config
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/kafka"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func (s *Settings) kafkaGroup() group {

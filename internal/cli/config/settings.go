@@ -7,14 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/diskcache"
-	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/diskcache"
 )
 
 // Settings are all that a server can be told. Flags, environment, files, their
@@ -98,7 +97,7 @@ func (s *Settings) nodeGroup() group {
 		{key: "read_only", value: boolValue{&n.ReadOnly}, help: "Read and follow the logs of a stateless node through its bucket, and change nothing there. It needs no data directory; see [stateless.md](../operations/stateless.md#read-only-instances)."},
 		{key: "memory_limit", value: sizeOrDefault(&n.MemoryLimit, 1<<20, 1024*1024*giB), unset: "the container's", help: "Memory that the node may use in all. It lowers `cache`, `prefetch_total` and the budgets of its listeners to fit; see [http.md](../use/http.md#memory-and-open-files). Above 1GiB it [raises](#throughput) the defaults of `window`, `buffer`, `prefetch` and `prefetch_total`. A node that has [used it up](../operations/sizing.md#when-the-memory-is-full) takes no new producers or groups. It also [bounds the number of logs](details/clusters.md#the-memory-for-logs). 0: the limit of its control group, if any."},
 		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Free space required on the disk of the data directory. Below it, the node refuses appends, takes no new logs, hands over its logs and its leadership, and reports this until there is space again. 0: the default."},
-		{key: "bucket", value: bucketValue{text(&n.Bucket, "URL", "a directory, file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://")}, show: blobcore.Redact,
+		{key: "bucket", value: bucketValue{text(&n.Bucket, "URL", "a directory, file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://")}, show: blobstore.Redact,
 			help: "Directory or URL of the bucket that stores the entries (required). A relative directory must exist, or begin with `./`. `?prefix=a/b/` puts all objects below a prefix; other parameters are those of gocloud.dev/blob. If the URL holds secrets, set it in the environment or the file, because other users can see flags."},
 		{key: "require_existing", value: boolValue{&n.RequireExisting}, help: "Refuse to start on a bucket that holds no deployment. Set it after the first start, so that a mistyped URL founds no empty one."},
 		{key: "request_timeout", value: duration(&n.RequestTimeout, 100*time.Millisecond, 10*time.Minute), help: "Time without progress after which the node retries a request to the bucket. Retried creates get up to four times as long."},
@@ -118,7 +117,7 @@ func (s *Settings) listenGroup() group {
 		{key: "http_api", value: boolValue{&n.HTTPAPI.Enabled}, help: "Serve the logs at the HTTP listener, below `/v1/`. See [http.md](../use/http.md). `wpd dev` has it on."},
 		{key: "http_cors_origin", value: text(&n.HTTPAPI.CORSOrigins, "origins", "origins such as https://app.example.com, separated by commas"), unset: "none", help: "Origins whose web pages may call the HTTP API. Requests from any other page are refused. `*` allows all, and needs tokens."},
 		{key: "http_requests", value: count(&n.HTTPAPI.Requests, 1, 1_000_000), help: "Maximum number of requests in progress at the HTTP API, open event streams included. Further ones get status 503. It is lowered to fit `memory_limit` and the limit of open files."},
-		{key: "log_metrics", value: count(&n.LogMetrics, 0, logmetrics.LogMetricsMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](../operations/monitor.md#metrics-of-single-logs). 0: none."},
+		{key: "log_metrics", value: count(&n.LogMetrics, 0, node.LogMetricsMax), help: "Number of logs for which `/metrics` has series of their own. They are the busiest of those that this node writes; see [monitor.md](../operations/monitor.md#metrics-of-single-logs). 0: none."},
 		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback although TLS is not required. Without this setting the node refuses them; with it, every start logs a warning."},
 	}}
 }

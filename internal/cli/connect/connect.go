@@ -13,17 +13,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/security/certs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 const (
@@ -203,7 +202,7 @@ func (t Target) Context(ctx context.Context) (context.Context, context.CancelFun
 }
 
 // OfflineBucket opens a bucket for a command that reads it without a node. done closes it and ends ctx.
-func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *blobcore.Bucket, done func() error, err error) {
+func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *blobstore.Bucket, done func() error, err error) {
 	t := Target{}
 	t.timeout, _ = cmd.Flags().GetDuration("timeout")
 	switch {
@@ -232,7 +231,7 @@ func openNode(ctx context.Context, t Target, cfg node.Config) (*node.Node, error
 	cfg.Migrated = func(summary string) { fmt.Fprintln(t.stderr, "warning: "+summary) }
 	memory.PrepareWithin(&cfg.Log, cfg.MemoryLimit)
 	n, err := node.Open(ctx, cfg)
-	if errors.Is(err, openerr.ErrNoDeployment) {
+	if errors.Is(err, node.ErrNoDeployment) {
 		return nil, adviseNoDeployment(err)
 	}
 	return n, err

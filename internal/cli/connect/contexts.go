@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
@@ -69,10 +69,10 @@ func (c *Contexts) Save() error {
 	if err != nil {
 		return err
 	}
-	if err := dirowner.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
+	if err := localdisk.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
 		return err
 	}
-	f, err := dirowner.GiveFile(os.CreateTemp(filepath.Dir(c.path), ".contexts-"))
+	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(c.path), ".contexts-"))
 	if err != nil {
 		return err
 	}

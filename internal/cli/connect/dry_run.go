@@ -10,8 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -36,7 +35,7 @@ func openUnchanged(ctx context.Context, t Target, cfg node.Config) (_ *node.Node
 	n, done, err := openSandbox(ctx, t, existing)
 	noCluster := errors.Is(err, errNoCluster) || errors.Is(err, fs.ErrNotExist)
 	if noCluster && t.requireExisting {
-		return nil, nil, adviseNoDeployment(fmt.Errorf("%s: %w", blobcore.Redact(t.Bucket), openerr.ErrNoDeployment))
+		return nil, nil, adviseNoDeployment(fmt.Errorf("%s: %w", blobstore.Redact(t.Bucket), node.ErrNoDeployment))
 	}
 	if !noCluster || !isEmptyDir(t.dataDir) {
 		return n, done, t.explain(err)

@@ -10,13 +10,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/sandbox"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -58,16 +56,16 @@ func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, 
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil, fmt.Errorf("%s %w: it has no %s", store.URL(), errNoCluster, fragment.ClusterKey)
 	case err != nil:
-		return nil, nil, &openerr.BucketError{URL: store.URL(), Err: err}
+		return nil, nil, &node.BucketError{URL: store.URL(), Err: err}
 	}
-	n, closeNode, err := sandbox.StartInSandbox(ctx, store, cfg)
+	n, closeNode, err := StartInSandbox(ctx, store, cfg)
 	return n, func() error { return errors.Join(closeNode(), store.Close()) }, err
 }
 
 // explain adds what to do about an embedded node that does not start.
 func (t Target) explain(err error) error {
 	switch {
-	case errors.Is(err, errNoCluster), errors.Is(err, sandbox.ErrNoNode):
+	case errors.Is(err, errNoCluster), errors.Is(err, ErrNoNode):
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "give the --bucket and the --data-dir that the node was run with")
 	case errs.Has[*cluster.LockedError](err):
 		return exit.Advise(err, "ask the running node: --addr HOST:PORT")
@@ -80,6 +78,6 @@ func (t Target) explain(err error) error {
 
 // OpenExistingBucket opens a bucket for reading. The directory of a file:// URL must exist,
 // and may be write-protected.
-func OpenExistingBucket(ctx context.Context, bucket string) (*blobcore.Bucket, error) {
-	return blobstore.Open(ctx, bucket, blobcore.Options{ReadOnly: true})
+func OpenExistingBucket(ctx context.Context, bucket string) (*blobstore.Bucket, error) {
+	return drivers.Open(ctx, bucket, blobstore.Options{ReadOnly: true})
 }

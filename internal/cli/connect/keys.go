@@ -13,14 +13,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -145,13 +144,13 @@ func findKeys(cmd *cobra.Command) (e node.EncryptionConfig, onlyFile bool, err e
 }
 
 // OpenKeyPlace opens the object store of an existing key store.
-func OpenKeyPlace(ctx context.Context, url string, readOnly bool) (*blobcore.Bucket, error) {
+func OpenKeyPlace(ctx context.Context, url string, readOnly bool) (*blobstore.Bucket, error) {
 	if dir := bucketurl.Dir(url); dir != "" { // opening for writing would create it
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%w: the directory %s does not exist", keystore.ErrEmpty, dir)
 		}
 	}
-	place, err := blobstore.Open(ctx, url, blobcore.Options{ReadOnly: readOnly})
+	place, err := drivers.Open(ctx, url, blobstore.Options{ReadOnly: readOnly})
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
 	}
@@ -162,7 +161,7 @@ func OpenKeyPlace(ctx context.Context, url string, readOnly bool) (*blobcore.Buc
 func OpenMaster(ctx context.Context, file, url string) (keystore.Master, error) {
 	master, err := keystore.OpenMaster(ctx, file, url)
 	if err != nil {
-		return nil, &openerr.KeyError{Err: err}
+		return nil, &node.KeyError{Err: err}
 	}
 	return master, nil
 }

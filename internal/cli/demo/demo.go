@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/cli/bench"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -142,7 +142,7 @@ The exit code is 0 only if every check passes.`,
 // runIn runs the demo in a directory of its own, and says how it went.
 func (d *demo) runIn(ctx context.Context, dir string, keep bool, args []string) (err error) {
 	if dir != "" {
-		if err := dirowner.MkdirAll(dir, 0o750); err != nil {
+		if err := localdisk.MkdirAll(dir, 0o750); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/wpd-io/wpd/internal/cli/bench"
-	"github.com/wpd-io/wpd/internal/cli/child"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -58,7 +58,7 @@ func (a *acks) add(r *ingestAcked) error {
 // until.
 func (d *demo) live(ctx context.Context, killAt, until int64) (*life, error) {
 	start := time.Now()
-	c, err := child.StartChild(ctx, "demo-ingest", "--bucket", d.bucket, "--data-dir", d.dataDir,
+	c, err := cmdline.StartChild(ctx, "demo-ingest", "--bucket", d.bucket, "--data-dir", d.dataDir,
 		"--log", demoLog, "--producer", demoProducer, "--lines", strconv.FormatInt(d.source.lines, 10),
 		"--until", strconv.FormatInt(until, 10), d.source.path)
 	if err != nil {

@@ -6,16 +6,16 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // verifyOffline verifies a bucket on its own, with no node and no data
 // directory, and returns what was found right.
 func verifyOffline(ctx context.Context, url string) (_ string, err error) {
-	bucket, err := blobstore.Open(ctx, url, blobcore.Options{})
+	bucket, err := drivers.Open(ctx, url, blobstore.Options{})
 	if err != nil {
 		return "", err
 	}

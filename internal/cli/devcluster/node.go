@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -123,7 +123,7 @@ func (w *LineWriter) Say(format string, args ...any) {
 
 // Banner says where everything is, and then that it is ready.
 func (w *LineWriter) Banner(data, kafkaNote string, nodes []*Node, console bool) {
-	w.Say("%s %s", w.Ink.Bold("wpd dev"), buildinfo.ReadBuild().Version)
+	w.Say("%s %s", w.Ink.Bold("wpd dev"), release.ReadBuild().Version)
 	if console {
 		w.Say("  %s  http://%s/ui/", w.Ink.Dim("UI"), nodes[0].HTTP)
 	}

@@ -7,10 +7,9 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // costForecast is what the ready settings would mean on the bucket that wpd doctor has measured.
@@ -22,7 +21,7 @@ type costForecast struct {
 }
 
 // forecastCost returns nil if the bucket is unsafe, or its speed was not measured. prices may be nil.
-func forecastCost(r *doctor.Report, prices *price.Prices) *costForecast {
+func forecastCost(r *doctor.Report, prices *requestbudget.Prices) *costForecast {
 	choices := requestbudget.Choices(r.Bucket, r.SmallCreates, prices)
 	if len(choices) == 0 || r.Verdict() == doctor.Broken {
 		return nil
@@ -35,14 +34,14 @@ func forecastCost(r *doctor.Report, prices *price.Prices) *costForecast {
 }
 
 // forecastJournalCost is forecastCost for logs with durability journal. It returns nil unless every journal bucket can be used.
-func forecastJournalCost(r *doctor.Report, prices *price.Prices, findings []*journalFinding, overrides []string) (*costForecast, error) {
+func forecastJournalCost(r *doctor.Report, prices *requestbudget.Prices, findings []*journalFinding, overrides []string) (*costForecast, error) {
 	var journals []requestbudget.JournalBucket
 	var sources []string
 	for _, f := range findings {
 		if f.err != nil {
 			return nil, nil
 		}
-		p, err := price.JournalPricesOf(f.URL, overrides)
+		p, err := requestbudget.JournalPricesOf(f.URL, overrides)
 		if err != nil {
 			return nil, err
 		}

@@ -12,18 +12,18 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/cli/child"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
 // doctorCrew are the other processes of a doctor.
-type doctorCrew []*child.Child
+type doctorCrew []*cmdline.Child
 
 // startCrew starts n processes that race on a bucket. They end with ctx, or by
 // end, which must follow.
 func startCrew(ctx context.Context, bucket string, n int) (crew doctorCrew, err error) {
 	for range n {
-		c, err := child.StartChild(ctx, "doctor-racer")
+		c, err := cmdline.StartChild(ctx, "doctor-racer")
 		if err == nil {
 			crew = append(crew, c)
 			// Not an argument, which other users see: a URL may hold secrets.
@@ -74,7 +74,7 @@ func NewRacerCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			bucket, err := blobstore.Open(cmd.Context(), strings.TrimSpace(url), blobcore.Options{})
+			bucket, err := drivers.Open(cmd.Context(), strings.TrimSpace(url), blobstore.Options{})
 			if err != nil {
 				return err
 			}

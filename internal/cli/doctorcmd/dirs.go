@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // probeDir is where Bucket.Probe writes.
@@ -23,8 +23,8 @@ const probeDir = "probe"
 func temporaryDirs(urls ...string) (dirs []string) {
 	for _, url := range urls {
 		if dir := bucketurl.Dir(url); dir != "" {
-			dirs = append(dirs, dirowner.ClosedToGroup(filepath.Join(dir, rawlimit.ScratchPrefix))...)
-			dirs = append(dirs, dirowner.ClosedToGroup(filepath.Join(dir, probeDir))...)
+			dirs = append(dirs, localdisk.ClosedToGroup(filepath.Join(dir, doctor.ScratchPrefix))...)
+			dirs = append(dirs, localdisk.ClosedToGroup(filepath.Join(dir, probeDir))...)
 		}
 	}
 	slices.Sort(dirs)

@@ -13,13 +13,12 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/storecheck"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/node"
 )
 
 // doctorProcessesMax is more than what any machine has use for.
@@ -103,7 +102,7 @@ whether stored data survives a power loss.`,
 	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear; one check gets a part of it")
 	f.BoolVar(&c.clearVerdict, "clear-verdict", false, "if the bucket passes, delete the record of a failed startup check")
 	f.DurationVar(&c.prove, "prove", 0, "test wpd itself on the bucket, with faults for this long: 1s to 1h")
-	price.AddPricesFlag(f, &c.prices)
+	requestbudget.AddPricesFlag(f, &c.prices)
 	_ = cmd.MarkFlagRequired("bucket") // it is there
 	return cmd
 }
@@ -149,7 +148,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	prices, err := price.PricesOf(c.bucket, c.prices)
+	prices, err := requestbudget.PricesOf(c.bucket, c.prices)
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
@@ -159,7 +158,7 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	bucket, err := blobstore.Open(ctx, c.bucket, blobcore.Options{})
+	bucket, err := drivers.Open(ctx, c.bucket, blobstore.Options{})
 	if err != nil {
 		return err
 	}
@@ -200,10 +199,10 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 }
 
 // examination is doctor.Examine or doctor.ExamineJournal.
-type examination func(context.Context, *blobcore.Bucket, doctor.Options) (*doctor.Report, error)
+type examination func(context.Context, *blobstore.Bucket, doctor.Options) (*doctor.Report, error)
 
 // examine runs an examination of the bucket at url, with the other processes.
-func (c *doctorConfig) examine(ctx context.Context, cmd *cobra.Command, url string, bucket *blobcore.Bucket, o doctor.Options, run examination) (*doctor.Report, error) {
+func (c *doctorConfig) examine(ctx context.Context, cmd *cobra.Command, url string, bucket *blobstore.Bucket, o doctor.Options, run examination) (*doctor.Report, error) {
 	crew, err := startCrew(ctx, url, c.processes-1)
 	if err != nil {
 		return nil, err
@@ -229,22 +228,22 @@ const tryClearVerdict = "use another store; if this one was repaired since, run 
 
 // earlierVerdict deals with the failure that a startup check has recorded on a bucket that has
 // now passed. A pass may be luck, so only the operator clears it.
-func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobcore.Bucket) error {
+func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Bucket) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	verdict, err := storecheck.RecordedFailure(ctx, bucket)
+	verdict, err := drivers.RecordedFailure(ctx, bucket)
 	switch {
 	case err != nil:
 		return err
 	case verdict == nil && c.clearVerdict:
 		fmt.Fprintln(cmd.ErrOrStderr(), "there is no verdict to clear")
 	case c.clearVerdict:
-		if err := bucket.Delete(ctx, storecheck.UnsafeKey); err != nil {
+		if err := bucket.Delete(ctx, drivers.UnsafeKey); err != nil {
 			return fmt.Errorf("clear the verdict: %w", err)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")
 	case verdict != nil:
-		return exit.Advise(&openerr.UnsafeBucketError{URL: bucket.URL(), Err: verdict}, tryClearVerdict)
+		return exit.Advise(&node.UnsafeBucketError{URL: bucket.URL(), Err: verdict}, tryClearVerdict)
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -31,7 +31,7 @@ func TestDoctorProgress(t *testing.T) {
 
 func TestCostForecast(t *testing.T) {
 	r := &doctor.Report{Bucket: "s3://wpd", SmallCreates: []time.Duration{30 * time.Millisecond}}
-	prices, _ := price.PricesOrS3(r.Bucket)
+	prices, _ := requestbudget.PricesOrS3(r.Bucket)
 	var text strings.Builder
 	require.NoError(t, forecastCost(r, prices).print(&text, output.Ink{}))
 	require.Regexp(t, `(?m)^request_budget: 0 \(default\) +38\.\d ms +44\.\d ms +66\.7 +\$1,063\n`+

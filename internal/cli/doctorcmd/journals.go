@@ -14,16 +14,15 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
-	"github.com/wpd-io/wpd/internal/storage/storecheck"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 // The states of a journal bucket.
@@ -69,7 +68,7 @@ func (c *doctorConfig) readJournalBuckets(cmd *cobra.Command) error {
 }
 
 // ownerOf returns the deployment in a bucket as its journal buckets name it. Without one, the cluster is empty.
-func ownerOf(ctx context.Context, bucket *blobcore.Bucket) (bucketjournal.Owner, error) {
+func ownerOf(ctx context.Context, bucket *blobstore.Bucket) (bucketjournal.Owner, error) {
 	owner := bucketjournal.Owner{Bucket: bucket.URL()}
 	object, _, err := checked.ReadRecord[checked.ClusterRecord](ctx, bucket, fragment.ClusterKey, nil)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +83,7 @@ func ownerOf(ctx context.Context, bucket *blobcore.Bucket) (bucketjournal.Owner,
 }
 
 // examineJournals tests the journal buckets one after the other, each within --timeout.
-func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobcore.Bucket, o doctor.Options) (all []*journalFinding, _ error) {
+func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobstore.Bucket, o doctor.Options) (all []*journalFinding, _ error) {
 	if len(c.journalBuckets) == 0 {
 		return nil, nil
 	}
@@ -96,7 +95,7 @@ func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobcore.Bucket
 	}
 	local := bucketjournal.LostWithMachine(main.URL(), c.journalBuckets)
 	for _, url := range c.journalBuckets {
-		f := &journalFinding{URL: blobcore.Redact(url)}
+		f := &journalFinding{URL: blobstore.Redact(url)}
 		if slices.Contains(local, url) {
 			f.Warning = bucketjournal.LocalWarning
 		}
@@ -114,7 +113,7 @@ func (c *doctorConfig) examineJournals(cmd *cobra.Command, main *blobcore.Bucket
 func (c *doctorConfig) examineJournal(cmd *cobra.Command, url string, owner bucketjournal.Owner, o doctor.Options, earlier []*journalFinding, f *journalFinding) (err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	bucket, err := blobstore.Open(ctx, url, blobcore.Options{})
+	bucket, err := drivers.Open(ctx, url, blobstore.Options{})
 	if err != nil {
 		return err
 	}
@@ -161,8 +160,8 @@ func (f *journalFinding) refuse(why error, try string) {
 }
 
 // earlierJournalVerdict is earlierVerdict for a journal bucket.
-func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobcore.Bucket, f *journalFinding) error {
-	verdict, err := storecheck.RecordedFailure(ctx, bucket)
+func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobstore.Bucket, f *journalFinding) error {
+	verdict, err := drivers.RecordedFailure(ctx, bucket)
 	if verdict == nil {
 		return err
 	}
@@ -170,7 +169,7 @@ func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Com
 		f.refuse(verdict, tryClearVerdict)
 		return nil
 	}
-	if err := bucket.Delete(ctx, storecheck.UnsafeKey); err != nil {
+	if err := bucket.Delete(ctx, drivers.UnsafeKey); err != nil {
 		return fmt.Errorf("clear the verdict: %w", err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "cleared the verdict of an earlier check of the journal bucket %s\n", f.URL)

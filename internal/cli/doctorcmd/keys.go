@@ -10,12 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // keyStoreFinding is what wpd doctor found out about a key store.
@@ -37,14 +37,14 @@ func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, 
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, time.Minute))
 	defer cancel()
 	defer removeDirs(cmd, temporaryDirs(url))
-	place, err := blobstore.Open(ctx, url, blobcore.Options{})
+	place, err := drivers.Open(ctx, url, blobstore.Options{})
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
 	}
 	defer func() { err = errors.Join(err, place.Close()) }()
-	if err := place.Probe(ctx); errs.Has[*blobcore.ProbeError](err) {
+	if err := place.Probe(ctx); errs.Has[*blobstore.ProbeError](err) {
 		return nil, exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("key store %s: %w", place.URL(), err)), "use another store")
-	} else if errors.Is(err, blobcore.ErrUnsorted) {
+	} else if errors.Is(err, blobstore.ErrUnsorted) {
 		return nil, fmt.Errorf("key store: %w", err)
 	} else if err != nil {
 		return nil, exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("key store %s: %v", place.URL(), err)), exit.CheckAccess)

@@ -12,11 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/proof"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // proveMax bounds the memory for the keys and entries that a proof remembers.
@@ -37,7 +36,7 @@ func (c *doctorConfig) checkProof(cmd *cobra.Command) error {
 	if strings.HasPrefix(c.bucket, "mem:") {
 		return exit.Usagef(cmd, "--prove needs a bucket that several processes share, which mem:// is not; give a directory or a cloud's bucket")
 	}
-	return blobstore.CheckURL(c.bucket)
+	return drivers.CheckURL(c.bucket)
 }
 
 // runProof is wpd doctor --prove.
@@ -45,15 +44,15 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	if err := c.checkProof(cmd); err != nil {
 		return err
 	}
-	prices, err := price.PricesOf(c.bucket, c.prices)
+	prices, err := requestbudget.PricesOf(c.bucket, c.prices)
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	progress := output.NewProgress(cmd)
-	o := proof.ProofOptions{Bucket: c.bucket, Prefix: proof.NewProofPrefix(), Duration: c.prove, Limits: proof.ProofLimits(c.prove)}
+	o := ProofOptions{Bucket: c.bucket, Prefix: NewProofPrefix(), Duration: c.prove, Limits: ProofLimits(c.prove)}
 	o.JournalBuckets = c.journalBuckets
 	for _, url := range c.journalBuckets {
-		p, err := price.JournalPricesOf(url, c.prices)
+		p, err := requestbudget.JournalPricesOf(url, c.prices)
 		if err != nil {
 			return exit.UsageError(cmd, err)
 		}
@@ -64,11 +63,11 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	ctx, stop := untilHangup(cmd.Context())
 	defer stop()
 	began := time.Now()
-	store, model := proof.RunProof(ctx, o)
+	store, model := RunProof(ctx, o)
 	progress.Clear()
-	report := proof.NewProofReport(o, prices, store, model, time.Since(began))
+	report := NewProofReport(o, prices, store, model, time.Since(began))
 	err = output.Result(cmd, report, report.Print)
-	onlyInterrupted := ctx.Err() != nil && report.Verdict == proof.ProofUnclear && store.Left == ""
+	onlyInterrupted := ctx.Err() != nil && report.Verdict == ProofUnclear && store.Left == ""
 	if !onlyInterrupted {
 		return errors.Join(report.Err(), err)
 	}
@@ -87,17 +86,17 @@ func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // announcement says what a proof will do. prices may be nil.
-func announcement(o proof.ProofOptions, prices *price.Prices) string {
+func announcement(o ProofOptions, prices *requestbudget.Prices) string {
 	cost := "This bucket has no list prices; --prices gives them."
 	if prices != nil {
-		cost = fmt.Sprintf("They cost at most %s (prices: %s).", price.DollarsText(o.Limits.Dollars(prices)), prices.Source)
+		cost = fmt.Sprintf("They cost at most %s (prices: %s).", requestbudget.DollarsText(o.Limits.Dollars(prices)), prices.Source)
 	}
 	text := fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
 		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
 	for i, url := range o.JournalBuckets {
-		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobcore.Redact(url), proof.ProofOptions{Bucket: url, Prefix: o.Prefix}.WholePrefix())
+		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobstore.Redact(url), ProofOptions{Bucket: url, Prefix: o.Prefix}.WholePrefix())
 		if p := o.JournalPrices[i]; p != nil {
-			text += ", for at most " + price.DollarsText(o.Limits.Dollars(p))
+			text += ", for at most " + requestbudget.DollarsText(o.Limits.Dollars(p))
 		}
 		text += "."
 	}

@@ -12,13 +12,13 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // A server that says nothing any more is given up after --patience, and what
 // is open is said to be.
 func TestAppendGivesUp(t *testing.T) {
-	testlevel.FullOnly(t, "waits for timeouts in real time")
+	testenv.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := clitest.NewDevServer(t)
 	p := d.World.Start("append", "a", "--create", "-o", "json", "--patience", "5s", "--producer", "p")
@@ -39,7 +39,7 @@ func TestAppendGivesUp(t *testing.T) {
 
 // The patience also bounds the wait for a partition that the command has not used yet.
 func TestTopicAppendGivesUpOnANewPartition(t *testing.T) {
-	testlevel.FullOnly(t, "waits for timeouts in real time")
+	testenv.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := clitest.NewDevServer(t)
 	d.OK("topic", "create", "t", "--partitions", "2")
@@ -55,7 +55,7 @@ func TestTopicAppendGivesUpOnANewPartition(t *testing.T) {
 
 // --timeout ends whatever goes on; what is known then decides the exit code.
 func TestTimeout(t *testing.T) {
-	testlevel.FullOnly(t, "waits for timeouts in real time")
+	testenv.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := clitest.NewDevServer(t)
 	start := time.Now()
@@ -82,7 +82,7 @@ func TestTimeout(t *testing.T) {
 // An interrupt ends the command although the server says nothing; what is open
 // then is said to be.
 func TestAppendInterruptedWhileServerIsSilent(t *testing.T) {
-	testlevel.FullOnly(t, "waits for timeouts in real time")
+	testenv.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := clitest.NewDevServer(t)
 	p := d.World.Start("append", "a", "--create", "-o", "json")

@@ -19,12 +19,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/cli/readcmd"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -192,7 +192,7 @@ func TestReadersWithoutANodeAgree(t *testing.T) {
 
 // countedStore counts the requests to a bucket.
 type countedStore struct {
-	*blobcore.Bucket
+	*blobstore.Bucket
 	requests atomic.Int64
 }
 
@@ -217,7 +217,7 @@ func TestReadOfABucketRequestsLittleMoreThanItPrints(t *testing.T) {
 		since := time.Now()
 		w.OK("append", "busy", clitest.InputFile(t, "last\n"))
 		require.NoError(t, w.Node.Close()) // it seals the chain
-		bucket, err := blobstore.Open(t.Context(), w.Bucket, blobcore.Options{})
+		bucket, err := drivers.Open(t.Context(), w.Bucket, blobstore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, bucket.Close()) })
 
@@ -234,8 +234,8 @@ func TestReadOfABucketRequestsLittleMoreThanItPrints(t *testing.T) {
 			l, err := b.Find(log)
 			require.NoError(t, err)
 			var out bytes.Buffer
-			o := &readrun.RunOptions{From: c.from, Format: "lines", Streams: output.Streams{Out: &out, Err: t.Output()}}
-			require.NoError(t, readrun.ReadFromBucket(t.Context(), b, l, o))
+			o := &readcmd.RunOptions{From: c.from, Format: "lines", Streams: output.Streams{Out: &out, Err: t.Output()}}
+			require.NoError(t, readcmd.ReadFromBucket(t.Context(), b, l, o))
 			require.Equal(t, c.want, out.String())
 			require.Less(t, store.requests.Load(), int64(50), log)
 		}

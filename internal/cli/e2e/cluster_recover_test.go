@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 )
 
@@ -41,7 +41,7 @@ type recoveryJSON struct {
 // on by its data directory, two new ones join it, and the service is whole. Then
 // all are lost, and a saved file brings the metadata back.
 func TestClusterRecover(t *testing.T) {
-	testlevel.FullOnly(t, "kills and restarts a cluster of real processes")
+	testenv.FullOnly(t, "kills and restarts a cluster of real processes")
 	t.Parallel()
 	c, w := clusterWorld(t)
 	bucket := connect.FileURL(filepath.Join(c.Dir, "objects"))

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -96,7 +96,7 @@ func TestClusterCommands(t *testing.T) {
 		require.Less(t, time.Duration(n.LeaseAge)*time.Microsecond, node.LeaseTTLDefault)
 		require.Len(t, n.Chains, 1)
 		require.NotZero(t, n.Boot)
-		require.Equal(t, buildinfo.ReadBuild().Version, n.Version)
+		require.Equal(t, release.ReadBuild().Version, n.Version)
 		if n.Role == "leader" {
 			leaders++
 		} else {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 func TestLocalJournalsOfRemoteBucket(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -44,7 +44,7 @@ func TestDoctorReports(t *testing.T) {
 		code, stdout, stderr := clitest.Run("doctor", "--bucket", bucket, "--quick", "--rounds", "12", "--speed=false")
 		require.Zero(t, code, "%s%s", stdout, stderr)
 		requireReported(t, string(s.Kind()), stdout)
-		b, err := blobstore.Open(t.Context(), bucket, blobcore.Options{})
+		b, err := drivers.Open(t.Context(), bucket, blobstore.Options{})
 		require.NoError(t, err)
 		defer b.Close() //nolint:errcheck // it was only read
 		for key, err := range b.List(t.Context(), "", "") {

@@ -12,17 +12,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // A log setting passes through many conversions. These tests send a configuration with
@@ -109,18 +109,18 @@ type logConfigWorld struct {
 	*testing.T
 	*testcluster.Cluster
 	full   wpd.LogConfig
-	bucket *blobcore.Bucket
+	bucket *blobstore.Bucket
 }
 
 // borrowedStore leaves the closing to the cluster that owns the store.
-type borrowedStore struct{ blobcore.Raw }
+type borrowedStore struct{ blobstore.Raw }
 
 func (borrowedStore) Close() error { return nil }
 
 func withFullLogConfig(t *testing.T, script func(w *logConfigWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 1, testcluster.WithEncryption(), testcluster.WithConfig(func(_ int, c *node.Config) { c.JournalCopies = 1 }))
-		w := &logConfigWorld{t, c, fullLogConfig(t), blobcore.New(borrowedStore{c.Store}, blobcore.Options{})}
+		w := &logConfigWorld{t, c, fullLogConfig(t), blobstore.New(borrowedStore{c.Store}, blobstore.Options{})}
 		_, err := c.Client().Create(t.Context(), "log", w.full)
 		require.NoError(t, err)
 		_, err = c.Node(0).Node().Logs().Topics().Create(t.Context(), "topic", 1, topics.Config{LogConfig: w.full}, false)

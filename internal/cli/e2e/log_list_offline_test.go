@@ -9,11 +9,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // withoutNodeFields returns the JSON fields of a log, except those that need its writer or its indexes.

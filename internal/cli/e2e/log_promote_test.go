@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 func TestLogPromote(t *testing.T) {

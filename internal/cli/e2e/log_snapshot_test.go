@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
@@ -67,7 +67,7 @@ func TestLogSnapshotMetadata(t *testing.T) {
 }
 
 func TestLogSnapshotSaveGivesUp(t *testing.T) {
-	testlevel.FullOnly(t, "waits for timeouts in real time")
+	testenv.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := clitest.NewDevServer(t)
 	d.OK("log", "create", "a")

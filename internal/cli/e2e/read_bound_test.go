@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -55,8 +55,8 @@ func startStalled(w *clitest.World, args []string, resume <-chan struct{}) *stal
 
 // exporterOfBucket returns an export that has found the end of a log, and has read nothing yet.
 func exporterOfBucket(t *testing.T, url, name string) *export.Exporter {
-	open := func(url string) *blobcore.Bucket {
-		store, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	open := func(url string) *blobstore.Bucket {
+		store, err := drivers.Open(t.Context(), url, blobstore.Options{})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, store.Close()) })
 		return store
@@ -206,7 +206,7 @@ func TestBucketTopicStaysInTheCleanedPart(t *testing.T) {
 		}
 		resume := make(chan struct{})
 		r := startStalled(w.Offline(), clitest.TopicReadArgs("--strict"), resume)
-		store, err := blobstore.Open(t.Context(), w.Bucket, blobcore.Options{})
+		store, err := drivers.Open(t.Context(), w.Bucket, blobstore.Options{})
 		require.NoError(t, err)
 		defer store.Close()
 		var originals []string

@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -183,7 +183,7 @@ func requireKafkaShowsNoEnd(t *testing.T, w *clitest.World) {
 
 // The HTTP listener needs real time.
 func TestHTTPReadDoesNotEndBeforeLostJournals(t *testing.T) {
-	testlevel.FullOnly(t, "the node retries for 20 s")
+	testenv.FullOnly(t, "the node retries for 20 s")
 	t.Parallel()
 	w := serveWithoutJournals(t, clitest.OnRealTime(t), false, true)
 	response, err := http.Get("http://" + w.Node.HTTPAddr().String() + "/v1/entries/a")

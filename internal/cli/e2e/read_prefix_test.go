@@ -19,9 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -274,7 +274,7 @@ func TestEveryReadFlagWorksWithAPrefixOrIsRefused(t *testing.T) {
 	tested := strings.Fields("prefix from follow limit where count format key-separator strict linearizable")
 	ofTheConnection := regexp.MustCompile(`^(addr|bucket|data-dir|journal-dir|context|timeout|key-store|master-key-.*|tls.*|token-file|unsafe-.*)$`)
 	values := map[string]string{"bool": "true", "duration": "1s"}
-	cmd, _, err := rootcmd.New(nil, io.Discard, io.Discard).Find([]string{"read"})
+	cmd, _, err := cli.New(nil, io.Discard, io.Discard).Find([]string{"read"})
 	require.NoError(t, err)
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {

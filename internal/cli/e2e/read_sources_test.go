@@ -19,9 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -100,7 +100,7 @@ var otherRows = []string{
 func TestEveryReadFlagHasARow(t *testing.T) {
 	words := strings.FieldsFunc(strings.Join(slices.Concat(rangeRows, otherRows), " "), func(r rune) bool { return r == ' ' || r == '=' })
 	for _, path := range [][]string{{"read"}, {"topic", "read"}} {
-		cmd, _, err := rootcmd.New(nil, io.Discard, io.Discard).Find(path)
+		cmd, _, err := cli.New(nil, io.Discard, io.Discard).Find(path)
 		require.NoError(t, err)
 		require.Equal(t, "read", cmd.Name())
 		check := func(f *pflag.Flag) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // WriteValue is Write for a large value, whose bytes copyTo streams. If that fails, the entry stays

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 func TestAnotherCycleIsAdvisedOnlyIfItCanHelp(t *testing.T) {

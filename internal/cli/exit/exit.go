@@ -14,13 +14,13 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -29,11 +29,10 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -121,7 +120,7 @@ func heldByCursors(err error) bool {
 var kinds = []kind{
 	{anyOf(cluster.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{becameUnsafe, DataLoss, tryBecameUnsafe},
-	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobcore.ErrUnknown), Unknown, tryUnknown},
+	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, TryVerify + "; all around it can still be read"},
 	{anyOf(backup.ErrDamaged), DataLoss, "take another run: wpd backup list --bucket COPY shows them, and --at with the exact time of one chooses it"},
 	{anyOf(backup.ErrNoRecord), DataLoss, "wpd backup --to COPY --recheck, with the copy's --keep; if the cluster is gone, copy the bucket without backup/, and run wpd cluster recover on that"},
@@ -135,17 +134,17 @@ var kinds = []kind{
 	{errs.Has[*fragment.CorruptError], DataLoss, TryVerify},
 	{errs.Has[*segment.LostError], DataLoss, TryVerify},
 	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/operations/stores.md says which are known, and what to set"},
-	{errs.Has[*openerr.UnsafeBucketError], DataLoss, tryUnsafe},
-	{errs.Has[*blobcore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
-	{anyOf(blobcore.ErrUnsorted), Usage, ""},
-	{anyOf(wpd.ErrArchived, blobcore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
-	{anyOf(openerr.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
-	{anyOf(openerr.ErrNoBucketDirectory), NotFound, ""},
-	{anyOf(openerr.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
+	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
+	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
+	{anyOf(blobstore.ErrUnsorted), Usage, ""},
+	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
+	{anyOf(node.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
+	{anyOf(node.ErrNoBucketDirectory), NotFound, ""},
+	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
 	{errs.Has[*auth.RootTokenError], Usage, "a --root-token-file with a long random token on each line; docs/operations/tokens.md says how to make one"},
 	{errs.Has[*auth.AuditLogError], Usage, "an --audit-log file that this user may write, in a directory that exists"},
 	{errs.Has[*oidc.FileError], Usage, "docs/operations/oidc.md says what --oidc-keys and --oidc-ca must contain"},
-	{errs.Has[*openerr.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/operations/security.md says what they must contain"},
+	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/operations/security.md says what they must contain"},
 	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
 	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/operations/encryption.md says what to do if it is lost"},
 	{anyOf(keystore.ErrTarget), Conflict, "an empty directory or bucket that holds only keys"},
@@ -160,20 +159,20 @@ var kinds = []kind{
 	{notImplementedByStore, Unavailable, tryAnotherStore},
 	{isOverQuota, Unavailable, reserve.QuotaAdvice},
 	{isBucketWithoutSpace, Unavailable, "free space on the bucket's disk, or raise its quota"},
-	{errs.Has[*openerr.BucketError], Unavailable, CheckAccess},
+	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
 	{errs.Has[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
 	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
 	{errs.Has[*wpd.LimitError], Limit, ""},
-	{anyOf(blobcore.ErrTooLarge), Limit, ""},
-	{anyOf(blobstore.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(blobstore.ErrTooLarge), Limit, ""},
+	{anyOf(drivers.ErrURL), Usage, "a directory such as ./NAME, file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(bucketjournal.ErrMainChanged), Usage, "check --bucket, and that its volume is mounted; only if that deployment is gone for good, name new --journal-buckets, for example with ?prefix=second/"},
 	{errs.Has[*bucketjournal.RefusedError], Usage, "correct --journal-buckets, because another start will be refused too; wpd doctor --bucket URL --journal-buckets URLS checks them"},
 	{errs.Has[*bucketjournal.MissingError], Unavailable, tryMissingJournals},
 	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrKey), Unavailable, tryKeyStatus},
-	{anyOf(wpd.ErrInvalid, blobcore.ErrKey), Usage, ""},
+	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
 	{errs.Has[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
@@ -213,7 +212,7 @@ var kinds = []kind{
 	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "free space on the disk"},
 	{deniedByStore, Unavailable, CheckAccess},
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
-	{anyOf(blobcore.ErrUnavailable), Unavailable, "try again once the store answers"},
+	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
 
 const tryMissingJournals = "if an instance still runs, stop it cleanly, which uploads its entries; otherwise name those buckets in " +
@@ -271,7 +270,7 @@ func isOverWithoutDataDir(err error) bool {
 
 // deniedByStore tells a cloud's refusal from a file system's.
 func deniedByStore(err error) bool {
-	_, _, answered := blobcore.Told(err)
+	_, _, answered := blobstore.Told(err)
 	return answered && errors.Is(err, fs.ErrPermission)
 }
 
@@ -282,26 +281,26 @@ const (
 
 // becameUnsafe matches a write to a store that has broken a promise since its check.
 func becameUnsafe(err error) bool {
-	return errors.Is(err, blobcore.ErrUnknown) && errs.Has[*blobcore.ProbeError](err)
+	return errors.Is(err, blobstore.ErrUnknown) && errs.Has[*blobstore.ProbeError](err)
 }
 
 func notImplementedByStore(err error) bool {
-	_, _, answered := blobcore.Told(err)
+	_, _, answered := blobstore.Told(err)
 	return answered && errors.Is(err, errors.ErrUnsupported)
 }
 
 // isOverQuota tells a cloud's quota from a file system's.
 func isOverQuota(err error) bool {
-	_, _, answered := blobcore.Told(err)
+	_, _, answered := blobstore.Told(err)
 	return answered && errors.Is(err, syscall.EDQUOT) || errors.Is(err, reserve.ErrQuota)
 }
 
 func isBucketWithoutSpace(err error) bool {
-	return errs.Has[*openerr.BucketError](err) && anyOf(syscall.ENOSPC, syscall.EDQUOT)(err)
+	return errs.Has[*node.BucketError](err) && anyOf(syscall.ENOSPC, syscall.EDQUOT)(err)
 }
 
 func isKeySetting(err error) bool {
-	return errs.Has[*openerr.KeyError](err) && !errors.Is(err, blobcore.ErrUnavailable)
+	return errs.Has[*node.KeyError](err) && !errors.Is(err, blobstore.ErrUnavailable)
 }
 
 // isNewDataDir reports whether a new data directory met a bucket that has a cluster.
@@ -354,7 +353,7 @@ var headlines = map[int]string{
 
 // headline says in a word or two what an error is.
 func headline(code int, err error) string {
-	if errs.Has[*UnsafeError](err) || errs.Has[*openerr.UnsafeBucketError](err) {
+	if errs.Has[*UnsafeError](err) || errs.Has[*node.UnsafeBucketError](err) {
 		return "unsafe bucket" // nothing is lost yet
 	}
 	if errors.Is(err, ErrPartial) {
@@ -403,7 +402,7 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
 	why, try = explainSettings(cmd, err, why, try)
 	try = fitAdvice(cmd, try)
-	why, offered := readopts.CutStaleOffer(why)
+	why, offered := api.CutStaleOffer(why)
 	if offered && cmd.Flags().Lookup("linearizable") != nil {
 		try += "; --linearizable=false accepts a result that may lack acknowledged entries"
 	}
@@ -434,7 +433,7 @@ const CheckAccess = "check the bucket's name, its region and endpoint, the crede
 func AdviseAccess(err error) error {
 	try := CheckAccess
 	switch {
-	case errors.Is(err, blobcore.ErrUnsorted): // access is not the problem
+	case errors.Is(err, blobstore.ErrUnsorted): // access is not the problem
 		return err
 	case isOverQuota(err):
 		try = reserve.QuotaAdvice

@@ -13,11 +13,11 @@ import (
 	"google.golang.org/api/googleapi"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -42,16 +42,16 @@ func TestClassify(t *testing.T) {
 		{&cluster.OtherClusterError{}, 4},
 		{&cluster.CopiedError{}, 4},
 		{&bucketjournal.RefusedError{Err: errors.New("foreign")}, 2},
-		{&bucketjournal.RefusedError{Err: &blobcore.ProbeError{}}, 7},
+		{&bucketjournal.RefusedError{Err: &blobstore.ProbeError{}}, 7},
 		{&bucketjournal.MissingError{Err: fs.ErrNotExist}, 5},
 		{wpd.ErrUnavailable, 5},
 		{wpd.ErrClosed, 5},
 		{wpd.ErrArchived, 5},
-		{blobcore.ErrArchived, 5},
+		{blobstore.ErrArchived, 5},
 		{fs.ErrPermission, 1},
 		{fmt.Errorf("%w: %w", fs.ErrPermission, &googleapi.Error{Code: 403}), 5},
-		{&blobcore.ProbeError{}, 7},
-		{&blobcore.UnknownError{Cause: &blobcore.ProbeError{}}, 7},
+		{&blobstore.ProbeError{}, 7},
+		{&blobstore.UnknownError{Cause: &blobstore.ProbeError{}}, 7},
 		{&wpd.BusyError{}, 5},
 		{context.DeadlineExceeded, 5},
 		{api.ErrForbidden, 1},
@@ -75,9 +75,9 @@ func TestClassify(t *testing.T) {
 func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
 	quota := fmt.Errorf("%w: %w", syscall.EDQUOT, &googleapi.Error{Code: 403})
 	for err, want := range map[error]string{
-		&openerr.BucketError{Err: quota}:          "raise the bucket's quota by at least",
-		AdviseAccess(quota):                       "raise the bucket's quota by at least",
-		&openerr.BucketError{Err: syscall.ENOSPC}: "free space on the bucket's disk",
+		&node.BucketError{Err: quota}:          "raise the bucket's quota by at least",
+		AdviseAccess(quota):                    "raise the bucket's quota by at least",
+		&node.BucketError{Err: syscall.ENOSPC}: "free space on the bucket's disk",
 	} {
 		code, try := Classify(err)
 		require.Equal(t, Unavailable, code, err)
@@ -87,7 +87,7 @@ func TestFullBucketIsNotBlamedOnTheCredentials(t *testing.T) {
 
 func TestStoreWithoutConditionsIsNotBlamedOnTheNetwork(t *testing.T) {
 	refusal := fmt.Errorf("%w: %w", errors.ErrUnsupported, &googleapi.Error{Code: 501})
-	for _, err := range []error{&openerr.BucketError{Err: refusal}, AdviseAccess(refusal)} {
+	for _, err := range []error{&node.BucketError{Err: refusal}, AdviseAccess(refusal)} {
 		_, try := Classify(err)
 		require.Contains(t, try, "conditional creates", err)
 	}

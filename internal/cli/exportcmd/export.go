@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
@@ -78,7 +77,7 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
   wpd export orders --to 's3://our-lake?prefix=orders/' --follow --flush-interval 5m
   wpd export orders --to orders-export --bucket file:///var/lib/wpd/objects`,
 	}
-	cmd.ValidArgsFunction = complete.CompleteLogs
+	cmd.ValidArgsFunction = lookup.CompleteLogs
 	c.define(cmd, c.run)
 	cmd.Flags().StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
 	return cmd

@@ -12,15 +12,14 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/tools/export"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 // NewTopicCommand returns wpd topic export.
@@ -49,7 +48,7 @@ expired, before it read them. Lost records give exit code 7.
   duckdb -c "SELECT partition, count(*) FROM 'clicks-export/*/*/*.parquet' GROUP BY ALL"
   wpd topic export clicks --to recent --from -7d --json-columns
   wpd topic export clicks --to 's3://our-lake?prefix=clicks/' --follow`,
-		ValidArgsFunction: complete.CompleteTopics,
+		ValidArgsFunction: lookup.CompleteTopics,
 	}
 	c.define(cmd, c.runTopic)
 	cmd.Flags().StringVar(&c.from, "from", "0", "leave out each partition's records before this offset, or appended before a time such as -7d")

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/internal/maintenance/gc"
 )
 
 // duRow is a log, or the total. The dollars are nil if no price is known.
@@ -100,9 +100,9 @@ that a cycle would delete.`,
 			return err
 		}
 		if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
-			u.Bucket = blobcore.Redact(bucket) // the sandbox has no URL
+			u.Bucket = blobstore.Redact(bucket) // the sandbox has no URL
 		}
-		p, err := price.PricesOf(u.Bucket, prices)
+		p, err := requestbudget.PricesOf(u.Bucket, prices)
 		if err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ that a cycle would delete.`,
 func checkSpaceComplete(warnings io.Writer, skipped []string) error {
 	var ofSpace []string
 	for _, what := range skipped {
-		if strings.HasPrefix(what, survey.RequestsLeftOut) {
+		if strings.HasPrefix(what, gc.RequestsLeftOut) {
 			fmt.Fprintln(warnings, "warning: the requests and their cost leave out "+what)
 		} else {
 			ofSpace = append(ofSpace, what)
@@ -128,12 +128,12 @@ func checkSpaceComplete(warnings io.Writer, skipped []string) error {
 	return checkComplete(ofSpace)
 }
 
-func duOf(u wpd.Usage, p *price.Prices) *Usage {
+func duOf(u wpd.Usage, p *requestbudget.Prices) *Usage {
 	row := func(name string, s wpd.Space, requests notice.RequestRates) duRow {
 		r := duRow{Name: name, Bytes: s.Bytes, LiveBytes: s.LiveBytes, ReclaimableBytes: s.ReclaimableBytes, Objects: s.Objects, RequestsPerHour: output.Round(requests.Sum())}
 		if p != nil {
 			r.storage, r.requests = p.StoragePerMonth(s.Bytes), requests.DollarsPerMonth(p)
-			r.StorageDollars, r.RequestDollars, r.Dollars = new(price.RoundDollars(r.storage)), new(price.RoundDollars(r.requests)), new(price.RoundDollars(r.storage+r.requests))
+			r.StorageDollars, r.RequestDollars, r.Dollars = new(requestbudget.RoundDollars(r.storage)), new(requestbudget.RoundDollars(r.requests)), new(requestbudget.RoundDollars(r.storage+r.requests))
 		}
 		return r
 	}
@@ -164,7 +164,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 	add := func(name string, x duRow) {
 		dollars := "-"
 		if x.Dollars != nil {
-			dollars = price.DollarsText(x.storage + x.requests)
+			dollars = requestbudget.DollarsText(x.storage + x.requests)
 		}
 		row := []string{
 			name, output.Size(int64(x.Bytes)), output.Size(int64(x.LiveBytes)), output.Size(int64(x.ReclaimableBytes)),
@@ -196,7 +196,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 	}
 	note := notice.NoPrices
 	if r.Prices != "" {
-		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.DollarsText(r.Total.storage), price.DollarsText(r.Total.requests), r.Prices)
+		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", requestbudget.DollarsText(r.Total.storage), requestbudget.DollarsText(r.Total.requests), r.Prices)
 	}
 	_, err := fmt.Fprintf(w, "\n%s\n", ink.Dim(note))
 	return err
@@ -205,7 +205,7 @@ func (r *Usage) print(w io.Writer, ink output.Ink) error {
 func (r *Usage) trashRow(compacted bool) []string {
 	row := []string{"(trash)", output.Size(int64(r.TrashBytes)), "-", "-", "-", "-", "-"}
 	if r.Prices != "" {
-		row[len(row)-1] = price.DollarsText(r.trashDollars)
+		row[len(row)-1] = requestbudget.DollarsText(r.trashDollars)
 	}
 	if compacted {
 		row = append(row, "-")

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -37,7 +37,7 @@ it resumes all logs, except those of a restore that has not finished.`,
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
 		},
-		ValidArgsFunction: complete.CompleteTopics,
+		ValidArgsFunction: lookup.CompleteTopics,
 	}
 	retention := cmd.Flags().Bool("retention", false, "resume the retention that a recovery or a restore has paused")
 	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, args []string) error {

@@ -11,14 +11,12 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 func newLogForkCommand() *cobra.Command {
@@ -37,7 +35,7 @@ where flags say otherwise. -o json prints the new log.`,
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return complete.CompleteLogs(cmd, args, prefix)
+			return lookup.CompleteLogs(cmd, args, prefix)
 		},
 	}
 	flags := logconfig.AddFlags(cmd)
@@ -146,7 +144,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	if isRestored(fork) {
 		return sourceRestored
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
 	defer cancel()
 	log, err := c.Log(ctx, f.Source)
 	switch {

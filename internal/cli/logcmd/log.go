@@ -9,9 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -55,7 +55,7 @@ func previewingCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.
 }
 
 func aboutOneLog(cmd *cobra.Command, run func(name string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteLogs
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), lookup.CompleteLogs
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		err := run(args[0])
 		if errors.Is(err, wpd.ErrUncertain) {

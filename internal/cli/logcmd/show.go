@@ -16,14 +16,13 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func newLogListCommand() *cobra.Command {
@@ -45,7 +44,7 @@ of a log, its tail is marked with +. The command then names the objects, and exi
   wpd log list orders/ -o json | jq .name
   wpd log list --bucket file:///var/lib/wpd/objects`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.CompleteLogs,
+		ValidArgsFunction: lookup.CompleteLogs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix := ""
 			if len(args) > 0 {

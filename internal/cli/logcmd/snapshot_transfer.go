@@ -16,12 +16,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -60,7 +59,7 @@ A pipe does not tell whether the program that fills it has failed. Save a file i
 	cmd.Flags().BoolVar(&f.options.Trim, "trim", false, "drop the entries that the oldest kept snapshot includes, as far as holds allow")
 	cmd.Flags().StringVar(&f.compress, "compress", "none", "compress the stored bytes: none, s2 or zstd")
 	cmd.Flags().StringVar(&f.options.Metadata, "metadata", "", "your own `text`, which wpd log snapshot list shows; at most 1 KiB, and never encrypted")
-	cmd.Flags().DurationVar(&f.patience, "patience", patience.PatienceDefault, "give up after this long without an acknowledgement (0: never)")
+	cmd.Flags().DurationVar(&f.patience, "patience", cmdline.PatienceDefault, "give up after this long without an acknowledgement (0: never)")
 	cmdline.AddYesFlag(cmd)
 	return cmd
 }
@@ -116,9 +115,9 @@ func (f *snapshotSaveFlags) save(ctx context.Context, cmd *cobra.Command, log *w
 	})
 	switch {
 	case gaveUp && errors.Is(err, wpd.ErrUncertain):
-		return fmt.Errorf("%w: %w", wpd.ErrUncertain, patience.ErrPatienceOver)
+		return fmt.Errorf("%w: %w", wpd.ErrUncertain, cmdline.ErrPatienceOver)
 	case gaveUp:
-		err = fmt.Errorf("the snapshot is not saved: %w: %w", wpd.ErrUnavailable, patience.ErrPatienceOver)
+		err = fmt.Errorf("the snapshot is not saved: %w: %w", wpd.ErrUnavailable, cmdline.ErrPatienceOver)
 		return exit.Advise(err, "run it again once the server answers; with a longer --patience if the link is slow, or many entries follow the snapshot")
 	case errs.Has[*wpd.BeyondTailError](err), errs.Has[*wpd.TrimmedError](err), errs.Has[*wpd.StaleError](err):
 		return exit.Advise(err, "wpd log show "+log.Name()+" shows its LSNs and its newest snapshot")
@@ -162,11 +161,11 @@ func (f *snapshotSaveFlags) confirm(ctx context.Context, cmd *cobra.Command, log
 	return cmdline.Confirm(ctx, cmd, fmt.Sprintf("This %s of log %s, for ever", strings.Join(effects, " and "), log.Name()), "yes")
 }
 
-func snapshotTransfer(cmd *cobra.Command, limit time.Duration) (patience.PatientTransfer, error) {
+func snapshotTransfer(cmd *cobra.Command, limit time.Duration) (cmdline.PatientTransfer, error) {
 	if limit < 0 {
-		return patience.PatientTransfer{}, exit.Usagef(cmd, "--patience must not be negative")
+		return cmdline.PatientTransfer{}, exit.Usagef(cmd, "--patience must not be negative")
 	}
-	return patience.PatientTransfer{Limit: limit, Notices: cmd.ErrOrStderr(), Progress: output.NewProgress(cmd)}, nil
+	return cmdline.PatientTransfer{Limit: limit, Notices: cmd.ErrOrStderr(), Progress: output.NewProgress(cmd)}, nil
 }
 
 func openSnapshotInput(cmd *cobra.Command) (io.ReadCloser, error) {
@@ -189,7 +188,7 @@ the snapshot. The exit code is 4 if a newer snapshot replaces it meanwhile.`,
 		Example: `  wpd log snapshot get orders state.tar -o json | jq .next_lsn
   wpd log snapshot get orders | tar -x`,
 	}
-	limit := cmd.Flags().Duration("patience", patience.PatienceDefault, "give up after this long without data (0: never)")
+	limit := cmd.Flags().Duration("patience", cmdline.PatienceDefault, "give up after this long without data (0: never)")
 	return snapshotCommand(cmd, 2, func(ctx context.Context, log *wpd.Log) error {
 		path := cmd.Flags().Arg(1)
 		toStdout := path == "" || path == "-"
@@ -222,7 +221,7 @@ the snapshot. The exit code is 4 if a newer snapshot replaces it meanwhile.`,
 }
 
 // getSnapshot writes the log's newest snapshot to out.
-func getSnapshot(ctx context.Context, log *wpd.Log, transfer patience.PatientTransfer, out io.Writer) (x wpd.SnapshotInfo, err error) {
+func getSnapshot(ctx context.Context, log *wpd.Log, transfer cmdline.PatientTransfer, out io.Writer) (x wpd.SnapshotInfo, err error) {
 	gaveUp, err := transfer.Download(ctx, out, func(ctx context.Context, out io.Writer) error {
 		s, err := log.OpenSnapshot(ctx)
 		if err != nil {
@@ -235,7 +234,7 @@ func getSnapshot(ctx context.Context, log *wpd.Log, transfer patience.PatientTra
 	})
 	switch {
 	case gaveUp:
-		err = fmt.Errorf("the snapshot is incomplete: %w: %w", wpd.ErrUnavailable, patience.ErrPatienceOver)
+		err = fmt.Errorf("the snapshot is incomplete: %w: %w", wpd.ErrUnavailable, cmdline.ErrPatienceOver)
 	case errors.Is(err, wpd.ErrSnapshotGone):
 		err = exit.WithCode(exit.Conflict, exit.Advise(err, "run it again; a snapshot stays longer if its program keeps more than one"))
 	}
@@ -247,7 +246,7 @@ func writeNewFile(path string, write func(io.Writer) error) error {
 	if _, err := os.Lstat(path); err == nil {
 		return exit.Advise(fmt.Errorf("%s: %w", path, fs.ErrExist), "remove the file, or name another")
 	}
-	f, err := dirowner.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
+	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
 	if err != nil {
 		return err
 	}

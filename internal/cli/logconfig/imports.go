@@ -1,6 +1,6 @@
 package logconfig
 
-import "github.com/wpd-io/wpd/internal/contract/importing"
+import "github.com/wpd-io/wpd/wal/importing"
 
 // ImportFields is the line of wpd log show and wpd topic show about an import, if one has created the log.
 func ImportFields(active bool, source string) [][2]string {

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/contract/importing"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // isImporting reports whether an import is filling a log. If the node cannot tell, the command's own calls report why.

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/base/uncleared"
 )
 
 // preferHugePages has the kernel put the next so many bytes of Go's heap on huge

@@ -9,10 +9,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/admission/idlelogs"
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
-	"github.com/wpd-io/wpd/internal/admission/memlimit"
+	"github.com/wpd-io/wpd/internal/base/uncleared"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -73,8 +72,8 @@ func PrepareWithin(c *wal.Settings, total int64) {
 			Total: total, InUseMax: inUseMax(*c, ceiling), InUse: inUseWithoutBallast, Refused: measureAgain,
 			Logs: forLogs(*c, total, ceiling),
 		})
-		if resident := logbudget.Resident(forLogs(*c, total, ceiling)); resident < idlelogs.IdleLimits.Resident {
-			idlelogs.IdleLimits.Resident = resident
+		if resident := logbudget.Resident(forLogs(*c, total, ceiling)); resident < logbudget.IdleLimits.Resident {
+			logbudget.IdleLimits.Resident = resident
 		}
 	}
 	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })

@@ -15,10 +15,10 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func printStatus(w io.Writer, ink output.Ink, s mirror.Status) error {
@@ -133,7 +133,7 @@ func explain(err error) error {
 		return with(exit.Conflict, tryTrashed)
 	case errors.Is(err, mirror.ErrOverride):
 		return with(exit.Conflict, "leave that --config out; if only a new topic can have the setting, delete the topic in wpd, and copy it anew")
-	case errors.Is(err, batches.ErrTooLarge):
+	case errors.Is(err, fetch.ErrTooLarge):
 		return with(exit.Limit, tryLarge)
 	case errors.Is(err, mirror.ErrExpiring):
 		return with(exit.Conflict, tryUnread+"; to keep the records, restart the mirror with --config retention.ms=-1 --config retention.bytes=-1")

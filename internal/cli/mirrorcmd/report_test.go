@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 )
 
 func TestLargeBatchIsOverALimit(t *testing.T) {
-	code, _ := exit.Classify(explainPartial(batches.ErrTooLarge))
+	code, _ := exit.Classify(explainPartial(fetch.ErrTooLarge))
 	assert.Equal(t, exit.Limit, code)
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/cli/metricsserver"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const (
@@ -126,7 +126,7 @@ func addRun(cmd *cobra.Command) {
 		return flags.withMirror(cmd, func(ctx context.Context, m *mirror.Mirror) error {
 			follow := flags.config.Follow
 			if *listen != "" {
-				stop, err := metricsserver.ServeMetrics(*listen, newLogger(cmd, follow), m)
+				stop, err := telemetry.ServeMetrics(*listen, newLogger(cmd, follow), m)
 				if err != nil {
 					return exit.UsageError(cmd, fmt.Errorf("--metrics-listen: %w", err))
 				}

@@ -3,9 +3,9 @@ package notice
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // NoPrices stands in place of a cost where the bucket has no provider.
@@ -13,9 +13,9 @@ const NoPrices = "this bucket has no list prices; --prices s3, gs or azblob show
 
 // AddPricesFlag adds --prices, and refuses a wrong value before the command does any work.
 func AddPricesFlag(cmd *cobra.Command, prices *[]string) {
-	price.AddPricesFlag(cmd.Flags(), prices)
+	requestbudget.AddPricesFlag(cmd.Flags(), prices)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if _, err := price.PricesOf("", *prices); err != nil {
+		if _, err := requestbudget.PricesOf("", *prices); err != nil {
 			return exit.UsageError(cmd, err)
 		}
 		return nil
@@ -34,8 +34,8 @@ type RequestRates struct {
 func (r RequestRates) Sum() float64 { return r.Create + r.Read + r.List + r.Delete }
 
 // DollarsPerMonth is what the requests cost at these rates.
-func (r RequestRates) DollarsPerMonth(p *price.Prices) float64 {
-	return p.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
+func (r RequestRates) DollarsPerMonth(p *requestbudget.Prices) float64 {
+	return p.Requests(r.Create, r.Read, r.List, r.Delete) * requestbudget.HoursPerMonth
 }
 
 // Rounded returns the rates as they are printed.

@@ -6,8 +6,8 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
 )
 
 // OpenTransaction says so if an open transaction holds back the readers of a log.
@@ -20,7 +20,7 @@ func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
 
 // AnyOpenTransaction is OpenTransaction at a node. The command's work is done, so a node that does not answer is no error.
 func AnyOpenTransaction(ctx context.Context, stderr io.Writer, log *wpd.Log) {
-	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
 	defer cancel()
 	tail, err := log.Tail(ctx, wpd.AllowStale())
 	if err != nil {

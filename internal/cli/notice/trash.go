@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
 )
 
 // TrashText continues "the trash" with how long it keeps an item, or with how to turn it on.
@@ -35,7 +35,7 @@ func SpaceKept(name, when string) string {
 // TrashKeepsSpace prints SpaceKept for each name under which the trash has an earlier state of a log: its own,
 // or its topic's. It is only a hint, so it says nothing if the node cannot tell.
 func TrashKeepsSpace(ctx context.Context, stderr io.Writer, c *wpd.Client, info wpd.LogInfo) {
-	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
 	defer cancel()
 	topic, _ := fsm.SplitPartition(info.Name)
 	expires := make(map[string]time.Time)

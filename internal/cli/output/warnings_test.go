@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -19,7 +19,7 @@ func TestWarningsShowALongWaitOnce(t *testing.T) {
 		faults := blobtest.NewFaults(blobtest.NewMem())
 		outage := faults.Add(blobtest.Fault{Before: errors.New("status 500:\n  try again")})
 		time.AfterFunc(8*time.Second, outage.Remove)
-		bucket := blobcore.New(faults, blobcore.Options{Logger: Warnings(&stderr).With("bucket", "b")})
+		bucket := blobstore.New(faults, blobstore.Options{Logger: Warnings(&stderr).With("bucket", "b")})
 		require.NoError(t, bucket.Create(t.Context(), "k", []byte("v")))
 		require.Regexp(t, `^warning: waiting for the store \(bucket b, op create, key k, waited \ds, attempts \d+\): .*status 500: try again.*\n$`, stderr.String())
 	})

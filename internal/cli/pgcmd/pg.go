@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
-	"github.com/wpd-io/wpd/internal/cli/metricsserver"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/internal/tools/postgres"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -156,7 +156,7 @@ and 9 for a missing privilege.`,
 		cfg.Logger = pgLogger(cmd)
 		cfg.Metrics = postgres.NewMetrics(registry, args[0])
 		if *listen != "" {
-			stop, err := metricsserver.ServeMetrics(*listen, cfg.Logger, registry)
+			stop, err := telemetry.ServeMetrics(*listen, cfg.Logger, registry)
 			if err != nil {
 				return exit.UsageError(cmd, fmt.Errorf("--metrics-listen: %w", err))
 			}

@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
 )
 
 const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
@@ -25,7 +24,7 @@ reach it as several lines, which gives a warning; --format json or length keeps 
 `
 
 // cursorFlags are the flags of wpd read that are about a cursor.
-type cursorFlags struct{ readrun.Cursor }
+type cursorFlags struct{ Cursor }
 
 func (c *cursorFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/entries/filter"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 const readFilterLong = `--where keeps the entries for which a CEL expression is true. It can use lsn, time, size,

@@ -9,9 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const readPrefixLong = `With --prefix in place of LOG, the command reads every log whose name begins with that text,
@@ -55,7 +54,7 @@ func logOrPrefix(cmd *cobra.Command, args []string) error {
 }
 
 // parsePrefix is parse for a read of a prefix. It also returns where the read starts.
-func (c *readCommand) parsePrefix(cmd *cobra.Command) (s readrun.RunOptions, from string, err error) {
+func (c *readCommand) parsePrefix(cmd *cobra.Command) (s RunOptions, from string, err error) {
 	for _, not := range notWithPrefix {
 		if cmd.Flags().Changed(not.flag) {
 			return s, "", fmt.Errorf("--%s does not work with --prefix: %s", not.flag, not.why)
@@ -64,7 +63,7 @@ func (c *readCommand) parsePrefix(cmd *cobra.Command) (s readrun.RunOptions, fro
 	if connect.OfflineURL(cmd) != "" {
 		return s, "", errors.New("--prefix needs a server or --data-dir: a direct read from the bucket takes one log")
 	}
-	if err := prefixread.CheckPrefix(c.prefix); err != nil {
+	if err := api.CheckPrefix(c.prefix); err != nil {
 		return s, "", err
 	}
 	if from, err = syntax.ParsePrefixStart(c.from); err != nil {
@@ -86,5 +85,5 @@ func (c *readCommand) runPrefix(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return readrun.ReadFromPrefix(ctx, client, done, from, &s)
+	return ReadFromPrefix(ctx, client, done, from, &s)
 }

@@ -12,13 +12,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -91,7 +89,7 @@ except in a backup.
   wpd read --prefix account/ --follow -o json
   wpd read --bucket file:///var/lib/wpd/objects orders`,
 		Args:              logOrPrefix,
-		ValidArgsFunction: complete.CompleteLogs,
+		ValidArgsFunction: lookup.CompleteLogs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("prefix") {
 				return c.runPrefix(cmd)
@@ -125,7 +123,7 @@ runs until it is interrupted or the log is closed, and continues across server r
   wpd tail orders --cursor alerts --exec ./alert.sh
   wpd tail orders --where 'json.status >= 500'`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: complete.CompleteLogs,
+		ValidArgsFunction: lookup.CompleteLogs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.follow, c.from = true, "tail"
 			if last > 0 {
@@ -157,10 +155,10 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 }
 
 // parse makes sense of the flags together.
-func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (readrun.RunOptions, error) {
+func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (RunOptions, error) {
 	f := cmd.Flags()
 	onlyWarns := !c.strict && !f.Changed("linearizable")
-	s := readrun.RunOptions{
+	s := RunOptions{
 		Name:         f.Arg(0),
 		To:           wpd.LSN(c.to),
 		Limit:        c.limit,
@@ -238,7 +236,7 @@ func (c *readCommand) run(cmd *cobra.Command) error {
 	return readLog(cmd, &s)
 }
 
-func readLog(cmd *cobra.Command, s *readrun.RunOptions) error {
+func readLog(cmd *cobra.Command, s *RunOptions) error {
 	ctx, client, done, err := connect.Client(cmd)
 	if err != nil {
 		return err
@@ -247,20 +245,20 @@ func readLog(cmd *cobra.Command, s *readrun.RunOptions) error {
 	if err != nil {
 		return errors.Join(err, done())
 	}
-	return readrun.ReadFromLog(ctx, log, done, s)
+	return ReadFromLog(ctx, log, done, s)
 }
 
-func readUnderCursor(cmd *cobra.Command, s *readrun.RunOptions, cursor readrun.Cursor) error {
+func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor Cursor) error {
 	return connect.WithClient(cmd, func(ctx context.Context, client *wpd.Client) error {
 		log, err := lookup.Partition(ctx, cmd, client, s.Name)
 		if err != nil {
 			return err
 		}
-		return readrun.ReadFromCursor(ctx, log, cursor, s)
+		return ReadFromCursor(ctx, log, cursor, s)
 	})
 }
 
-func readBucket(cmd *cobra.Command, url string, s *readrun.RunOptions) error {
+func readBucket(cmd *cobra.Command, url string, s *RunOptions) error {
 	if s.Follow || s.Linearizable || s.MaxLag > 0 {
 		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or wait for its entries: --follow, --linearizable and --max-lag need a server, or --data-dir")
 	}
@@ -269,7 +267,7 @@ func readBucket(cmd *cobra.Command, url string, s *readrun.RunOptions) error {
 		if err != nil {
 			return err
 		}
-		return readrun.ReadFromBucket(ctx, b, log, s)
+		return ReadFromBucket(ctx, b, log, s)
 	})
 }
 

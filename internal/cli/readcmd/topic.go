@@ -15,17 +15,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/entryformat"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 // topicReadCommand is what the flags of wpd topic read and tail say.
@@ -121,7 +119,7 @@ server restarts. It fails when the topic is deleted.
 }
 
 func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteTopics
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), lookup.CompleteTopics
 	f := cmd.Flags()
 	f.StringSliceVarP(&c.partitions, "partition", "p", nil, "read only these partitions, such as 3 or 0,2")
 	f.Uint64Var(&c.to, "to", 0, "stop before this offset in each partition")
@@ -137,7 +135,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 }
 
 // query makes sense of the flags. Offsets are its own matter, and it leaves the rest to wpd read.
-func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.RunOptions, q topicio.Query, err error) {
+func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s RunOptions, q topicio.Query, err error) {
 	from, tombstonesFrom := cmdline.CutTombstonesFrom(c.from)
 	offset, notOffset := strconv.ParseUint(from, 10, 63)
 	if cmd.Flags().Changed("to") {
@@ -228,6 +226,6 @@ func (c *topicReadCommand) run(cmd *cobra.Command) error {
 		if len(t.Partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return readrun.ReadFromTopic(ctx, t, q, &s)
+		return ReadFromTopic(ctx, t, q, &s)
 	})
 }

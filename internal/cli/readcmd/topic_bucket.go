@@ -12,14 +12,13 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/cli/readrun"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
+	"github.com/wpd-io/wpd/wal/filter"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // readBucket reads a topic from a bucket alone. s and q are the results of query.
-func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun.RunOptions, q topicio.Query) (err error) {
+func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *RunOptions, q topicio.Query) (err error) {
 	if s.Follow || s.Linearizable {
 		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a topic or wait for its records: --follow and --linearizable need a server, or --data-dir")
 	}
@@ -42,9 +41,9 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun
 		if err := lookup.CheckPartitionsOf(lookup.LogName(s.Name), len(logs), append(slices.Sorted(maps.Keys(offsets)), q.Partitions...)...); err != nil {
 			return err
 		}
-		var partitions []readrun.BucketPartition
+		var partitions []BucketPartition
 		for number, log := range logs {
-			p := readrun.BucketPartition{Number: number, Log: log, From: s.From}
+			p := BucketPartition{Number: number, Log: log, From: s.From}
 			if place, given := offsets[number]; given {
 				p.From = place
 			}
@@ -55,6 +54,6 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *readrun
 		if len(partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return readrun.ReadTopicFromBucket(ctx, b, partitions, s)
+		return ReadTopicFromBucket(ctx, b, partitions, s)
 	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/config"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 )
 
 // NewConfigCommand returns wpd config.
@@ -42,7 +41,7 @@ missing bucket or data directory is only a warning.`,
 			if err := s.Load(cmd, os.Environ()); err != nil {
 				return err
 			}
-			return daemon.ShowSettings(cmd, s)
+			return ShowSettings(cmd, s)
 		},
 	}
 	s.AddFlags(cmd)

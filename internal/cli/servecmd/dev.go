@@ -10,10 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -78,7 +77,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	connect.WarnOfIgnoredVariables(cmd)
-	ctx, stop := daemon.UntilTerminalCloses(cmd.Context())
+	ctx, stop := UntilTerminalCloses(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)
 	lost := d.dir == ""
@@ -107,13 +106,13 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	kafkaNote := d.takeKafka(cmd)
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()
-	s := &daemon.Daemon{Settings: d.Settings, Out: w}
+	s := &Daemon{Settings: d.Settings, Out: w}
 	s.Opened = func(n *node.Node) {
 		if d.LogFormat == "json" {
 			return // for a program; what it needs comes with "ready"
 		}
 		ink := output.InkFor(cmd, w)
-		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), buildinfo.ReadBuild().Version, ink.Dim("gRPC"), daemon.AddrText(n.Addr()))
+		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), release.ReadBuild().Version, ink.Dim("gRPC"), AddrText(n.Addr()))
 		if a := n.HTTPAddr(); a != nil {
 			fmt.Fprintf(w, "  %s  http://%s/\n", ink.Dim("HTTP"), a)
 			if d.Node.HTTPAPI.Enabled {

@@ -1,3 +1,3 @@
 // Package servecmd implements wpd serve, wpd dev and wpd config. Package config has their settings,
-// and package daemon runs the node.
+// and package servecmd runs the node.
 package servecmd

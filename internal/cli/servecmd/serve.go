@@ -2,8 +2,6 @@ package servecmd
 
 import (
 	"github.com/spf13/cobra"
-
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 )
 
 // NewCommand returns wpd serve.
@@ -31,6 +29,6 @@ server logs which other changed settings need a restart.`,
   wpd serve --config /etc/wpd/wpd.yaml --join n1:7072,n2:7072,n3:7072 --bootstrap-expect 3
   WPD_BUCKET='s3://wpd?region=eu-central-1' wpd serve --data-dir /var/lib/wpd/node`,
 	}
-	daemon.BindServe(cmd)
+	BindServe(cmd)
 	return cmd
 }

@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -35,7 +34,7 @@ type journalCost struct {
 // addCosts prices the requests between two looks at a node, and those of its last minutes. A budget can
 // space creates by seconds, so only the average is steady. overrides are those of --prices.
 func (n *nodeStatus) addCosts(s *adminv1.GetStatusResponse, first, last *adminv1.Stats, overrides []string) error {
-	p, err := price.PricesOf(s.GetBucket(), overrides)
+	p, err := requestbudget.PricesOf(s.GetBucket(), overrides)
 	if err != nil {
 		return err
 	}
@@ -78,7 +77,7 @@ func journalCostsOf(from, to *adminv1.Stats, overrides []string) (costs []journa
 	later := to.GetJournalBuckets()
 	for i := range min(len(earlier), len(later)) {
 		a, b := earlier[i], later[i]
-		p, err := price.JournalPricesOf(b.GetUrl(), overrides)
+		p, err := requestbudget.JournalPricesOf(b.GetUrl(), overrides)
 		if err != nil {
 			return nil, err
 		}
@@ -87,7 +86,7 @@ func journalCostsOf(from, to *adminv1.Stats, overrides []string) (costs []journa
 		c := journalCost{URL: b.GetUrl(), Requests: r.Rounded(), BytesPerHour: output.Round(bytes)}
 		if p != nil {
 			c.Prices = p.Source
-			c.Dollars = new(price.RoundDollars(r.DollarsPerMonth(p) + p.Written(bytes)*price.HoursPerMonth))
+			c.Dollars = new(requestbudget.RoundDollars(r.DollarsPerMonth(p) + p.Written(bytes)*requestbudget.HoursPerMonth))
 		}
 		costs = append(costs, c)
 	}
@@ -95,7 +94,7 @@ func journalCostsOf(from, to *adminv1.Stats, overrides []string) (costs []journa
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
-func costOf(from, to *adminv1.Stats, p *price.Prices, budget int, mode requestbudget.Mode, journals ...journalCost) *requestCost {
+func costOf(from, to *adminv1.Stats, p *requestbudget.Prices, budget int, mode requestbudget.Mode, journals ...journalCost) *requestCost {
 	if to.GetRequests() == nil {
 		return nil
 	}
@@ -113,7 +112,7 @@ func costOf(from, to *adminv1.Stats, p *price.Prices, budget int, mode requestbu
 		}
 	}
 	if c.Prices != "" {
-		c.Dollars = new(price.RoundDollars(dollars))
+		c.Dollars = new(requestbudget.RoundDollars(dollars))
 		c.Warning = requestbudget.Warning(*c.Dollars, budget, mode)
 	}
 	return c
@@ -134,7 +133,7 @@ func (c *requestCost) text(ink output.Ink) string {
 	if c.Dollars == nil {
 		return rate + "  " + ink.Dim(notice.NoPrices)
 	}
-	return fmt.Sprintf("%s, %s a month at this rate  %s", rate, price.DollarsText(*c.Dollars), ink.Dim("(list prices of requests: "+c.Prices+")"))
+	return fmt.Sprintf("%s, %s a month at this rate  %s", rate, requestbudget.DollarsText(*c.Dollars), ink.Dim("(list prices of requests: "+c.Prices+")"))
 }
 
 func (j journalCost) text(ink output.Ink) string {
@@ -142,5 +141,5 @@ func (j journalCost) text(ink output.Ink) string {
 	if j.Dollars == nil {
 		return text
 	}
-	return fmt.Sprintf("%s, %s  %s", text, price.DollarsText(*j.Dollars), ink.Dim("("+j.Prices+")"))
+	return fmt.Sprintf("%s, %s  %s", text, requestbudget.DollarsText(*j.Dollars), ink.Dim("("+j.Prices+")"))
 }

@@ -6,10 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -18,7 +17,7 @@ func TestStatusCost(t *testing.T) {
 	from, to := statsAt(1), statsAt(3)
 	require.Nil(t, costOf(from, to, nil, 0, requestbudget.WithDataDir), "a node that does not count its requests")
 	from.Requests, to.Requests = &adminv1.RequestCounts{Create: 10, Read: 5}, &adminv1.RequestCounts{Create: 18, Read: 25}
-	s3, err := price.PricesOf("s3://x", nil)
+	s3, err := requestbudget.PricesOf("s3://x", nil)
 	require.NoError(t, err)
 	// 4 creates and 10 reads a second for 30 days: 51.84 + 10.368 dollars.
 	require.Equal(t, "14.0 requests/s, $62.21 a month at this rate  (list prices of requests: Amazon S3 Standard, 2025)", costOf(from, to, s3, 0, requestbudget.WithDataDir).text(output.Ink{}))
@@ -55,7 +54,7 @@ func TestStatusShowsJournalBuckets(t *testing.T) {
 	}
 	journals, err := journalCostsOf(from, to, nil)
 	require.NoError(t, err)
-	s3, _ := price.PricesOrS3("s3://x")
+	s3, _ := requestbudget.PricesOrS3("s3://x")
 	s := statusOf(&adminv1.GetStatusResponse{Journals: &adminv1.Journals{
 		Buckets: []*adminv1.JournalBucket{{Url: a}, {Url: b, Problem: "it was emptied"}},
 		Sealing: []*adminv1.SealingChain{{ChainEpoch: 7, Members: []string{a, b}, InBuckets: true}},

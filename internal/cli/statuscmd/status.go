@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
-	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -230,7 +230,7 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	for _, x := range s.SickNodes {
 		line("sick", "%s", ink.Red(x.Text()))
 	}
-	line("version", "%s  %s", s.Version, ink.Dim(buildinfo.CommitText(s.Commit, false)))
+	line("version", "%s  %s", s.Version, ink.Dim(release.CommitText(s.Commit, false)))
 	line("up", "%s  %s", uptimeText(s.UptimeS), ink.Dim("since "+s.Started.Local().Format(time.DateTime)))
 	for _, l := range s.Listeners {
 		kind, name, _ := strings.Cut(l.Name, "/")

@@ -17,19 +17,17 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/cli/patience"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // TopicJSON tells about a topic.
@@ -163,7 +161,7 @@ Kafka has no name, such as a..b, are left out. With -o json each topic is one li
 		Example: `  wpd topic list
   wpd topic list shop/ -o json | jq .partitions`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: complete.CompleteTopics,
+		ValidArgsFunction: lookup.CompleteTopics,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
@@ -246,14 +244,14 @@ values and the offsets that an import has skipped.`,
 
 // confirmEnds raises the tails of partitions to the confirmed ones. It returns the error for those that stay unconfirmed.
 func confirmEnds(ctx context.Context, c *wpd.Client, partitions []*logv1.Partition) error {
-	ctx, cancel := context.WithTimeout(ctx, patience.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
 	defer cancel()
 	ends := make([]wpd.LogInfo, len(partitions))
 	var calls errgroup.Group
 	calls.SetLimit(confirmationsAtOnce)
 	for i, p := range partitions {
 		calls.Go(func() error {
-			tail, _, err := c.Service().Tail(ctx, wpd.LogID(p.GetLogId()), readopts.DefaultLevel())
+			tail, _, err := c.Service().Tail(ctx, wpd.LogID(p.GetLogId()), api.DefaultLevel())
 			p.TailLsn = max(p.GetTailLsn(), uint64(tail))
 			// Other errors say nothing of the end. For example, the token may not read the topic.
 			late := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)

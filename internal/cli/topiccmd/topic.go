@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/appendcmd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/cli/complete"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/exportcmd"
@@ -25,10 +24,10 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cli/readcmd"
 	"github.com/wpd-io/wpd/internal/cli/warn"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // NewCommand returns wpd topic.
@@ -67,7 +66,7 @@ func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Ad
 type dialAdmin func(*cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error)
 
 func topicCommandVia(cmd *cobra.Command, dial dialAdmin, run func(ctx context.Context, a *client.Admin, name string) error) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), complete.CompleteTopics
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), lookup.CompleteTopics
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range args {
 			if err := lookup.CheckTopicName(cmd, name); err != nil {

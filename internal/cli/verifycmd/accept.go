@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/versions"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -24,8 +24,8 @@ func CheckBackups(ctx context.Context, cmd *cobra.Command, a *client.Admin, chai
 	if err != nil {
 		return err
 	}
-	if versions.VersionsPossible(status.GetBucket()) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: before you accept a loss,", versions.VersionsAdvice)
+	if storecall.VersionsPossible(status.GetBucket()) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: before you accept a loss,", storecall.VersionsAdvice)
 	}
 	r := &offline.Report{}
 	for _, b := range status.GetBackupTargets() {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -67,7 +67,7 @@ func (s search) named(ctx context.Context, urls []string) error {
 	for _, url := range urls {
 		if err := s.one(ctx, url); err != nil {
 			s.report.Next = nil
-			return exit.AdviseByDefault(fmt.Errorf("search the backup %s: %w", blobcore.Redact(url), err),
+			return exit.AdviseByDefault(fmt.Errorf("search the backup %s: %w", blobstore.Redact(url), err),
 				"check the URL and your access to it; if that backup is gone for good, run wpd backup forget with it, and verify without --backup")
 		}
 	}
@@ -88,7 +88,7 @@ func (s search) recorded(ctx context.Context) {
 }
 
 func (s search) one(ctx context.Context, url string) (err error) {
-	s.say.Say("searching the backup %s", blobcore.Redact(url))
+	s.say.Say("searching the backup %s", blobstore.Redact(url))
 	bucket, err := connect.OpenExistingBucket(ctx, s.bucket)
 	if err != nil {
 		return exit.Advise(fmt.Errorf("open the cluster's bucket: %w", err), "this process reads the cluster's bucket itself: give wpd verify --bucket URL in place of --addr")

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/storage/versions"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -114,7 +114,7 @@ func objectURL(l offline.Location) string {
 // advice is the next step in one line, for the command's error.
 func advice(r *offline.Report) string {
 	if len(r.Next.EarlierVersions) > 0 {
-		return "first " + versions.VersionsAdvice + "; if there are none: " + stepAdvice(r)
+		return "first " + storecall.VersionsAdvice + "; if there are none: " + stepAdvice(r)
 	}
 	return stepAdvice(r)
 }

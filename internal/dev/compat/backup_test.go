@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestBackupBeforeTheMigration backs up each release's data with the current command, while a node of 0.8.0
 // serves it at its own feature level.
 func TestBackupBeforeTheMigration(t *testing.T) {
-	testlevel.FullOnly(t, "builds a released commit from git history")
+	testenv.FullOnly(t, "builds a released commit from git history")
 	lastWithoutMigration := compat.Releases()[7].Binary(t)
 	eachData(t, 1, func(t *testing.T, data compat.Data) {
 		if len(data.Peers) > 0 {

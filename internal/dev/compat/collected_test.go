@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -43,7 +43,7 @@ func TestCollectedDataRestores(t *testing.T) {
 
 // TestReleasedRecoveryRefusesCollectedBucket: it would take the collected ranges for lost.
 func TestReleasedRecoveryRefusesCollectedBucket(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released binary")
+	testenv.FullOnly(t, "builds the released binary")
 	released, data, oldDir := compat.ReleasedBinary(t), collectedData(t), compat.ReleasedData(t).DataDir
 	files := func() (all []string) {
 		require.NoError(t, fs.WalkDir(os.DirFS(strings.TrimPrefix(data.Bucket, "file://")), ".", func(path string, _ fs.DirEntry, err error) error {

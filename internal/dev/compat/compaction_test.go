@@ -9,13 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestReleasedClientOnCompactedLog checks that the released command lines never get a part of a table,
 // and do not reset the settings that they do not know.
 func TestReleasedClientOnCompactedLog(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commits from git history")
+	testenv.FullOnly(t, "builds the released commits from git history")
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		if r.Level(t) >= 5 {
 			t.Skip("the release knows compaction by key")

@@ -18,10 +18,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -300,7 +300,7 @@ func end(l *compat.Log) wpd.LSN { return l.First + wpd.LSN(len(l.Entries)) + wpd
 // logEnds returns the LSN after the last entry that a bucket has of each log.
 func logEnds(t *testing.T, url string) map[string]wpd.LSN {
 	t.Helper()
-	store, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	store, err := drivers.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, store.Close()) }()
 	bucket, err := offline.Open(t.Context(), store, offline.Options{})

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // eachData runs a test on a copy of the data of each release that has at least the feature level.
@@ -35,7 +35,7 @@ func isBrief(t *testing.T, data compat.Data) bool {
 	t.Helper()
 	releases := compat.Releases()
 	between := data.Level > releases[0].Level(t) && data.Level < releases[len(releases)-1].Level(t)
-	return testlevel.Scale(between, false)
+	return testenv.Scale(between, false)
 }
 
 // TestStoredData starts all released nodes on their bucket and data directories, and goes on writing.

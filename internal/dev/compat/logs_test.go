@@ -14,8 +14,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -196,7 +196,7 @@ func appendEntries(t *testing.T, log *wpd.Log, l *compat.Log) {
 
 func verify(t *testing.T, url string) *offline.Report {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	bucket, err := drivers.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, bucket.Close()) }()
 	report, err := offline.Verify(t.Context(), bucket, offline.VerifyOptions{})

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // unreadable returns the losses that a reader meets. A cleaning has dropped those of a compacted log.
@@ -36,7 +36,7 @@ func requireEarlierBase(t *testing.T, file string) {
 	require.True(t, ok)
 	base, ok := state.Log(table.Base.ID())
 	require.True(t, ok)
-	earlier := lost.EarlierBase(base.Config.Attributes)
+	earlier := visibility.EarlierBase(base.Config.Attributes)
 	require.NotNil(t, earlier)
 	require.Equal(t, table.Base.To-3, earlier.To, "one batch came between the cleanings")
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
@@ -27,7 +27,7 @@ var record = flag.String("record", "", "write the lists and the data into this d
 // TestMain runs the current command line if the test binary was started under the name wpd.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "wpd" {
-		os.Exit(cmdline.RunProcess(rootcmd.Run))
+		os.Exit(cmdline.RunProcess(cli.Run))
 	}
 	testenv.Prepare()
 	memory.FixLimit(1 << 30) // a command in this process must not set its own
@@ -86,7 +86,7 @@ func runInProcess(t *testing.T, env, args []string) string {
 		defer func() { require.NoError(t, os.Unsetenv(name)) }()
 	}
 	var stdout, stderr bytes.Buffer
-	code := rootcmd.Run(t.Context(), args, strings.NewReader(""), &stdout, &stderr)
+	code := cli.Run(t.Context(), args, strings.NewReader(""), &stdout, &stderr)
 	require.Zero(t, code, "wpd %s\n%s", strings.Join(args, " "), &stderr)
 	return stdout.String()
 }

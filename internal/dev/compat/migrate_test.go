@@ -19,11 +19,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -59,7 +59,7 @@ func (c *crashImages) copyData() (image compat.Data) {
 
 // steppedStore makes each change of a bucket a step.
 type steppedStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	images *crashImages
 }
 
@@ -80,12 +80,12 @@ func nodeConfig(data compat.Data) node.Config {
 // imagesOfMigration starts a node on data, and returns what a kill after each of its writes would have left.
 func imagesOfMigration(t *testing.T, data compat.Data) []compat.Data {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), data.Bucket, blobcore.Options{})
+	bucket, err := drivers.Open(t.Context(), data.Bucket, blobstore.Options{})
 	require.NoError(t, err)
 	defer bucket.Close()
 	images := &crashImages{t: t, data: data}
 	c := nodeConfig(data)
-	c.Store = blobcore.New(steppedStore{bucket.Raw(), images}, blobcore.Options{})
+	c.Store = blobstore.New(steppedStore{bucket.Raw(), images}, blobstore.Options{})
 	defer c.Store.Close()
 	c.Write = images.step
 	c.Migrated = func(string) {
@@ -102,7 +102,7 @@ func imagesOfMigration(t *testing.T, data compat.Data) []compat.Data {
 
 func newestCheckpoint(t *testing.T, url string) *fsm.State {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), url, blobcore.Options{})
+	bucket, err := drivers.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer bucket.Close()
 	state, damage, err := checkpoint.Newest(t.Context(), bucket)
@@ -196,7 +196,7 @@ func awaitUnready(t *testing.T, s server, reason string) {
 
 // Each old node is killed, and starts again with this version. The old command appends after each step.
 func TestOldNodesServeUntilTheLastIsReplaced(t *testing.T) {
-	testlevel.FullOnly(t, "builds released binaries")
+	testenv.FullOnly(t, "builds released binaries")
 	const anyPort = "127.0.0.1:0"
 	for _, r := range []compat.Release{compat.Releases()[0], compat.Releases()[5]} {
 		t.Run(r.Name(), func(t *testing.T) {

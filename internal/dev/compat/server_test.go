@@ -21,7 +21,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/tools/postgres"
 	"github.com/wpd-io/wpd/node"
 )
@@ -33,7 +33,7 @@ func TestServer(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		if isCoveredLater(t, r, func(line string) bool { return !isOfObjects(line) }) {
-			testlevel.Slow(t)
+			testenv.Slow(t)
 		}
 		s, data := checkOutput(t, r, current(t))
 		for _, route := range []string{
@@ -63,7 +63,7 @@ func TestInspect(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		if isCoveredLater(t, r, isOfObjects) {
-			testlevel.Slow(t)
+			testenv.Slow(t)
 		}
 		o := &output{t: t, client: current(t)}
 		o.ofObjects(r.Data(t))
@@ -116,7 +116,7 @@ func serverLines(t *testing.T, r compat.Release, selected func(line string) bool
 
 // TestReleasedClient runs the released command lines against the current server.
 func TestReleasedClient(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commits from git history")
+	testenv.FullOnly(t, "builds the released commits from git history")
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		s, data := checkOutput(t, r, r.Binary(t))
 		save := []string{"cluster", "snapshot", "save", filepath.Join(t.TempDir(), "snapshot")}
@@ -146,7 +146,7 @@ func TestReleasedClient(t *testing.T) {
 
 // TestReleasedClientOnEncryptedLog checks that the released command lines need to know nothing of keys.
 func TestReleasedClientOnEncryptedLog(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commits from git history")
+	testenv.FullOnly(t, "builds the released commits from git history")
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		const marker = "the text of a secret entry"
 		dir, client := t.TempDir(), r.Binary(t)

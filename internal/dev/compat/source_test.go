@@ -59,7 +59,7 @@ var neverTrue = []string{"trash_off", "trash_turned_off"}
 
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{
-	"blobstore/doctor.heat", "internal/storage/blobcore/race.Claim",
+	"blobstore/doctor.heat", "blobstore.Claim",
 	"internal/cli/demo.ingestReport", "internal/cli/demo.ingestOpened", "internal/cli/demo.ingestAcked",
 }
 

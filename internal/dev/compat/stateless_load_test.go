@@ -15,13 +15,13 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // TestStatelessUpgradeUnderLoad replaces a released instance while clients append and follow. Each version takes
 // over from a killed and from a running instance of the other. The feature level then rises under the same load.
 func TestStatelessUpgradeUnderLoad(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commits from git history")
+	testenv.FullOnly(t, "builds the released commits from git history")
 	eachStatelessData(t, func(t *testing.T, r compat.Release, data compat.Data) {
 		released, present := r.Binary(t), current(t)
 		port, err := devcluster.FreePorts(2)

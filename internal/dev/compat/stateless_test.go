@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // eachStatelessData runs a test on a copy of the stateless bucket of each release that has one.
@@ -80,7 +80,7 @@ func requireLogs(t *testing.T, client *wpd.Client, logs []compat.Log) {
 
 // TestReleasedInstanceAfterAnUpgrade checks the way back, which ends when the feature level rises.
 func TestReleasedInstanceAfterAnUpgrade(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commits from git history")
+	testenv.FullOnly(t, "builds the released commits from git history")
 	eachStatelessData(t, func(t *testing.T, r compat.Release, data compat.Data) {
 		s := serve(t, data)
 		useData(t, s, data)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // fate is what the damage has left of an entry. It is zero if the bucket has an intact copy, or the entry is newer.
@@ -106,7 +106,7 @@ func internalData(objects []*object, users map[wpd.LogID]bool) map[wpd.LogID][]b
 // untraceable reports whether the loss of an object is one that docs/use/guarantees.md says cannot be detected: it is
 // a damaged fragment from the one on at which a killed node's chain seems to end.
 func (l *life) untraceable(o *object, all []*object) bool {
-	if !o.damaged || o.dir != l.bucket || !isKind(second.Fragment)(o) {
+	if !o.damaged || o.dir != l.bucket || !isKind(decoder.Fragment)(o) {
 		return false
 	}
 	return slices.ContainsFunc(all, func(end *object) bool {
@@ -116,7 +116,7 @@ func (l *life) untraceable(o *object, all []*object) bool {
 
 // passesForEnd reports whether o is a deleted fragment of a killed node, and no intact later object or index refers to it.
 func (l *life) passesForEnd(o *object, all []*object) bool {
-	if !l.killed || !o.deleted || o.dir != l.bucket || !isKind(second.Fragment)(o) {
+	if !l.killed || !o.deleted || o.dir != l.bucket || !isKind(decoder.Fragment)(o) {
 		return false
 	}
 	epoch := fmt.Sprintf("%016x/", o.decoded.Epoch)
@@ -125,10 +125,10 @@ func (l *life) passesForEnd(o *object, all []*object) bool {
 			return false
 		}
 		if strings.HasPrefix(other.key, "index/"+epoch) || strings.HasPrefix(other.key, "packs/"+epoch) {
-			index, err := second.Decode(other.data)
-			return err == nil && index.Kind != second.Pack && index.N > o.decoded.N
+			index, err := decoder.Decode(other.data)
+			return err == nil && index.Kind != decoder.Pack && index.N > o.decoded.N
 		}
-		damagedFragment := other.damaged && isKind(second.Fragment)(other)
+		damagedFragment := other.damaged && isKind(decoder.Fragment)(other)
 		return strings.HasPrefix(other.key, "chains/"+epoch) && other.key > o.key && !damagedFragment
 	})
 }

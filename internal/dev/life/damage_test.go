@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing/synctest"
 
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // harm is what the damage has done, as far as it excuses a result. The operator does not look at it.
@@ -33,7 +33,7 @@ type harm struct {
 type object struct {
 	dir, key string
 	data     []byte
-	decoded  *second.Object // nil unless it is a fragment, an opening, a seal or a pack
+	decoded  *decoder.Object // nil unless it is a fragment, an opening, a seal or a pack
 	damaged  bool
 	deleted  bool
 }
@@ -51,16 +51,16 @@ type damageKind struct {
 const lastRecords = "last metadata records"
 
 var damageKinds = []damageKind{
-	{"fragment", 4, false, oneOf(isKind(second.Fragment))},
-	{"last fragment", 2, false, lastOf(1, isKind(second.Fragment))},
+	{"fragment", 4, false, oneOf(isKind(decoder.Fragment))},
+	{"last fragment", 2, false, lastOf(1, isKind(decoder.Fragment))},
 	{"attach record and data directory", 2, false, withDataDir(oneOf(continuesLog))},
-	{"opening", 1, false, oneOf(isKind(second.Opening))},
-	{"seal", 2, false, oneOf(isKind(second.Seal))},
+	{"opening", 1, false, oneOf(isKind(decoder.Opening))},
+	{"seal", 2, false, oneOf(isKind(decoder.Seal))},
 	{"index", 2, false, oneOf(hasKey(`^index/\w+/\w{16}-`))},
 	{"newest index", 1, false, lastOf(1, hasKey(`^index/\w+/\w{16}-`))},
 	{"index part", 1, false, oneOf(hasKey(`^index/.*-[ab]$`))},
 	{"both copies of a part", 2, false, withTwin(hasKey(`^index/.*-a$`))},
-	{"pack", 6, false, oneOf(isKind(second.Pack))},
+	{"pack", 6, false, oneOf(isKind(decoder.Pack))},
 	{"cleaned part", 4, false, func(l *life, all []*object) []*object { return oneOf(l.hasCleanedPart)(l, all) }},
 	{"compacted index", 1, false, oneOf(hasKey(`^packs/.*-[ab]$`))},
 	{"both compacted indexes", 4, false, withTwin(hasKey(`^packs/.*-a$`))},
@@ -90,7 +90,7 @@ func holdsEntries(o *object) bool { return o.decoded != nil && len(o.decoded.Sli
 
 // continuesLog reports whether an object attaches a log that has entries already.
 func continuesLog(o *object) bool {
-	return o.decoded != nil && slices.ContainsFunc(o.decoded.Attached, func(a second.Attached) bool { return a.First > 1 })
+	return o.decoded != nil && slices.ContainsFunc(o.decoded.Attached, func(a decoder.Attached) bool { return a.First > 1 })
 }
 
 // withDataDir loses the data directory too, if there is one.
@@ -273,7 +273,7 @@ func (l *life) objects() (all []*object) {
 			}
 			o := &object{dir: dir, key: key}
 			if o.data, err = os.ReadFile(o.path()); err == nil && isChainOrPack(o) {
-				o.decoded, err = second.Decode(o.data)
+				o.decoded, err = decoder.Decode(o.data)
 			}
 			all = append(all, o)
 			return err

@@ -13,11 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/cli/rootcmd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
 
@@ -31,8 +31,8 @@ var (
 // It lowers the tiers of compaction, so that a short life merges packs.
 func TestMain(m *testing.M) {
 	indexstore.Limits = indexstore.Sizes{Whole: 600, Block: 200, RowPart: 1200, StatePart: 1200}
-	repack.Limits = repack.Tiers{LooseFragments: 3, Growth: 2, Runs: 2, MergeRows: 1000, WindowBytes: 500}
-	os.Exit(clitest.Main(m, rootcmd.Run))
+	compaction.Limits = compaction.Tiers{LooseFragments: 3, Growth: 2, Runs: 2, MergeRows: 1000, WindowBytes: 500}
+	os.Exit(clitest.Main(m, cli.Run))
 }
 
 // TestLife runs seeds: see the package comment.
@@ -81,7 +81,7 @@ func seeds() (all []uint64) {
 	case *seedFlag != 0:
 		count = 1
 	default:
-		count = figures.Scale(testlevel.Pick(testlevel.Scale(8, 20), 100), figures.Lives.Min)
+		count = figures.Scale(testenv.Pick(testenv.Scale(8, 20), 100), figures.Lives.Min)
 	}
 	for i := range uint64(count) {
 		all = append(all, max(*seedFlag, 1)+i)

@@ -15,10 +15,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 // hasMembers reports whether a seed's node keeps journals in buckets. It draws nothing, so the histories of the other
@@ -76,7 +76,7 @@ func (g *gate) pass(ctx context.Context) error {
 
 // delayedStore lets each request wait first.
 type delayedStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	wait func(context.Context) error
 }
 
@@ -120,15 +120,15 @@ func (l *life) drawMembers() {
 func (l *life) newMember() *member { return &member{dir: filepath.Join(l.dir, l.unique("member-"))} }
 
 // openMembers returns the journal buckets as an instance sees them.
-func (l *life) openMembers(in *instance, members []*member) (stores []*blobcore.Bucket) {
+func (l *life) openMembers(in *instance, members []*member) (stores []*blobstore.Bucket) {
 	for _, m := range members {
-		store, err := blobstore.Open(l.ctx(), connect.FileURL(m.dir), blobcore.Options{HedgePercent: -1})
+		store, err := drivers.Open(l.ctx(), connect.FileURL(m.dir), blobstore.Options{HedgePercent: -1})
 		l.must(err)
 		in.stores = append(in.stores, store)
 		wait := func(ctx context.Context) error {
 			return errors.Join(retry.Sleep(ctx, memberLatency), in.paused.pass(ctx), m.zone.pass(ctx))
 		}
-		stores = append(stores, store.Through(func(raw blobcore.Raw) blobcore.Raw {
+		stores = append(stores, store.Through(func(raw blobstore.Raw) blobstore.Raw {
 			return delayedStore{mortalStore{raw, &in.killed}, wait}
 		}))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/servecmd"
 )
 
 // The operator knows only what the messages say, and its own flags: the bucket, the data directory, the backups and
@@ -58,7 +58,7 @@ func (l *life) repair() {
 	for passed := 0; passed < len(probes); {
 		if !l.running() {
 			if err := l.start(); err != nil {
-				l.follow(failure("start", daemon.OpenAdvice(err)))
+				l.follow(failure("start", servecmd.OpenAdvice(err)))
 			}
 			passed = 0
 			continue

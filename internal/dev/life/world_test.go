@@ -21,11 +21,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -126,7 +126,7 @@ type instance struct {
 	*node.Node
 	jobs    *jobs.Set
 	metrics *prometheus.Registry
-	stores  []*blobcore.Bucket
+	stores  []*blobstore.Bucket
 	paused  gate // shut while none of its requests get out
 	killed  atomic.Bool
 }
@@ -136,12 +136,12 @@ var errKilled = errors.New("the node was killed")
 // open starts a node whose writes all fail once it is killed.
 func (l *life) open(c node.Config, members ...*member) (*instance, error) {
 	in := &instance{jobs: &jobs.Set{}, metrics: prometheus.NewRegistry()}
-	store, err := blobstore.Open(l.ctx(), c.Bucket, blobcore.Options{HedgePercent: -1})
+	store, err := drivers.Open(l.ctx(), c.Bucket, blobstore.Options{HedgePercent: -1})
 	if err != nil {
 		return nil, err
 	}
 	in.stores = append(in.stores, store)
-	c.Store = store.Through(func(raw blobcore.Raw) blobcore.Raw {
+	c.Store = store.Through(func(raw blobstore.Raw) blobstore.Raw {
 		return delayedStore{mortalStore{raw, &in.killed}, in.paused.pass}
 	})
 	c.JournalStores = l.openMembers(in, members)
@@ -241,7 +241,7 @@ func orOK(err error) any {
 
 // mortalStore refuses every request of a killed node.
 type mortalStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	killed *atomic.Bool
 }
 

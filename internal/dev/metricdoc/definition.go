@@ -11,7 +11,7 @@ import (
 var (
 	// constructor matches the functions of packages prometheus and promauto.
 	constructor = regexp.MustCompile(`^New(Counter|Gauge|Histogram|Summary|Untyped)(Vec|Func)?$`)
-	// setMethod matches the methods of metricset.Metrics.
+	// setMethod matches the methods of telemetry.Metrics.
 	setMethod = regexp.MustCompile(`^(Counter|Gauge|Histogram|Flag)(Vec|Func)?$`)
 	// constDistribution matches the functions that make a histogram or a summary of a prometheus.Desc.
 	constDistribution = regexp.MustCompile(`NewConst(Native)?(Histogram|Summary)`)
@@ -24,7 +24,7 @@ type definition struct {
 	prefixes    []ast.Expr // Namespace and Subsystem
 	labels      []ast.Expr // names, or lists of names
 	constLabels []ast.Expr // maps
-	ofSet       bool       // made by a metricset.Metrics, which may have a prefix
+	ofSet       bool       // made by a telemetry.Metrics, which may have a prefix
 	unreadable  error
 }
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-// skipped are the folders whose metrics no release exports. Package metricset only passes on its callers' names.
+// skipped are the folders whose metrics no release exports. Package telemetry only passes on its callers' names.
 var skipped = []string{"examples", "testcluster", "testdata", "node_modules", "metricset"}
 
 // metric is one row of the page.
@@ -179,7 +179,7 @@ func (p *pkg) innermostFunction(stack []ast.Node) (name string, signature *ast.F
 	return "", nil, nil
 }
 
-// setPrefix returns the Prefix that a file gives to its metricset.Metrics, or else the one that its package gives.
+// setPrefix returns the Prefix that a file gives to its telemetry.Metrics, or else the one that its package gives.
 func (p *pkg) setPrefix(file *ast.File) (string, error) {
 	prefixes := p.prefixesIn(file)
 	if len(prefixes) == 0 {

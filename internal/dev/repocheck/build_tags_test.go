@@ -7,17 +7,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/base/buildtags"
+	"github.com/wpd-io/wpd/internal/base/release"
 )
 
 // leftOut holds the beginnings of the import paths that each tag removes from package node.
-var leftOut = map[buildtags.BuildTag][]string{
-	buildtags.NoS3:     {"github.com/aws/"},
-	buildtags.NoGCS:    {"google.golang.org/api/storage/", "cloud.google.com/go/auth/httptransport"},
-	buildtags.NoAzure:  {"github.com/Azure/", "github.com/AzureAD/"},
-	buildtags.NoKafka:  {module + "/internal/frontend/kafka/timesearch", "github.com/twmb/franz-go/pkg/kerr"},
-	buildtags.NoHTTP:   {module + "/internal/frontend/httpapi", module + "/internal/frontend/console", "github.com/google/pprof/"},
-	buildtags.NoFilter: {"cel.dev/", "github.com/antlr4-go/"},
+var leftOut = map[release.BuildTag][]string{
+	release.NoS3:     {"github.com/aws/"},
+	release.NoGCS:    {"google.golang.org/api/storage/", "cloud.google.com/go/auth/httptransport"},
+	release.NoAzure:  {"github.com/Azure/", "github.com/AzureAD/"},
+	release.NoKafka:  {module + "/internal/frontend/kafka", "github.com/twmb/franz-go/pkg/kerr"},
+	release.NoHTTP:   {module + "/internal/frontend/httpapi", module + "/internal/frontend/console", "github.com/google/pprof/"},
+	release.NoFilter: {"cel.dev/", "github.com/antlr4-go/"},
 }
 
 // TestBuildTags: each tag removes its own packages and no other tag's, and a program that only dials

@@ -15,9 +15,9 @@ var contextValues = map[string]struct {
 	reason string
 }{
 	// Who calls, and from where.
-	"internal/security/auth/call.go":            {1, "the caller's identity"},
-	"internal/telemetry/changelog/changelog.go": {1, "the caller's front end and address"},
-	"rpc/forwarded.go":                          {1, "the call comes from another node"},
+	"internal/security/auth/call.go": {1, "the caller's identity"},
+	"wal/changelog/changelog.go":     {1, "the caller's front end and address"},
+	"rpc/forwarded.go":               {1, "the call comes from another node"},
 
 	// Traces and deadlines.
 	"internal/telemetry/tracing/context.go":      {1, "the span"},
@@ -25,22 +25,22 @@ var contextValues = map[string]struct {
 	"internal/security/keys/keystore/objects.go": {1, "a deadline for each of a call's requests to the key store"},
 
 	// A library passes nothing else on.
-	"internal/base/cloudcreds/renewing.go":            {1, "through AWS's SDK to the provider of credentials"},
-	"internal/cli/connect/network.go":                 {1, "a test's network and the tracer, through cobra to the commands"},
-	"internal/cli/exit/settings.go":                   {1, "the sources of a command's settings, through cobra to the report of its error"},
-	"internal/frontend/httpapi/pace.go":               {1, "through net/http to the handlers"},
-	"internal/security/keys/services/google.go":       {1, "package oauth2 takes its HTTP client this way"},
-	"internal/storage/blobcore/storecall/progress.go": {1, "a request's progress, through the SDKs to the HTTP transport"},
-	"node/tls.go":        {1, "net/http hands over the connection this way"},
-	"rpc/server/call.go": {1, "through gRPC to the handlers"},
+	"blobstore/cloudcreds/renewing.go":          {1, "through AWS's SDK to the provider of credentials"},
+	"internal/cli/connect/network.go":           {1, "a test's network and the tracer, through cobra to the commands"},
+	"internal/cli/exit/settings.go":             {1, "the sources of a command's settings, through cobra to the report of its error"},
+	"internal/frontend/httpapi/pace.go":         {1, "through net/http to the handlers"},
+	"internal/security/keys/services/google.go": {1, "package oauth2 takes its HTTP client this way"},
+	"blobstore/storecall/progress.go":           {1, "a request's progress, through the SDKs to the HTTP transport"},
+	"node/tls.go":                               {1, "net/http hands over the connection this way"},
+	"rpc/server/call.go":                        {1, "through gRPC to the handlers"},
 
 	// Any number of stores that wrap one another lie between the two ends.
-	"internal/storage/blobcore/version_ids.go":        {1, "the version ids in the answers that S3's driver gets"},
-	"internal/storage/blobcore/storecall/listsize.go": {1, "the sizes that a driver finds in a listing"},
-	"internal/storage/cloudmodel/link.go":             {1, "the time that a transfer has had on the model of a link, for that of the store"},
+	"blobstore/version_ids.go":        {1, "the version ids in the answers that S3's driver gets"},
+	"blobstore/storecall/listsize.go": {1, "the sizes that a driver finds in a listing"},
+	"blobstore/cloudmodel/link.go":    {1, "the time that a transfer has had on the model of a link, for that of the store"},
 
 	// A node, a backup and a recovery open their buckets themselves.
-	"internal/storage/blobcore/open_defaults.go": {1, "a command's logger and wrapper for all buckets"},
+	"blobstore/open_defaults.go": {1, "a command's logger and wrapper for all buckets"},
 }
 
 func TestContextValues(t *testing.T) {

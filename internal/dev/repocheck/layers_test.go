@@ -19,16 +19,16 @@ var layers = []struct {
 	folders []string
 }{
 	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
-	{"base", []string{"internal/base", "internal/admission/readmem", "internal/admission/fairqueue", "internal/security/certs", "internal/telemetry/metricset"}},
-	{"metadata and buckets", []string{"fsm", "wal/api", "internal/contract/logsettings", "internal/contract/readopts", "blobstore", "internal/storage/blobcore", "internal/base/errs/openerr"}},
+	{"base", []string{"internal/base", "wal/api", "internal/limits/fairqueue", "internal/security/certs", "internal/telemetry"}},
+	{"metadata and buckets", []string{"fsm", "wal/api", "wal/logsettings", "wal/api", "blobstore", "blobstore", "node"}},
 	{"telemetry", []string{"internal/telemetry"}},
 	{"admission", []string{"internal/admission"}},
 	{"security", []string{"internal/security"}},
 	{"wire", []string{"rpc"}},
-	{"contract", []string{"internal/contract", "internal/telemetry/changelog", "internal/membership/health", "internal/service/streams", "internal/service/router/logcall"}},
+	{"contract", []string{"internal/contract", "wal/changelog", "cluster/health", "wal/streams", "wal/logcall"}},
 	{"client", []string{".", "rpc/client", "internal/client"}},
 	{"entries", []string{"internal/entries"}},
-	{"membership", []string{"internal/membership"}},
+	{"membership", []string{"cluster"}},
 	{"storage", []string{"internal/storage"}},
 	{"one chain", []string{"segment"}},
 	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex", "internal/maintenance/recovery/copies"}},
@@ -36,7 +36,7 @@ var layers = []struct {
 		"wal", "cluster", "rpc/server", "rpc/peer",
 		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/collected",
 	}},
-	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "internal/telemetry/logmetrics", "internal/maintenance/recovery"}},
+	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "node", "internal/maintenance/recovery"}},
 	{"frontend", []string{"internal/frontend"}},
 	{"node", []string{"node"}},
 	{"tools", []string{"internal/tools"}},
@@ -44,7 +44,7 @@ var layers = []struct {
 	{"dev", []string{
 		"internal/dev", "testcluster", "examples", "clients", "deploy",
 		"blobstore/blobtest", "internal/maintenance/gc/chaintest", "internal/cli/clitest",
-		"internal/frontend/kafka/kafkatest", "internal/frontend/kafka/kafkaload",
+		"internal/frontend/kafka/kafkatest", "testcluster/kafkaload",
 	}},
 }
 

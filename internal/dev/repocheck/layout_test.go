@@ -14,7 +14,7 @@ const (
 	root   = "../../.." // of the module
 
 	// blobcore stands for blobstore too, which imports it.
-	blobcore = module + "/internal/storage/blobcore"
+	blobcore = module + "/blobstore"
 )
 
 // bans lists, per room, what its code must not reach, directly or not, and
@@ -59,15 +59,15 @@ var bans = map[string]map[string]string{
 		"google.golang.org/grpc":    "gRPC is known in rpc only",
 	},
 	"wal/reading": {
-		module + "/wal":                    "reading sees the writer through its own interface",
-		module + "/wal/internal/producers": "reading admits no batches",
+		module + "/wal":           "reading sees the writer through its own interface",
+		module + "/wal/producers": "reading admits no batches",
 	},
-	"wal/internal/chains": {
+	"wal/chains": {
 		module + "/wal":         "a chain does not know what is appended to a log",
 		module + "/wal/reading": "reading is above chains",
 	},
 	"wal/metadata": {
-		module + "/wal/internal/chains": "the metadata client is below the other parts of wal",
+		module + "/wal/chains": "the metadata client is below the other parts of wal",
 	},
 	"internal/service/router": {
 		module + "/cluster":            "the router asks the metadata through its own interface",
@@ -75,12 +75,12 @@ var bans = map[string]map[string]string{
 		module + "/rpc/server":         "the router knows no front end",
 		module + "/internal/frontend/": "the router knows no front end",
 	},
-	"internal/service/router/logcall": {
+	"wal/logcall": {
 		module + "/wal":                     "front ends link it, and see logs through the contract",
 		module + "/fsm":                     "front ends link it, and decide nothing",
 		module + "/internal/service/router": "it is below the router",
 	},
-	"internal/contract/topics": {
+	"wal/topics": {
 		module + "/wal": "the Kafka front end links it, and sees logs through the contract",
 		module + "/fsm": "the Kafka front end links it, and decides nothing",
 	},
@@ -117,22 +117,22 @@ var bans = map[string]map[string]string{
 		blobcore:                    "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "package cluster reads the Raft log for it",
 	},
-	"cluster/internal/gossip": {
+	"cluster/gossip": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
 		"github.com/hashicorp/raft": "gossip only finds nodes",
 	},
-	"cluster/internal/raftstream": {
+	"cluster/raftstream": {
 		module + "/cluster": "it works without a Member",
 		module + "/rpc/":    "rpc and cluster do not import each other",
 		module + "/fsm":     "its Verifier knows the metadata",
 	},
-	"cluster/internal/raftstore": {
+	"cluster/raftstore": {
 		module + "/cluster": "it works without a Member",
 		module + "/rpc/":    "rpc and cluster do not import each other",
 		module + "/fsm":     "commands and snapshots are bytes to it",
 	},
-	"cluster/internal/raftlog": {
+	"cluster/raftlog": {
 		module + "/cluster": "it works without a Member",
 		module + "/rpc/":    "rpc and cluster do not import each other",
 	},
@@ -194,7 +194,7 @@ var bans = map[string]map[string]string{
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 	},
-	"testcluster/second": {
+	"testcluster/decoder": {
 		module + "/": "the second decoder is written from docs/internals/format.md, and shares nothing with the first",
 	},
 	".": {
@@ -247,8 +247,8 @@ var known = map[string]struct {
 	// testcluster's network is gRPC's own, in memory. Google's key service returns gRPC's codes.
 	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
-	"gocloud.dev":               {"blobstore", []string{"internal/storage/blobcore", "internal/security/keys"}}, // for its error codes; for key services
-	"cel.dev/cel-go":            {"internal/entries/filter", nil},
+	"gocloud.dev":               {"blobstore", []string{"blobstore", "internal/security/keys"}}, // for its error codes; for key services
+	"cel.dev/cel-go":            {"wal/filter", nil},
 }
 
 // TestKnownInOneRoom: a package that needs one of these libraries asks the package
@@ -283,7 +283,7 @@ func TestOnlyTheCommandExportsTraces(t *testing.T) {
 			linking = append(linking, strings.TrimPrefix(pkg, module+"/"))
 		}
 	}
-	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli/rootcmd", "internal/cli/traceexport"}, linking)
+	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli", "internal/cli"}, linking)
 }
 
 // TestTestsStayOutside: nothing that ships links what only tests need. That
@@ -344,7 +344,7 @@ func TestOnlyTheCommandLinksPostgreSQL(t *testing.T) {
 
 // commandAnd returns the import paths of the two packages that link all of wpd's commands, and of the others.
 func commandAnd(others ...string) (paths []string) {
-	for _, dir := range append(others, "cmd/wpd", "internal/cli/rootcmd") {
+	for _, dir := range append(others, "cmd/wpd", "internal/cli") {
 		paths = append(paths, path.Join(module, dir))
 	}
 	return paths
@@ -352,7 +352,7 @@ func commandAnd(others ...string) (paths []string) {
 
 // TestEnginesKnowNoFlags: the engines of commands take plain options. Only the commands parse flags.
 func TestEnginesKnowNoFlags(t *testing.T) {
-	for _, engine := range []string{"internal/cli/appendrun", "internal/cli/readrun"} {
+	for _, engine := range []string{"internal/cli/appendcmd", "internal/cli/readcmd"} {
 		imports := importsOfAll(t)[path.Join(module, engine)]
 		require.Contains(t, imports, module)
 		require.NotContains(t, imports, "github.com/spf13/cobra", engine)

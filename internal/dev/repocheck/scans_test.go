@@ -15,14 +15,14 @@ import (
 // metadata causes must use fsm.ChangedLogs, fsm.Select or an index.
 var logScans = map[string]string{
 	// No node serves these metadata.
-	"cluster/recover_store.go":                      "a recovery",
-	"internal/maintenance/recovery/":                "a recovery or a repair",
-	"internal/maintenance/chainmeta/log_extents.go": "LogsAndTrash, whose callers must be listed too",
-	"internal/maintenance/gc/retention/paused.go":   "the report of a recovery",
-	"internal/cli/inspectcmd/checkpoint.go":         "wpd inspect prints a checkpoint",
-	"internal/cli/keycmd/status.go":                 "wpd key status reads a checkpoint",
-	"wal/offline/metadata.go":                       "a reader of a bucket without a node",
-	"testcluster/":                                  "the checks of tests",
+	"cluster/recover_store.go":                     "a recovery",
+	"internal/maintenance/recovery/":               "a recovery or a repair",
+	"wal/chainmeta/log_extents.go":                 "LogsAndTrash, whose callers must be listed too",
+	"wal/retention/paused.go":                      "the report of a recovery",
+	"internal/cli/verifycmd/inspect_checkpoint.go": "wpd inspect prints a checkpoint",
+	"internal/cli/securitycmd/key_status.go":       "wpd key status reads a checkpoint",
+	"wal/offline/metadata.go":                      "a reader of a bucket without a node",
+	"testcluster/":                                 "the checks of tests",
 
 	// A backup has its own copy of the metadata.
 	"fsm/encryption.go":                           "the report of a backup or a recovery names the logs of each key",
@@ -36,7 +36,7 @@ var logScans = map[string]string{
 	"internal/frontend/console/search.go":    "a search by name; among many logs, refreshes reuse its result",
 	"internal/service/cursors/all.go":        "only while a shard of cursors waits for a loss to be accepted",
 	"internal/service/preview/other_keys.go": "the preview of an erasure",
-	"internal/service/streams/keepalive/":    "a read of a prefix finds its streams with a time to live when it starts",
+	"internal/service/router/":               "a read of a prefix finds its streams with a time to live when it starts",
 	"wal/reading/prefix_scan.go":             "a read of a prefix lists its logs when it starts, or has fallen behind a cut",
 	"wal/reading/prefix_uploads.go":          "a read of a prefix finds the journal chains of its logs when it starts",
 }

@@ -7,8 +7,6 @@ import (
 	"os"
 	"runtime/debug"
 	"sync/atomic"
-
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
 )
 
 // gcPercent suits tests, which allocate much and keep little.
@@ -28,11 +26,11 @@ func SparesProcessors() bool { return sparesProcessors.Load() }
 func Prepare() {
 	flag.Parse()
 	benchmarks := flag.Lookup("test.bench").Value.String() != ""
-	if benchmarks || testlevel.Full() {
+	if benchmarks || Full() {
 		return
 	}
 	if os.Getenv("GOMAXPROCS") == "" {
-		sparesProcessors.Store(testlevel.Scale(true, false))
+		sparesProcessors.Store(Scale(true, false))
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 var releaseBinary = flag.String("release", "", "this package's test binary as built in the last release, for TestBesideRelease")
@@ -45,7 +45,7 @@ func TestBesideRelease(t *testing.T) {
 	if *releaseBinary == "" {
 		t.Skip("needs -release: run .ci/workloads")
 	}
-	longer := testlevel.Pick[time.Duration](1, 6)
+	longer := testenv.Pick[time.Duration](1, 6)
 	for _, c := range []struct {
 		program string
 		age     time.Duration

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -197,7 +197,7 @@ type backupKey struct{}
 
 // A connection is the way of one process to one bucket. It implements blobstore.Raw.
 type connection struct {
-	store   blobcore.Raw
+	store   blobstore.Raw
 	meter   *meter
 	account account
 	killed  *atomic.Bool // the process sends no more requests, and gets no more responses

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 )
 
 // figures are the results of a run, by name.
@@ -209,8 +209,8 @@ func (c cell) purpose() string {
 
 // dollars returns the price of the requests of one purpose.
 func (t *tally) dollars(purpose string) (sum float64) {
-	standard, _ := price.PricesOrS3("")
-	express, _ := price.PricesOrExpress("")
+	standard, _ := requestbudget.PricesOrS3("")
+	express, _ := requestbudget.PricesOrExpress("")
 	for c := range cells {
 		if c.purpose() != purpose {
 			continue
@@ -232,7 +232,7 @@ func perMonth(dollars float64, spentIn time.Duration) float64 {
 	if spentIn == 0 {
 		return 0
 	}
-	return dollars / spentIn.Hours() * price.HoursPerMonth
+	return dollars / spentIn.Hours() * requestbudget.HoursPerMonth
 }
 
 // trickleFigures records what the requests of the whole life would cost in a month, and how much compaction copied.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore/storecall"
+	"github.com/wpd-io/wpd/blobstore/storecall"
 )
 
 // memory is a store in memory. Unlike blobtest.Mem, it knows its size, and a listing costs only the keys that its

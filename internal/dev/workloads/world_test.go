@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -45,9 +45,9 @@ type world struct {
 	token   string             // the program's
 	client  *wpd.Client        // the program's; a restart replaces it
 
-	bucket       blobcore.Raw
-	journalZones []blobcore.Raw
-	backupBucket blobcore.Raw
+	bucket       blobstore.Raw
+	journalZones []blobstore.Raw
+	backupBucket blobstore.Raw
 	kills        int
 
 	mu        sync.Mutex
@@ -112,7 +112,7 @@ func slowedS3(medianGet time.Duration) cloudmodel.Profile {
 	return p
 }
 
-func (w *world) newStore(profile cloudmodel.Profile) blobcore.Raw {
+func (w *world) newStore(profile cloudmodel.Profile) blobstore.Raw {
 	m := newMemory()
 	w.stores = append(w.stores, m)
 	store := cloudmodel.New(m, profile, w.rnd.Uint64())
@@ -121,8 +121,8 @@ func (w *world) newStore(profile cloudmodel.Profile) blobcore.Raw {
 }
 
 // open returns a bucket with the options of wpd serve.
-func (w *world) open(store blobcore.Raw, a account, p *process) *blobcore.Bucket {
-	return blobcore.New(&connection{store: store, meter: &w.meter, account: a, killed: &p.killed}, blobcore.Options{})
+func (w *world) open(store blobstore.Raw, a account, p *process) *blobstore.Bucket {
+	return blobstore.New(&connection{store: store, meter: &w.meter, account: a, killed: &p.killed}, blobstore.Options{})
 }
 
 // configure is called for each start of a node. It replaces testcluster's bucket, which has short timeouts and small

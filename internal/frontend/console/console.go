@@ -17,16 +17,15 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/frontend/console/browse"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/cursors"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Node is the node as the console needs it. The other methods are called only after Ready has
@@ -85,7 +84,7 @@ type Member struct {
 // Config configures a console.
 type Config struct {
 	Node Node
-	Logs browse.BrowseLogs
+	Logs BrowseLogs
 	Auth *auth.Authorizer // nil: nothing is checked
 	// Incarnation returns an id that changes when the cluster is recovered: see positions.History.
 	Incarnation func() uint64

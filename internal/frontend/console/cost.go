@@ -3,27 +3,26 @@ package console
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/admission/requestbudget"
+	"github.com/wpd-io/wpd/blobstore/requestbudget"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
-	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // prices are the list prices that a cost is based on.
 type prices struct {
-	list    *price.Prices
+	list    *requestbudget.Prices
 	Source  string `json:"prices"`
 	Assumed bool   `json:"assumed"` // the bucket has no list prices, so these are S3's
 }
 
 func pricesOf(bucket string) prices {
-	p, assumed := price.PricesOrS3(bucket)
+	p, assumed := requestbudget.PricesOrS3(bucket)
 	return prices{p, p.Source, assumed}
 }
 
 func (p prices) perMonth(r api.RequestRates) float64 {
-	return price.RoundDollars(p.list.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth)
+	return requestbudget.RoundDollars(p.list.Requests(r.Create, r.Read, r.List, r.Delete) * requestbudget.HoursPerMonth)
 }
 
 // requestCost is what the requests of the last hour would cost in a month.
@@ -75,7 +74,7 @@ type journalBucket struct {
 func journalBucketsOf(m Member, comparison bool) (all []journalBucket) {
 	for _, x := range m.Status.GetJournals().GetBuckets() {
 		b := journalBucket{Node: m.Node.GetNodeId(), URL: x.GetUrl(), Problem: x.GetProblem(), PerHour: x.GetRequestsPerHour()}
-		_, b.assumed = price.PricesOrExpress(b.URL)
+		_, b.assumed = requestbudget.PricesOrExpress(b.URL)
 		if comparison || !b.assumed {
 			b.Dollars = x.GetDollarsPerMonth()
 		}
@@ -109,7 +108,7 @@ func (c *console) usage(ctx context.Context, who caller, _ struct{}) (*usage, er
 	return &usage{
 		Bytes: s.GetBytes(), LiveBytes: s.GetLiveBytes(), ReclaimableBytes: s.GetReclaimableBytes(), Objects: s.GetObjects(),
 		TrashBytes:     total.GetTrashBytes(),
-		StorageDollars: price.RoundDollars(p.list.StoragePerMonth(s.GetBytes())),
+		StorageDollars: requestbudget.RoundDollars(p.list.StoragePerMonth(s.GetBytes())),
 		RequestDollars: p.perMonth(api.RequestRates{Create: r.GetCreate(), Read: r.GetRead(), List: r.GetList(), Delete: r.GetDelete()}),
 		Skipped:        append([]string{}, total.GetSkipped()...), prices: p,
 	}, nil

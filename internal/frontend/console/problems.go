@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/logbudget"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 

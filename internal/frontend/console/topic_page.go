@@ -7,11 +7,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/frontend/console/browse"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const (
@@ -45,11 +44,11 @@ type recordsRequest struct {
 	ID    fragment.LogID `json:"id,string"` // of partition 0, which tells the lives of a name apart
 	// Incarnation is that of the answer that the query's LSNs come from; 0: there is none.
 	Incarnation uint64 `json:"incarnation,string"`
-	browse.BrowseQuery
+	BrowseQuery
 }
 
 type recordsPage struct {
-	*browse.BrowsePage
+	*BrowsePage
 	Incarnation uint64 `json:"incarnation,string"`
 }
 
@@ -77,7 +76,7 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 	defer scan.Release()
 	scanning, cancel := context.WithTimeout(auth.With(ctx, who.Call), scanTimeout)
 	defer cancel()
-	if page.BrowsePage, err = browse.Browse(scanning, r.Logs, logs, q.BrowseQuery, scanTime); err != nil {
+	if page.BrowsePage, err = Browse(scanning, r.Logs, logs, q.BrowseQuery, scanTime); err != nil {
 		return page, err
 	}
 	if size := page.Bytes(); size > smallPageBytes {

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -25,7 +24,7 @@ func TestAppendAtomicStream(t *testing.T) {
 		part := &logv1.AtomicPart{Log: "a", Generation: opened.GetGeneration(), Entries: []*logv1.Entry{{Data: []byte("x")}}}
 		request := &logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{part}}
 		client := logv1.NewTransactionServiceClient(cc)
-		begin := func(pieces ...*upload.UploadPiece) logv1.TransactionService_AppendAtomicStreamClient {
+		begin := func(pieces ...*rpc.UploadPiece) logv1.TransactionService_AppendAtomicStreamClient {
 			stream, err := client.AppendAtomicStream(ctx)
 			require.NoError(t, err)
 			for _, piece := range pieces {
@@ -42,11 +41,11 @@ func TestAppendAtomicStream(t *testing.T) {
 		require.ErrorContains(t, err, "needs AppendAtomicStream")
 		require.ErrorIs(t, refusal(begin()), wpd.ErrInvalid)
 		part.Generation++
-		require.ErrorAs(t, refusal(begin(upload.SplitUpload(request)...)), new(*wpd.FencedError), "a generation that was not given out")
+		require.ErrorAs(t, refusal(begin(rpc.SplitUpload(request)...)), new(*wpd.FencedError), "a generation that was not given out")
 		part.Generation--
 
-		slow := begin(upload.SplitUpload(request)[0])
-		for slow.Send(&upload.UploadPiece{}) == nil { // tiny messages gain no time
+		slow := begin(rpc.SplitUpload(request)[0])
+		for slow.Send(&rpc.UploadPiece{}) == nil { // tiny messages gain no time
 			time.Sleep(time.Second)
 		}
 		require.NoError(t, ctx.Err())
@@ -54,7 +53,7 @@ func TestAppendAtomicStream(t *testing.T) {
 		// The token ends while one call is sent, and another waits for its commit.
 		_, err = w.Node(0).Node().PauseCommits(w.ctx, 1, false)
 		require.NoError(t, err)
-		waiting, unfinished := begin(upload.SplitUpload(request)...), begin(upload.SplitUpload(request)...)
+		waiting, unfinished := begin(rpc.SplitUpload(request)...), begin(rpc.SplitUpload(request)...)
 		require.NoError(t, waiting.CloseSend())
 		w.Await("the part", func() bool {
 			tail, err := log.Tail(w.ctx)

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -26,7 +25,7 @@ func TestWaitingAtomicAppendEndsWithItsPermission(t *testing.T) {
 		}
 		stream := func(secret string) error {
 			stream, err := client.AppendAtomicStream(with(w.ctx, secret))
-			for _, piece := range upload.SplitUpload(request) {
+			for _, piece := range rpc.SplitUpload(request) {
 				if err == nil {
 					err = stream.Send(piece)
 				}

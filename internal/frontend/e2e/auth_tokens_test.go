@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/certs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -194,7 +194,7 @@ func TestRestoreSuspendsTokens(t *testing.T) {
 		require.NoError(t, w.Client().RevokeToken(w.ctx, "leaked"))
 		w.Kill(0)
 
-		recovery = node.RecoverConfig{Store: blobcore.New(w.Store, blobcore.Options{}), DataDir: filepath.Join(t.TempDir(), "new"), Snapshot: &snapshot}
+		recovery = node.RecoverConfig{Store: blobstore.New(w.Store, blobstore.Options{}), DataDir: filepath.Join(t.TempDir(), "new"), Snapshot: &snapshot}
 		r, err := node.OpenRecovery(w.ctx, recovery)
 		require.NoError(t, err)
 		report, err := r.Run(w.ctx)

@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/frontend/console/browse"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // fillTopic writes 64 KiB to each of 1,000 partitions, in 16 rounds.
@@ -54,7 +54,7 @@ func BenchmarkColdPage(b *testing.B) {
 	withNode := func(use func(*node.Node, *blobtest.Faults)) {
 		seed++
 		faults := blobtest.NewFaults(blobtest.LikeS3(mem, seed))
-		n, err := node.Open(b.Context(), node.Config{Store: blobcore.New(faults, blobcore.Options{}), DataDir: dir})
+		n, err := node.Open(b.Context(), node.Config{Store: blobstore.New(faults, blobstore.Options{}), DataDir: dir})
 		require.NoError(b, err)
 		use(n, faults)
 		require.NoError(b, n.Close())
@@ -82,7 +82,7 @@ func BenchmarkColdPage(b *testing.B) {
 						return nil
 					})
 					b.StartTimer()
-					page, err := browse.Browse(b.Context(), n.Logs(), logs, browse.BrowseQuery{Backward: true}, time.Hour)
+					page, err := console.Browse(b.Context(), n.Logs(), logs, console.BrowseQuery{Backward: true}, time.Hour)
 					b.StopTimer()
 					require.NoError(b, err)
 					require.Len(b, page.Records, 100)

@@ -15,19 +15,19 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/frontend/console/browse"
+	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // topic is the topic "t" of a node.
 type topic struct {
 	t    *testing.T
 	n    *node.Node
-	logs browse.BrowseLogs
+	logs console.BrowseLogs
 	ids  []fragment.LogID
 }
 
@@ -69,18 +69,18 @@ func keyed(key, value string) wpd.Entry {
 	return wpd.Entry{Data: []byte(value), Headers: []wpd.Header{{Key: "kafka.key", Value: []byte(key)}}}
 }
 
-func inOrder(a, b browse.BrowsePosition) int {
+func inOrder(a, b console.BrowsePosition) int {
 	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.LSN, b.LSN))
 }
 
-func (x *topic) read(q browse.BrowseQuery) *browse.BrowsePage {
-	page, err := browse.Browse(x.t.Context(), x.logs, x.ids, q, time.Hour)
+func (x *topic) read(q console.BrowseQuery) *console.BrowsePage {
+	page, err := console.Browse(x.t.Context(), x.logs, x.ids, q, time.Hour)
 	require.NoError(x.t, err)
 	require.Empty(x.t, page.Rest)
 	return page
 }
 
-func recordValues(records []*browse.BrowseRecord) (all []string) {
+func recordValues(records []*console.BrowseRecord) (all []string) {
 	for _, r := range records {
 		all = append(all, string(r.Data))
 	}
@@ -88,7 +88,7 @@ func recordValues(records []*browse.BrowseRecord) (all []string) {
 }
 
 // turnPages returns the records of all pages, the oldest first.
-func (x *topic) turnPages(q browse.BrowseQuery) (all []*browse.BrowseRecord) {
+func (x *topic) turnPages(q console.BrowseQuery) (all []*console.BrowseRecord) {
 	for {
 		page := x.read(q)
 		if all = append(all, page.Records...); page.Cutoff == nil {
@@ -101,7 +101,7 @@ func (x *topic) turnPages(q browse.BrowseQuery) (all []*browse.BrowseRecord) {
 	if q.Backward {
 		slices.Reverse(all)
 	}
-	require.True(x.t, slices.IsSortedFunc(all, func(a, b *browse.BrowseRecord) int { return inOrder(a.BrowsePosition, b.BrowsePosition) }))
+	require.True(x.t, slices.IsSortedFunc(all, func(a, b *console.BrowseRecord) int { return inOrder(a.BrowsePosition, b.BrowsePosition) }))
 	return all
 }
 
@@ -124,18 +124,18 @@ func TestPagesHaveEachRecordOnce(t *testing.T) {
 			all = append(all, "rare")
 		}
 		x.append(3, wpd.Entry{Data: []byte("no key")})
-		require.Equal(t, []string{"300"}, recordValues(x.turnPages(browse.BrowseQuery{Where: `text == "300"`})))
+		require.Equal(t, []string{"300"}, recordValues(x.turnPages(console.BrowseQuery{Where: `text == "300"`})))
 		for _, backward := range []bool{false, true} {
-			require.ElementsMatch(t, append(all, "no key"), recordValues(x.turnPages(browse.BrowseQuery{Backward: backward})))
+			require.ElementsMatch(t, append(all, "no key"), recordValues(x.turnPages(console.BrowseQuery{Backward: backward})))
 			for key, want := range byKey {
-				require.ElementsMatch(t, want, recordValues(x.turnPages(browse.BrowseQuery{Backward: backward, Key: []byte(key)})), "key %q", key)
+				require.ElementsMatch(t, want, recordValues(x.turnPages(console.BrowseQuery{Backward: backward, Key: []byte(key)})), "key %q", key)
 			}
 
 			// Without time, each call makes the least progress, and the calls together scan everything once.
 			var found []string
 			var scanned, calls uint64
-			for q := (browse.BrowseQuery{Backward: backward, Key: []byte("rare")}); calls == 0 || len(q.Rest) > 0; calls++ {
-				page, err := browse.Browse(t.Context(), x.logs, x.ids, q, 0)
+			for q := (console.BrowseQuery{Backward: backward, Key: []byte("rare")}); calls == 0 || len(q.Rest) > 0; calls++ {
+				page, err := console.Browse(t.Context(), x.logs, x.ids, q, 0)
 				require.NoError(t, err)
 				q.Rest, found, scanned = page.Rest, append(found, recordValues(page.Records)...), scanned+page.Counts.Scanned
 			}
@@ -151,13 +151,13 @@ func TestPagesOfLargeRecords(t *testing.T) {
 		for i := range 6 {
 			x.append(i%2, keyed("large", strings.Repeat("x", 1_000_000)), keyed("small", ""))
 		}
-		require.LessOrEqual(t, x.read(browse.BrowseQuery{}).Bytes(), 4<<20)
-		require.Len(t, x.turnPages(browse.BrowseQuery{Backward: true}), 12)
+		require.LessOrEqual(t, x.read(console.BrowseQuery{}).Bytes(), 4<<20)
+		require.Len(t, x.turnPages(console.BrowseQuery{Backward: true}), 12)
 	})
 }
 
 // lossyLogs has lost LSN 1 of each log.
-type lossyLogs struct{ browse.BrowseLogs }
+type lossyLogs struct{ console.BrowseLogs }
 
 func (l lossyLogs) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	if r.From == api.FromLSN && r.Value == 1 {
@@ -169,9 +169,9 @@ func (l lossyLogs) Read(ctx context.Context, r api.ReadRequest) (api.Stream, err
 func TestLiveRecords(t *testing.T) {
 	withTopic(t, 2, func(t *testing.T, x *topic) {
 		x.append(0, keyed("k", "old"))
-		page := x.read(browse.BrowseQuery{Backward: true})
+		page := x.read(console.BrowseQuery{Backward: true})
 		poll := func() []string {
-			page = x.read(browse.BrowseQuery{Backward: true, Since: page.Ends})
+			page = x.read(console.BrowseQuery{Backward: true, Since: page.Ends})
 			return recordValues(page.Records)
 		}
 		require.Empty(t, poll())
@@ -183,13 +183,13 @@ func TestLiveRecords(t *testing.T) {
 		x.append(0, append(make([]wpd.Entry, 50), keyed("k", "kept"))...)
 		require.NoError(t, x.n.Logs().Trim(t.Context(), logservice.Trim{Log: x.ids[0], Before: 52}))
 		require.Equal(t, []string{"kept"}, poll())
-		require.Equal(t, []browse.BrowseGap{{BrowseRange: browse.BrowseRange{From: 2, To: 52}}}, page.Gaps)
-		require.Empty(t, x.read(browse.BrowseQuery{}).Gaps, "a new page begins at what is left")
+		require.Equal(t, []console.BrowseGap{{BrowseRange: console.BrowseRange{From: 2, To: 52}}}, page.Gaps)
+		require.Empty(t, x.read(console.BrowseQuery{}).Gaps, "a new page begins at what is left")
 
 		x.logs = lossyLogs{x.logs}
 		x.append(1, keyed("k", "lost"), keyed("k", "after"))
 		require.Equal(t, []string{"after"}, poll())
-		require.Equal(t, []browse.BrowseGap{{BrowseRange: browse.BrowseRange{Partition: 1, From: 1, To: 2}, Lost: true}}, page.Gaps)
+		require.Equal(t, []console.BrowseGap{{BrowseRange: console.BrowseRange{Partition: 1, From: 1, To: 2}, Lost: true}}, page.Gaps)
 
 		x.append(1, make([]wpd.Entry, 150)...)
 		require.Len(t, poll(), 100)
@@ -242,12 +242,12 @@ func TestRecordsOfTransactions(t *testing.T) {
 	begin("late")
 	x.append(0, keyed("k", "behind"))
 	x.append(1, keyed("k", "beside"))
-	page := x.read(browse.BrowseQuery{Backward: true})
+	page := x.read(console.BrowseQuery{Backward: true})
 	require.Equal(t, []string{"beside"}, recordValues(page.Records))
 	require.EqualValues(t, 2, page.Undecided)
 
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
-	since := browse.BrowseQuery{Backward: true, Since: page.Ends}
+	since := console.BrowseQuery{Backward: true, Since: page.Ends}
 	require.Eventually(t, func() bool { return x.read(since).Undecided == 0 }, time.Minute, 10*time.Millisecond)
 	require.Equal(t, []string{"behind", "late"}, recordValues(x.read(since).Records))
 }

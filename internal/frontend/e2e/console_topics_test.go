@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func TestSearchGroupsPartitions(t *testing.T) {

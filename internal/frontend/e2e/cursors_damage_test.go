@@ -6,11 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/node"
 )
 
-type keepOpen struct{ blobcore.Raw }
+type keepOpen struct{ blobstore.Raw }
 
 func (keepOpen) Close() error { return nil }
 
@@ -21,7 +21,7 @@ func TestRecoverFromTheBucketAlone(t *testing.T) {
 		require.NoError(w, err)
 		w.Kill(0)
 		w.Wipe(0)
-		r, err := node.OpenRecovery(w.ctx, node.RecoverConfig{Store: blobcore.New(keepOpen{w.Store}, blobcore.Options{}), DataDir: w.Node(0).Dir, Name: "n1"})
+		r, err := node.OpenRecovery(w.ctx, node.RecoverConfig{Store: blobstore.New(keepOpen{w.Store}, blobstore.Options{}), DataDir: w.Node(0).Dir, Name: "n1"})
 		require.NoError(w, err)
 		_, err = r.Run(w.ctx)
 		require.NoError(w, err)

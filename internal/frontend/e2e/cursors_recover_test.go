@@ -12,18 +12,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-func bucketOn(raw blobcore.Raw) *blobcore.Bucket {
-	return blobcore.New(keepOpen{raw}, blobcore.Options{})
+func bucketOn(raw blobstore.Raw) *blobstore.Bucket {
+	return blobstore.New(keepOpen{raw}, blobstore.Options{})
 }
 
 // recoverInto returns the report, which the preview must have foreseen.

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -309,7 +309,7 @@ func TestShardIsTrimmedAndThenIdle(t *testing.T) {
 // Each cursor commits once a second. All are on one log, so they load a single shard. The
 // request budget pays for about 16 creates a second.
 func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
-	seconds := testlevel.Pick(5, 300)
+	seconds := testenv.Pick(5, 300)
 	commits := map[int]uint64{}
 	for _, n := range []int{50, 1000} {
 		registry := prometheus.NewRegistry()

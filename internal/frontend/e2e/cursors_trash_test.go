@@ -14,13 +14,13 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // trashAt talks to one node.
@@ -185,7 +185,7 @@ func TestARestoreThatIsNeverFinished(t *testing.T) {
 }
 
 func TestRestoreOfMoreCursorsThanAPage(t *testing.T) {
-	testlevel.FullOnly(t, "it takes 5,000 calls")
+	testenv.FullOnly(t, "it takes 5,000 calls")
 	inCursorWorld(t, 1, nil, func(w *cursorWorld) {
 		const count = 5000
 		for some := range slices.Chunk(make([]struct{}, count), 500) {

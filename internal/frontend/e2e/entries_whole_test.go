@@ -11,10 +11,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // everyClient has the ways to reach one node.
@@ -124,7 +124,7 @@ func TestNoClientTakesAGrownTopicForItsFirstPartition(t *testing.T) {
 }
 
 func TestIdleFollowersOverHTTPFailWhenTheirTopicGrows(t *testing.T) {
-	testlevel.Slow(t)
+	testenv.Slow(t)
 	t.Parallel()
 	c := newEveryClient(t)
 	c.create("views", wpd.LogConfig{})

@@ -16,7 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -191,7 +191,7 @@ func TestFollowerSubscribesAgain(t *testing.T) {
 
 // It gives figures of docs/reference/benchmarks.md, in fake time.
 func TestFollowerLatency(t *testing.T) {
-	testlevel.FullOnly(t, "it only measures")
+	testenv.FullOnly(t, "it only measures")
 	const entries = 6000
 	for _, size := range []int{100, 1 << 10, 32 << 10} {
 		inFeedWorld(t, 1, func(w *feedWorld) {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -53,7 +53,7 @@ func TestCompactedLog(t *testing.T) {
 
 // Each query has its own node, which would cut off a client if several stalled ones held its memory for responses.
 func TestCleaningOvertakesARead(t *testing.T) {
-	testlevel.FullOnly(t, "needs a table that is larger than all buffers")
+	testenv.FullOnly(t, "needs a table that is larger than all buffers")
 	for name, query := range map[string]string{"all": "", "to": "to=65", "limit": "limit=100"} {
 		t.Run(name, func(t *testing.T) {
 			a := newLinesAPI(t, node.Config{})

@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -29,7 +28,7 @@ type scriptedPrefix struct {
 	releases atomic.Int64
 }
 
-func (p *scriptedPrefix) ReadPrefix(_ context.Context, r prefixread.PrefixRequest) (prefixread.PrefixStream, error) {
+func (p *scriptedPrefix) ReadPrefix(_ context.Context, r api.PrefixRequest) (api.PrefixStream, error) {
 	s := &scriptedStream{prefix: p}
 	if r.From == "" {
 		return s, nil
@@ -43,15 +42,15 @@ type scriptedStream struct {
 	next   int
 }
 
-func (s *scriptedStream) Next(context.Context) (prefixread.PrefixPage, error) {
+func (s *scriptedStream) Next(context.Context) (api.PrefixPage, error) {
 	if err := s.prefix.fault(s.next); err != nil {
-		return prefixread.PrefixPage{}, err
+		return api.PrefixPage{}, err
 	}
 	entry := fragment.Entry{Data: s.prefix.data}
 	first := fragment.LSN(2*s.next + 1)
 	s.next++
-	run := prefixread.PrefixRun{Name: "a", Log: 1, Entries: []api.Match{{Entry: entry, LSN: first}, {Entry: entry, LSN: first + 1}}}
-	page := prefixread.PrefixPage{Runs: []prefixread.PrefixRun{run}, Position: s.Position()}
+	run := api.PrefixRun{Name: "a", Log: 1, Entries: []api.Match{{Entry: entry, LSN: first}, {Entry: entry, LSN: first + 1}}}
+	page := api.PrefixPage{Runs: []api.PrefixRun{run}, Position: s.Position()}
 	if first == 1 {
 		page.MissedDeletions = s.prefix.missed
 	}
@@ -116,7 +115,7 @@ func TestPrefixNamesMissedDeletionsOnce(t *testing.T) {
 }
 
 func TestPrefixLossOverHTTP(t *testing.T) {
-	loss := &prefixread.PrefixLossError{Name: "a", Position: "p2", Loss: &api.DataLossError{From: 3, To: 5, Err: io.ErrUnexpectedEOF}}
+	loss := &api.PrefixLossError{Name: "a", Position: "p2", Loss: &api.DataLossError{From: 3, To: 5, Err: io.ErrUnexpectedEOF}}
 	get := (&scriptedPrefix{fault: faultAt(1, loss)}).serve(t)
 
 	text, err := io.ReadAll(get(200, "", "").Body)

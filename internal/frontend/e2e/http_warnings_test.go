@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // firstControl returns the data of an event stream's first control event.
@@ -122,10 +122,10 @@ func TestWarningOfOpenTransaction(t *testing.T) {
 	for _, query := range []string{"limit=2", "from=2&limit=1", "limit=2&where=true", "limit=2&large_values"} {
 		a.says(200, "GET", "entries/a?"+query, "", `"lsn":2`)
 	}
-	require.Less(t, time.Since(began), readopts.TransactionWait, "a page of committed entries has waited")
+	require.Less(t, time.Since(began), api.TransactionWait, "a page of committed entries has waited")
 
 	t.Run("a wait in vain", func(t *testing.T) {
-		testlevel.Slow(t)
+		testenv.Slow(t)
 		var requests sync.WaitGroup
 		for path, want := range map[string]int{
 			held: 503, "entries/a?from=3": 503, "entries/a?from=3&limit=1&where=true": 503, "entries/a": 200, "entries/a?limit=3&where=true": 200,

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketmeter"
 	"github.com/wpd-io/wpd/internal/tools/postgres"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 )
 
 const (
@@ -142,7 +142,7 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 	exported["up"] = nil // Prometheus adds it
 	receiver := metrics.NewRegistry()
 	postgres.NewMetrics(receiver, "shop")
-	receiver.MustRegister(&bucketmeter.MeterCollector{Meters: []*bucketmeter.Meter{{URL: "s3://a"}}, Problems: func() []error { return []error{nil} }})
+	receiver.MustRegister(&bucketjournal.MeterCollector{Meters: []*bucketjournal.Meter{{URL: "s3://a"}}, Problems: func() []error { return []error{nil} }})
 	families, err := receiver.Gather()
 	require.NoError(t, err)
 	for _, f := range families {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // methodsWithoutLog has the methods that ask the service about no log, by the reason.
@@ -130,10 +130,10 @@ var methodCalls = []logCall{
 		return c.log.DeleteProducer(c.ctx, "p")
 	}},
 	{name: "Log.Reader", by: byID, stale: isRestored, method: func(c goCall) error {
-		return errOfClosing(c.log.Reader(c.ctx, wpd.From(callerNext), readopts.WithIncarnation(&c.incarnation)))
+		return errOfClosing(c.log.Reader(c.ctx, wpd.From(callerNext), api.WithIncarnation(&c.incarnation)))
 	}},
 	{name: "Log.Read", by: byID, stale: isRestored, method: func(c goCall) error {
-		return errOfAll(c.log.Read(c.ctx, wpd.From(callerNext), readopts.WithIncarnation(&c.incarnation)))
+		return errOfAll(c.log.Read(c.ctx, wpd.From(callerNext), api.WithIncarnation(&c.incarnation)))
 	}},
 	{name: "Log.Get", by: byID, method: func(c goCall) error {
 		return errOf(c.log.Get(c.ctx, 1))

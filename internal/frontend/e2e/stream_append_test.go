@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
@@ -248,7 +248,7 @@ func checkHistory(t *testing.T, texts []string, actors ...*streamActor) {
 // TestAppendStreamProperty: two rival primaries on one log and three plain producers on another break their streams
 // and have batches refused, while the logs' writers are killed, paused and stopped.
 func TestAppendStreamProperty(t *testing.T) {
-	for seed := uint64(1); seed <= testlevel.Scale[uint64](1, 2); seed++ {
+	for seed := uint64(1); seed <= testenv.Scale[uint64](1, 2); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) { runStreamActors(t, seed) })
 		})

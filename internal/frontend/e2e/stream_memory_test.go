@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -71,8 +70,8 @@ func (w *memoryWorld) transactional(name string) *wpd.Log {
 var errShut = errors.New("the gate is shut")
 
 // shutAfter returns options whose gate lets n fetches pass.
-func shutAfter(n int) *readmem.ReadMemory {
-	return &readmem.ReadMemory{FetchGate: func(context.Context, int) error {
+func shutAfter(n int) *api.ReadMemory {
+	return &api.ReadMemory{FetchGate: func(context.Context, int) error {
 		if n == 0 {
 			return errShut
 		}
@@ -86,7 +85,7 @@ func (w *memoryWorld) open(r api.ReadRequest) (api.Stream, error) {
 }
 
 // first returns the error of a read's first Next.
-func (w *memoryWorld) first(log *wpd.Log, memory *readmem.ReadMemory) error {
+func (w *memoryWorld) first(log *wpd.Log, memory *api.ReadMemory) error {
 	stream, err := w.open(api.ReadRequest{Log: log.ID(), Memory: memory})
 	require.NoError(w, err)
 	_, err = stream.Next(w.Context())
@@ -130,7 +129,7 @@ func TestGateReachesTheSearchForTheStart(t *testing.T) {
 
 func TestGateMayBeSetAfterTheOpening(t *testing.T) {
 	inMemoryWorld(t, func(w *memoryWorld) {
-		var memory readmem.ReadMemory
+		var memory api.ReadMemory
 		stream, err := w.open(api.ReadRequest{Log: w.create("plain", wpd.LogConfig{}, keyedEntry).ID(), Memory: &memory})
 		require.NoError(w, err)
 		memory = *shutAfter(0)
@@ -148,7 +147,7 @@ func TestOnlyBorrowedChunksAreReused(t *testing.T) {
 		}
 		log := w.create("encrypted", wpd.LogConfig{Encrypt: true}, entries...)
 		for _, borrow := range []bool{false, true} {
-			stream, err := w.open(api.ReadRequest{Log: log.ID(), Memory: &readmem.ReadMemory{BorrowChunks: borrow}})
+			stream, err := w.open(api.ReadRequest{Log: log.ID(), Memory: &api.ReadMemory{BorrowChunks: borrow}})
 			require.NoError(w, err)
 			buffers := map[*byte]bool{}
 			for range entries {

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 func (s *Server) append(w http.ResponseWriter, r *http.Request) error {

@@ -11,16 +11,15 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/admission/readquota"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
+	"github.com/wpd-io/wpd/internal/limits/readquota"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // A response ends with the first slice of the log that takes it past chunkBytes, so that the
@@ -148,7 +147,7 @@ func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to frag
 	gate, release := s.limitFetches(ctx)
 	defer release()
 	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}}
-	request.Memory = &readmem.ReadMemory{FetchGate: gate}
+	request.Memory = &api.ReadMemory{FetchGate: gate}
 	if c.from == 0 {
 		request.From = api.FromEarliest
 	}
@@ -203,7 +202,7 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 	if err := b.Verify(log); err != nil {
 		return lost(err)
 	}
-	var turn largebatch.LargeBatchTurn
+	var turn memlimit.LargeBatchTurn
 	defer turn.Release()
 	if err := c.core.TakeFor(ctx, &turn, b); err != nil {
 		return err

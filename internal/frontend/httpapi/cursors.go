@@ -10,9 +10,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // cursorJSON is a cursor in a response. docs/use/clients.md describes the routes.
@@ -28,7 +27,7 @@ type cursorJSON struct {
 
 func (r cursorRequest) cursorTo(c api.Cursor) cursorJSON {
 	// An offset cannot say that its reader holds nothing, but that reader gets this cleaned part or a later one.
-	reader := warner{deletions: readopts.Deletions{NeededFrom: min(c.TombstonesFrom, r.stream.CleanedTo)}}
+	reader := warner{deletions: api.Deletions{NeededFrom: min(c.TombstonesFrom, r.stream.CleanedTo)}}
 	return cursorJSON{Name: c.Name, Offset: reader.offset(r.stream, c.Next), Epoch: c.Epoch, Hold: c.Hold, Updated: c.Updated.UTC()}
 }
 

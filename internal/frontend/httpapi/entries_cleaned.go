@@ -6,9 +6,7 @@ import (
 	"net/http"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -21,7 +19,7 @@ import (
 func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) (end fragment.LSN, full bool, _ error) {
 	gate, release := s.limitFetches(ctx)
 	defer release()
-	r.Memory = &readmem.ReadMemory{FetchGate: gate}
+	r.Memory = &api.ReadMemory{FetchGate: gate}
 	source, err := s.cfg.Logs.Read(ctx, r)
 	if err != nil {
 		return 0, false, err
@@ -63,7 +61,7 @@ func (e *entriesRead) checkOvertaken(ctx context.Context) error {
 // line, so the ending is that of the first page, even if the read has left the cleaned part since.
 func (e *entriesRead) setLife(h http.Header) {
 	e.st.setLife(h)
-	if e.st.Level >= readopts.LevelFirstPass {
+	if e.st.Level >= api.LevelFirstPass {
 		const lowestResume = 2
 		ending := cmp.Or(e.firstPage, &e.warner.deletions).Ending(lowestResume)
 		h.Set("Log-Life", h.Get("Log-Life")+ending)

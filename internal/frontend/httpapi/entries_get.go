@@ -14,17 +14,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 const (
@@ -135,9 +133,9 @@ type entriesRead struct {
 	st     stream
 	state  streams.Result
 	scan   *filter.Scan
-	memory readmem.ReadMemory // of scan; each fill sets its own gate
-	to     fragment.LSN       // where the read ends at the latest
-	left   uint64             // entries until the limit
+	memory api.ReadMemory // of scan; each fill sets its own gate
+	to     fragment.LSN   // where the read ends at the latest
+	left   uint64         // entries until the limit
 	follow bool
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow
@@ -147,7 +145,7 @@ type entriesRead struct {
 	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
 	waitsLate   bool  // the read waits for open transactions only if it gets to them
 	headersSent bool
-	firstPage   *readopts.Deletions // those of warner after the first page; nil before it
+	firstPage   *api.Deletions // those of warner after the first page; nil before it
 
 	hold  *listenerbudget.Hold
 	held  int

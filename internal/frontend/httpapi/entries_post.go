@@ -11,10 +11,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // postEntries appends the JSON Lines of wpd append, all or none.

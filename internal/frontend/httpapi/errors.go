@@ -10,9 +10,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 type statusError struct {
@@ -49,9 +48,9 @@ func StatusOf(err error) int {
 	case errs.Has[*api.DataLossError](err):
 		return http.StatusGone
 	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
-		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errs.Has[*readopts.OpenTransactionError](err):
+		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errs.Has[*api.OpenTransactionError](err):
 		return http.StatusServiceUnavailable
-	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err), errs.Has[*readopts.MissedDeletionsError](err):
+	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err), errs.Has[*api.MissedDeletionsError](err):
 		return http.StatusGone
 	case errors.Is(err, api.ErrNotFound):
 		return http.StatusNotFound

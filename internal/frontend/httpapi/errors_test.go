@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // TestLastingErrorsAreFinal: clients repeat a request for ever after 429 and 5xx.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // heartbeat is how often an idle event stream gets a comment, which keeps proxies from closing it.

@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // chunkWork ends a filtered response, so that one without matches does not scan a whole log.

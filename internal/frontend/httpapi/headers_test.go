@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 func (p position) text() string { return strings.TrimSuffix(Offset(p.next)+"_"+p.life.String(), "_") }

@@ -11,10 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 const (
@@ -188,7 +187,7 @@ func (st stream) explain(err error) error {
 		return &explainedError{err, "; the stream continues at offset " + st.offset(e.To)}
 	} else if e, ok := errors.AsType[*largevalue.UnexpectedError](err); ok {
 		return &explainedError{err, fmt.Sprintf("; GET /v1/value/NAME?lsn=%d returns it, and the stream continues at offset %s", e.LSN, st.offset(e.LSN+1))}
-	} else if errs.Has[*readopts.MissedDeletionsError](err) {
+	} else if errs.Has[*api.MissedDeletionsError](err) {
 		return &explainedError{err, st.pagingAdvice()}
 	}
 	return err
@@ -196,7 +195,7 @@ func (st stream) explain(err error) error {
 
 // pagingAdvice says how a rebuild in several requests avoids a MissedDeletionsError.
 func (st stream) pagingAdvice() string {
-	if st.Level < readopts.LevelFirstPass {
+	if st.Level < api.LevelFirstPass {
 		return "; a rebuild in pages must pass on Stream-Next-Offset, and one with LSNs or a cursor needs wpd cluster upgrade first"
 	}
 	return "; a rebuild in pages must pass on Stream-Next-Offset, or give Log-Life as life beside an LSN"

@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -58,7 +57,7 @@ func (s *Server) holdResponse(ctx context.Context) *listenerbudget.Hold {
 
 // limitFetches returns a gate that makes a read wait for memory before a slice is
 // fetched from the bucket. That is held until the next fetch, or until release.
-func (s *Server) limitFetches(ctx context.Context) (_ readmem.ReadGate, release func()) {
+func (s *Server) limitFetches(ctx context.Context) (_ api.ReadGate, release func()) {
 	hold := holdOf(ctx, s.fetches)
 	return func(ctx context.Context, bytes int) error {
 		if hold.Release(); hold.Take(ctx, bytes) != nil {

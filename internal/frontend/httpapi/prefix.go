@@ -7,12 +7,11 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 const (
@@ -24,13 +23,13 @@ const (
 )
 
 // HandlePrefixes adds the route that reads all logs under a prefix.
-func (s *Server) HandlePrefixes(logs prefixread.PrefixReader) {
+func (s *Server) HandlePrefixes(logs api.PrefixReader) {
 	s.Handle("GET /v1/entries", func(w http.ResponseWriter, r *http.Request) error { return s.getPrefix(w, r, logs) })
 }
 
 // prefixRequest is the query of GET /v1/entries.
 type prefixRequest struct {
-	prefixread.PrefixRequest
+	api.PrefixRequest
 	events bool // the response is server-sent events
 }
 
@@ -69,14 +68,14 @@ func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, e
 			return q, err
 		}
 	}
-	return q, prefixread.CheckPrefix(q.Prefix)
+	return q, api.CheckPrefix(q.Prefix)
 }
 
 // prefixRead is a response of GET /v1/entries.
 type prefixRead struct {
 	s       *Server
 	request prefixRequest
-	stream  prefixread.PrefixStream
+	stream  api.PrefixStream
 	out     *prefixWriter
 	hold    *listenerbudget.Hold
 
@@ -84,7 +83,7 @@ type prefixRead struct {
 }
 
 // getPrefix serves the logs under a prefix as the JSON Lines of wpd read --prefix -o json, or as server-sent events.
-func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs prefixread.PrefixReader) error {
+func (s *Server) getPrefix(w http.ResponseWriter, r *http.Request, logs api.PrefixReader) error {
 	q, err := parsePrefixRequest(r.URL.RawQuery, r.Header)
 	if err != nil {
 		return err
@@ -179,9 +178,9 @@ func (p *prefixRead) follow(ctx context.Context) error {
 }
 
 // next returns the stream's next page, or errPrefixLate if there is none in time.
-func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.PrefixPage, error) {
+func (p *prefixRead) next(ctx context.Context, wait time.Duration) (api.PrefixPage, error) {
 	if ctx.Err() != nil { // a stream that has fetched ahead need not look at it
-		return prefixread.PrefixPage{}, context.Cause(ctx)
+		return api.PrefixPage{}, context.Cause(ctx)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, wait, errPrefixLate)
 	defer cancel()
@@ -193,7 +192,7 @@ func (p *prefixRead) next(ctx context.Context, wait time.Duration) (prefixread.P
 }
 
 // writePage writes the entries of a page, and moves the position behind them.
-func (p *prefixRead) writePage(ctx context.Context, page prefixread.PrefixPage) error {
+func (p *prefixRead) writePage(ctx context.Context, page api.PrefixPage) error {
 	if err := p.reserve(ctx, page); err != nil {
 		return err
 	}
@@ -207,7 +206,7 @@ func (p *prefixRead) writePage(ctx context.Context, page prefixread.PrefixPage) 
 }
 
 // reserve holds the memory that a page takes until the client has read it.
-func (p *prefixRead) reserve(ctx context.Context, page prefixread.PrefixPage) error {
+func (p *prefixRead) reserve(ctx context.Context, page api.PrefixPage) error {
 	lines := 0
 	for _, run := range page.Runs {
 		for _, m := range run.Entries {
@@ -244,7 +243,7 @@ func (p *prefixRead) sendPosition() error {
 func (p *prefixRead) fail(r *http.Request, err error) error {
 	p.stream.Release()
 	var failure prefixFailure
-	if loss, ok := errors.AsType[*prefixread.PrefixLossError](err); ok {
+	if loss, ok := errors.AsType[*api.PrefixLossError](err); ok {
 		failure.Resume = loss.Position
 	}
 	switch {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -62,7 +61,7 @@ func (o *prefixWriter) begin() {
 }
 
 // page writes the entries of a page. Only the last one gets an event id, because the position is true only after it.
-func (o *prefixWriter) page(page prefixread.PrefixPage) error {
+func (o *prefixWriter) page(page api.PrefixPage) error {
 	for i, run := range page.Runs {
 		source := jsonlines.Source{Log: run.Name, LogID: run.Log}
 		for j, m := range run.Entries {

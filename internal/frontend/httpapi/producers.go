@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // A stream may not know a producer because its first request is still on the way, or because

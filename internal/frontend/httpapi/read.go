@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // getRequest is the query of a read.

@@ -10,16 +10,15 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // warner tells a client that its read lacks entries: with an error or, with strict=false, in headers.
 type warner struct {
 	strict    bool
-	deletions readopts.Deletions
+	deletions api.Deletions
 }
 
 // parseSwitch reads a parameter that is true if it has no value.
@@ -44,8 +43,8 @@ func (w *warner) checkWhole(st stream, follow bool) error {
 	if !w.strict {
 		return nil
 	}
-	r := readopts.WholeRead(api.ReadRequest{Follow: follow}, st.name)
-	if err := readopts.CheckWhole(r, st.name, st.Partitions, st.Restoring); err != nil {
+	r := api.WholeRead(api.ReadRequest{Follow: follow}, st.name)
+	if err := api.CheckWhole(r, st.name, st.Partitions, st.Restoring); err != nil {
 		return conflict("%v", err)
 	}
 	return nil
@@ -57,7 +56,7 @@ func (w *warner) checkDeletions(at fragment.LSN, part api.CleanedPart) error {
 	if !w.strict || w.deletions.Missed == 0 {
 		return nil
 	}
-	return &readopts.MissedDeletionsError{LSN: at, Tombstone: w.deletions.Missed}
+	return &api.MissedDeletionsError{LSN: at, Tombstone: w.deletions.Missed}
 }
 
 // heldAt reports whether an open transaction holds back a reader that has got to an LSN.
@@ -68,7 +67,7 @@ func heldAt(next fragment.LSN, state streams.Result) bool {
 // transactionGrace lets a wait for open transactions end with its own error, before a call's timeout does.
 const transactionGrace = 5 * time.Second
 
-// awaitTransactions waits for the transactions that hold back a stream in a state. Errors: *readopts.OpenTransactionError.
+// awaitTransactions waits for the transactions that hold back a stream in a state. Errors: *api.OpenTransactionError.
 func (s *Server) awaitTransactions(ctx context.Context, st stream, state streams.Result) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

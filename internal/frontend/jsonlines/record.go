@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // Record is a Kafka record as JSON.

@@ -14,10 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/security/auth/scram"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -72,8 +71,8 @@ type conn struct {
 	// The reader and the SASL handlers take turns with these.
 	cred      auth.Credentials
 	mechanism string
-	scram     *scram.ScramExchange // nil: none is in progress
-	bareToken bool                 // the next frame is a SASL message without a header
+	scram     *ScramExchange // nil: none is in progress
+	bareToken bool           // the next frame is a SASL message without a header
 	unwatch   func()
 	expires   time.Time // of the login; zero: never
 

@@ -8,12 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/internal/security/auth"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const (
@@ -318,7 +318,7 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 	if b := h.converted.get(key); b != nil && shared && codec != records.None && len(b) <= room {
 		return append(dst, b...), g.To, nil
 	}
-	var turn largebatch.LargeBatchTurn
+	var turn memlimit.LargeBatchTurn
 	if err := turn.TakeFor(ctx, g.Batch); err != nil {
 		return nil, 0, err
 	}
@@ -331,7 +331,7 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 		return g.Append(dst, codec, room)
 	}
 	mayFitCompressed := g.Batch.Len() <= room || g.From == g.Batch.From() && g.Batch.Len()/2 <= room
-	if mayFitCompressed && !largebatch.IsLargeBatch(g.Batch) {
+	if mayFitCompressed && !memlimit.IsLargeBatch(g.Batch) {
 		whole, next, err := g.Append(dst, codec, math.MaxInt)
 		if err != nil {
 			return nil, 0, err

@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // The log service leaves aborted records out, so a response never lists aborted transactions.

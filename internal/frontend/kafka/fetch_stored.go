@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // takesAsSent reports whether the client can get the batch of a range as its producer sent it.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // Kafka has no record for a large value. So a consumer passes over the chunks, which may belong to an append that has

@@ -13,8 +13,8 @@ import (
 
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/changelog"
 )
 
 // groupsAtOnce bounds the groups of one request that are in progress. They share rounds.

@@ -14,7 +14,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/service/groups/assignor"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -85,7 +84,7 @@ func (h *groupHandler) consumerGroupDescribe(ctx context.Context, r *request, re
 		out.State = string(d.State)
 		out.Epoch = d.Number
 		out.AssignmentEpoch = d.Number
-		out.AssignorName = cmp.Or(d.Protocol, assignor.DefaultAssignor)
+		out.AssignorName = cmp.Or(d.Protocol, groups.DefaultAssignor)
 		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations(r.call, name)
 		}

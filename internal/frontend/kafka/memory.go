@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 // Why the server closed a connection.
@@ -19,7 +19,7 @@ const (
 
 // metrics has only fixed label values, so that clients cannot add series.
 type metrics struct {
-	set            metricset.Metrics
+	set            telemetry.Metrics
 	closed, errors *prometheus.CounterVec
 	received, sent prometheus.Counter
 
@@ -39,7 +39,7 @@ func (m endpointMetrics) observe(d time.Duration) {
 }
 
 func newMetrics(s *Server, fetch *fetchHandler) *metrics {
-	m := &metrics{set: metricset.Metrics{Prefix: "wpd_kafka_"}}
+	m := &metrics{set: telemetry.Metrics{Prefix: "wpd_kafka_"}}
 	requests := m.set.CounterVec("requests_total", "Kafka requests that were answered, by API.", "api")
 	m.errors = m.set.CounterVec("errors_total", "Topics and partitions that were answered with an error, by API and Kafka's code.", "api", "code")
 	m.errors.WithLabelValues("Produce", kerr.RequestTimedOut.Message) // from the start, so that the first one shows as a rise

@@ -11,15 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/largebatch"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // produceTimeoutMin overrides a shorter timeout in a request. Kafka applies that only to
@@ -222,7 +222,7 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 	d, err := records.Decode(sent, o)
 	if records.IsLarge(err) {
 		leave()
-		var turn largebatch.LargeBatchTurn
+		var turn memlimit.LargeBatchTurn
 		if err := turn.Take(c.waiting); err != nil {
 			return err
 		}

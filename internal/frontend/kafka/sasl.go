@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/security/auth/scram"
 	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -25,7 +24,7 @@ const (
 // mechanisms has SCRAM only if the node checks credentials: in SCRAM, the server too must know the password.
 func (s *Server) mechanisms() []string {
 	if s.cfg.Auth.ChecksCredentials() {
-		return []string{plain, oauthBearer, scram.ScramSHA256, scram.ScramSHA512}
+		return []string{plain, oauthBearer, ScramSHA256, ScramSHA512}
 	}
 	return []string{plain, oauthBearer}
 }

@@ -23,18 +23,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
-	"github.com/wpd-io/wpd/internal/membership/health"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
+	"github.com/wpd-io/wpd/internal/telemetry"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // The defaults of Config.
@@ -47,7 +46,7 @@ const (
 type Config struct {
 	Topics topics.Service
 	Logs   logservice.Router
-	Index  timesearch.TimeIndex
+	Index  TimeIndex
 	Groups *groups.Service
 	Auth   *auth.Authorizer // nil: nothing is checked
 	Logger *slog.Logger
@@ -84,7 +83,7 @@ type Server struct {
 	endpoints map[int16]*endpoint
 	memory    connMemory
 	metrics   *metrics
-	warnings  loglimit.LogLimiter
+	warnings  telemetry.LogLimiter
 
 	draining context.Context // ends when Close begins
 	drain    context.CancelFunc

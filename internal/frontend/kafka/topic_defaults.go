@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/wal/changelog"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // To Kafka's tools, the cluster's defaults for new topics are the settings of the broker with the empty name.

@@ -5,21 +5,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 var errPrefixStart = errors.New("want earliest, tail, or a position from an earlier read of this prefix; an LSN or a time works only for one log")
 
-// ParsePrefixStart returns the prefixread.PrefixRequest.From for what a user has written. Only the node can check a position.
+// ParsePrefixStart returns the api.PrefixRequest.From for what a user has written. Only the node can check a position.
 func ParsePrefixStart(s string) (string, error) {
 	start, err := ParseStart(s, time.Now())
 	isStartOfLog := err == nil
 	switch {
 	case isStartOfLog && start.From == api.FromEarliest:
-		return prefixread.PrefixEarliest, nil
+		return api.PrefixEarliest, nil
 	case isStartOfLog && start.From == api.FromTail:
-		return prefixread.PrefixTail, nil
+		return api.PrefixTail, nil
 	case isStartOfLog, strings.TrimSpace(s) == "":
 		return "", errPrefixStart
 	}

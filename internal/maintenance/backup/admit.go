@@ -10,13 +10,12 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/bootnonce"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/checked"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -268,7 +267,7 @@ func (c *Config) compareBoots(ctx context.Context, key, newestKey string) error 
 	if err := errors.Join(errCopied, errSame, errNewest); err != nil {
 		return err
 	}
-	if bootnonce.NoncesOfTwoBoots(copied.Nonce, same.Nonce) {
+	if checked.NoncesOfTwoBoots(copied.Nonce, same.Nonce) {
 		return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
 	}
 	hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started

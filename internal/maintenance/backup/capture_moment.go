@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // captureMoment is capture with a pause of commits that does not grow with the metadata. A node fixes

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // copyChain copies all of a chain but its tail.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // The metadata lack the end of an extent that a seal has ended, which is the last one of nearly every idle log. So the

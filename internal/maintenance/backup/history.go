@@ -106,7 +106,7 @@ func (c *Config) keepAfter(h *history) time.Duration {
 	return max(cmp.Or(c.Keep, h.keep(), c.firstKeep), 0).Truncate(time.Millisecond)
 }
 
-// defaultAfter returns history.Default after the run. h may be nil.
+// defaultAfter returns check.Default after the run. h may be nil.
 func (c *Config) defaultAfter(h *history) bool {
 	return c.Keep == 0 && (h.isDefault() || c.firstKeep > 0)
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"iter"
 
-	"github.com/wpd-io/wpd/internal/maintenance/readahead"
+	"github.com/wpd-io/wpd/segment"
 )
 
 // lookahead is the two buckets, for objects that the walking goroutine needs in order.
-type lookahead struct{ source, target *readahead.ReadAhead }
+type lookahead struct{ source, target *segment.ReadAhead }
 
 // readAhead sets p.ahead until stop is called. keys yields each key, and whether the target has it. Only
 // the others are read ahead from the source.
@@ -22,7 +22,7 @@ func (p *pass) readAhead(ctx context.Context, keys iter.Seq2[string, bool]) (sto
 			}
 		}
 	}
-	p.ahead = lookahead{source: readahead.NewReadAhead(ctx, p.Source, chosen(false)), target: readahead.NewReadAhead(ctx, p.Target, chosen(true))}
+	p.ahead = lookahead{source: segment.NewReadAhead(ctx, p.Source, chosen(false)), target: segment.NewReadAhead(ctx, p.Target, chosen(true))}
 	return func() {
 		p.ahead.source.Close()
 		p.ahead.target.Close()

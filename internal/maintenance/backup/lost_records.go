@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // ErrNoRecord means that a bucket has records, and that none is intact.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // idleLogs is a sealed chain whose logs have an entry each, and its copy.
@@ -81,7 +81,7 @@ func newIdleLogs(t *testing.T, logs int) *idleLogs {
 	}
 	w.Flush()
 	w.Seal()
-	w.config = Config{Snapshot: w.Snapshot, Source: w.Store, Target: blobcore.New(w.copy, blobcore.Options{}), Logger: slog.New(slog.DiscardHandler)}
+	w.config = Config{Snapshot: w.Snapshot, Source: w.Store, Target: blobstore.New(w.copy, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler)}
 	return w
 }
 

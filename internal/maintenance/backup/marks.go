@@ -16,10 +16,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // A mark says that a run has found no intact version of an object. Later runs look for one in the cluster's bucket,

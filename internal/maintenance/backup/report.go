@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/versions"
 )
 
 // damagedKept bounds the memory of a report.
@@ -112,8 +112,8 @@ func (e *DamageError) Error() string {
 // damageError returns the error of a committed run that has found damage.
 func (p *pass) damageError(ctx context.Context) *DamageError {
 	e := &DamageError{Total: p.damagedTotal, First: p.report.Damaged[0]}
-	if versions.VersionsPossible(p.SourceURL) {
-		e.advice = ". First " + versions.VersionsAdvice
+	if storecall.VersionsPossible(p.SourceURL) {
+		e.advice = ". First " + storecall.VersionsAdvice
 	}
 	e.advice += ". " + p.describeCopy(ctx) + ". Runs delete nothing from it, so it grows, until the loss is repaired, or accepted with wpd cluster accept-loss"
 	return e

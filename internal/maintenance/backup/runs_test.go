@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 func TestGoldenHistory(t *testing.T) {
@@ -36,7 +36,7 @@ func TestGoldenHistory(t *testing.T) {
 	golden, err = os.ReadFile("testdata/run.json")
 	require.NoError(t, err)
 	mem := blobtest.NewMem()
-	require.NoError(t, r.archive(t.Context(), blobcore.New(mem, blobcore.Options{})))
+	require.NoError(t, r.archive(t.Context(), blobstore.New(mem, blobstore.Options{})))
 	require.Equal(t, []string{runKey}, mem.Keys(""))
 	stored, _ := mem.Object(runKey)
 	require.Equal(t, string(golden), string(stored))

@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -23,12 +23,12 @@ var manyRestarts = flag.Int("restarts", 0, "of TestForkAndRestoreAfterManyRestar
 // Each start appends to one log, and only opens a writer of another. The tests of fsm and adopt have more extents than
 // an attach record lists also in their quick form.
 func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
-	restarts := cmp.Or(*manyRestarts, testlevel.Pick(20, 5000))
+	restarts := cmp.Or(*manyRestarts, testenv.Pick(20, 5000))
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		store := keepOpen{newMetered(new(meter))}
 		withNode := func(f func(*wpd.Client)) {
-			config := node.Config{Store: blobcore.New(store, blobcore.Options{}), Stateless: true}
+			config := node.Config{Store: blobstore.New(store, blobstore.Options{}), Stateless: true}
 			config.GC.Interval = -1
 			config.Log.ScrubBytesPerSec = -1
 			n, err := node.Open(ctx, config)
@@ -85,7 +85,7 @@ func TestForkAndRestoreAfterManyRestarts(t *testing.T) {
 			}
 		})
 
-		bucket := blobcore.New(store, blobcore.Options{})
+		bucket := blobstore.New(store, blobstore.Options{})
 		state, _, err := checkpoint.Newest(ctx, bucket)
 		require.NoError(t, err)
 		for _, name := range []string{"fork", "busy"} {

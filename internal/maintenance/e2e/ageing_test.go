@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -41,7 +41,7 @@ const measuringWeeks = 4
 // TestAgeing lets a cluster live for N, 2N and 4N weeks. With -v it prints the figures of docs/reference/benchmarks.md.
 func TestAgeing(t *testing.T) {
 	t.Parallel()
-	n := cmp.Or(*ageingWeeks, testlevel.Pick(2, 39))
+	n := cmp.Or(*ageingWeeks, testenv.Pick(2, 39))
 	bubble.Test(t, func(t *testing.T) {
 		w := newAgeingWorld(t)
 		var ages [][]figure

@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 const (
@@ -156,7 +156,7 @@ func (w *ageingWorld) collect() {
 }
 
 func (w *ageingWorld) backUp(recheck bool) *backup.Report {
-	r, err := node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(w.backup, blobcore.Options{}), Recheck: recheck})
+	r, err := node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(w.backup, blobstore.Options{}), Recheck: recheck})
 	require.NoError(w, err)
 	for _, l := range r.Logs {
 		if times, ok := w.times[l.Log]; ok {
@@ -233,7 +233,7 @@ func (w *ageingWorld) check() {
 		require.Equal(w, want, got, "week %d", w.weeks)
 	}
 	for _, store := range []*metered{w.bucket, w.backup} {
-		r, err := offline.Verify(w.Context(), blobcore.New(store, blobcore.Options{}), offline.VerifyOptions{})
+		r, err := offline.Verify(w.Context(), blobstore.New(store, blobstore.Options{}), offline.VerifyOptions{})
 		require.NoError(w, err)
 		require.Empty(w, r.Problems)
 	}

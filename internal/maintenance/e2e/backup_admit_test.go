@@ -9,19 +9,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // inside is a prefix of a store, under a name that does not show it.
 type inside struct {
-	blobcore.Raw
+	blobstore.Raw
 	prefix string
 }
 
@@ -120,7 +120,7 @@ func TestNoNodeStartsOnCopy(t *testing.T) {
 		before := objects(w.target)
 		w.home.Raw = w.target
 		_, err := w.home.Start(t.Context())
-		require.ErrorIs(t, err, openerr.ErrBackupCopy)
+		require.ErrorIs(t, err, node.ErrBackupCopy)
 		require.Equal(t, before, objects(w.target))
 	})
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // withQuota returns the copy, with so many bytes free.
@@ -23,7 +23,7 @@ func (w *historyWorld) withQuota(free int) *quotaStore {
 }
 
 // runInto makes a backup, which must not wait for space.
-func (w *historyWorld) runInto(target blobcore.Raw, keep time.Duration) (*backup.Report, error) {
+func (w *historyWorld) runInto(target blobstore.Raw, keep time.Duration) (*backup.Report, error) {
 	w.Helper()
 	ctx, cancel := context.WithTimeout(w.Context(), 2*time.Minute)
 	defer cancel()
@@ -55,7 +55,7 @@ func TestFullTargetEndsTheRunAndShrinksFirst(t *testing.T) {
 				require.Nil(w, r, name)
 				require.ErrorAs(w, err, new(*backup.FullError), name)
 				require.ErrorIs(w, err, syscall.EDQUOT)
-				require.NotErrorIs(w, err, blobcore.ErrUnknown)
+				require.NotErrorIs(w, err, blobstore.ErrUnknown)
 				require.Len(w, w.times(), len(runs))
 				requireReads(w.T, w.target, last.Logs)
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 )
 
 func bytesIn(mem *blobtest.Mem) (n int) {
@@ -27,17 +27,17 @@ func bytesIn(mem *blobtest.Mem) (n int) {
 // The cluster compacts between the runs. It keeps fragments of 1 MiB or more as they are, and packs
 // smaller ones. The history then has both forms of those, and a third if their packs are merged.
 func TestHistoryOfAGrowingLogSharesItsBytes(t *testing.T) {
-	defer func(old repack.Tiers) { repack.Limits = old }(repack.Limits)
+	defer func(old compaction.Tiers) { compaction.Limits = old }(compaction.Limits)
 	for name, c := range map[string]struct {
 		fragments, entryBytes int
 		mergeRows             int
 		most                  float64
 	}{
-		"full fragments":          {1, 1 << 20, repack.Limits.MergeRows, 1.05},
+		"full fragments":          {1, 1 << 20, compaction.Limits.MergeRows, 1.05},
 		"small fragments":         {4, 16 << 10, 0, 2.1},
-		"small fragments, merged": {4, 16 << 10, repack.Limits.MergeRows, 2.8},
+		"small fragments, merged": {4, 16 << 10, compaction.Limits.MergeRows, 2.8},
 	} {
-		repack.Limits.MergeRows = c.mergeRows
+		compaction.Limits.MergeRows = c.mergeRows
 		inHistoryWorld(t, func(w *historyWorld) {
 			writer, err := w.log("a").Writer(w.Context())
 			require.NoError(w, err)

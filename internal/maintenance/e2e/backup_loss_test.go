@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -193,7 +193,7 @@ func intactValues(mem *blobtest.Mem) map[string][]string {
 // Packs and bases replace what the copy has, and are then damaged in the cluster's bucket, in the copy, or in both.
 // No run takes away the copy's last intact version of an entry that a log keeps.
 func TestNoRunDeletesTheLastCopyOfAnEntry(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](6, 40) {
+	for seed := range testenv.Pick[uint64](6, 40) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inHistoryWorld(t, func(w *historyWorld) { checkLastCopies(w, rand.New(rand.NewPCG(seed, 0)), seed%2 == 1) })
 		})

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // backUpSlowly is a backup with so much metadata that meanwhile runs while they are sent. A failure
@@ -35,7 +35,7 @@ func (w *momentWorld) backUpSlowly(failure string, meanwhile func()) *backup.Rep
 	}
 	return must(backup.Run(w.Context(), backup.Config{
 		Moment: save, Pause: n.PauseCommits, Logger: slog.New(slog.DiscardHandler),
-		Source: blobcore.New(w.Node(0).Faults, blobcore.Options{}), Target: blobcore.New(w.target, blobcore.Options{}),
+		Source: blobstore.New(w.Node(0).Faults, blobstore.Options{}), Target: blobstore.New(w.target, blobstore.Options{}),
 	}))
 }
 

@@ -12,11 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -116,7 +116,7 @@ func (w *momentWorld) requirePrefix(r *backup.Report) (held int) {
 
 // requireRecovers checks that the copy verifies, and that a cluster on it has what the report says.
 func (w *momentWorld) requireRecovers(want *backup.Report) {
-	store := blobcore.New(w.target, blobcore.Options{})
+	store := blobstore.New(w.target, blobstore.Options{})
 	require.Empty(w, must(offline.Verify(w.Context(), store, offline.VerifyOptions{})).Problems)
 	home := &testcluster.World{Raw: w.target, Dir: w.TempDir()}
 	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: store, DataDir: home.Dir}))

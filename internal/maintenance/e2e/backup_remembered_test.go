@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -23,7 +23,7 @@ func TestEmptiedBucketGetsANewCopy(t *testing.T) {
 		run := func() (warnings string) {
 			time.Sleep(time.Second)
 			var said bytes.Buffer
-			empty := blobcore.NewAt(blobtest.NewMem(), blobcore.Place{URL: "s3://copy?prefix=nightly/"}, blobcore.Options{})
+			empty := blobstore.NewAt(blobtest.NewMem(), blobstore.Place{URL: "s3://copy?prefix=nightly/"}, blobstore.Options{})
 			_, err := node.Backup(t.Context(), w.proc.Node, node.BackupConfig{ToStore: empty, Logger: slog.New(slog.NewTextHandler(&said, nil))})
 			require.NoError(t, err)
 			return said.String()

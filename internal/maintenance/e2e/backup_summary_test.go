@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -41,7 +41,7 @@ func newLongChain(t *testing.T, cuts, fragments int) *longChain {
 
 func (c *longChain) backUp(recheck bool) *backup.Report {
 	r, err := backup.Run(c.t.Context(), backup.Config{
-		Snapshot: c.Snapshot, Source: c.Store, Target: blobcore.New(c.meter, blobcore.Options{}), Recheck: recheck, Logger: slog.New(slog.DiscardHandler),
+		Snapshot: c.Snapshot, Source: c.Store, Target: blobstore.New(c.meter, blobstore.Options{}), Recheck: recheck, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(c.t, err)
 	require.Len(c.t, r.Logs, 2)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -228,7 +228,7 @@ func TestBackupKilledAtEveryWrite(t *testing.T) {
 				want = whole.Logs
 			}
 			requireReads(t, target, want)
-			if writes%testlevel.Pick[int64](5, 1) == 0 {
+			if writes%testenv.Pick[int64](5, 1) == 0 {
 				requireRestores(t, target, want)
 			}
 			stored := 0

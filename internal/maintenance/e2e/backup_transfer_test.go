@@ -13,12 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/errs/openerr"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -205,7 +204,7 @@ func TestRecoveryIntoAnotherBucketKilledAtEveryWrite(t *testing.T) {
 			if isCopy, _ := backup.IsCopy(t.Context(), open(d.mem)); isCopy { // an error makes halfFilled stay 0
 				halfFilled++
 				_, err := d.home.Start(t.Context())
-				require.ErrorIs(t, err, openerr.ErrBackupCopy)
+				require.ErrorIs(t, err, node.ErrBackupCopy)
 				d.requireRefused(node.RecoverConfig{Store: open(d.mem), Stateless: true}, "--from again")
 				_, err = w.try(d.mem)
 				require.ErrorContains(t, err, "a recovery that has not ended")
@@ -347,8 +346,8 @@ func TestRecoveryInPlaceFailsWithoutWriteAccess(t *testing.T) {
 		denied := readOnly.Add(blobtest.Fault{Match: isWrite, Before: fs.ErrPermission})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		_, err := recoverWith(ctx, node.RecoverConfig{Store: blobcore.New(readOnly, blobcore.Options{}), Stateless: true})
-		require.ErrorAs(t, err, new(*openerr.BucketError))
+		_, err := recoverWith(ctx, node.RecoverConfig{Store: blobstore.New(readOnly, blobstore.Options{}), Stateless: true})
+		require.ErrorAs(t, err, new(*node.BucketError))
 		require.ErrorContains(t, err, "--from COPY")
 		require.NotZero(t, denied.Hits())
 		require.NoError(t, ctx.Err())

@@ -12,15 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -97,10 +97,10 @@ func (w *backupWorld) collect() wpd.GCReport {
 	return r
 }
 
-func open(raw blobcore.Raw) *blobcore.Bucket { return blobcore.New(raw, blobcore.Options{}) }
+func open(raw blobstore.Raw) *blobstore.Bucket { return blobstore.New(raw, blobstore.Options{}) }
 
 // config backs the node up through the given stores, which may add faults.
-func (w *backupWorld) config(source, target blobcore.Raw) backup.Config {
+func (w *backupWorld) config(source, target blobstore.Raw) backup.Config {
 	snapshot := func(ctx context.Context, to io.Writer) error {
 		if w.frozen == nil {
 			return w.proc.Node.SaveSnapshot(ctx, to)
@@ -111,7 +111,7 @@ func (w *backupWorld) config(source, target blobcore.Raw) backup.Config {
 	return backup.Config{Snapshot: snapshot, Source: open(source), Target: open(target), Logger: discard}
 }
 
-func (w *backupWorld) try(target blobcore.Raw) (*backup.Report, error) {
+func (w *backupWorld) try(target blobstore.Raw) (*backup.Report, error) {
 	return backup.Run(w.Context(), w.config(w.source, target))
 }
 

@@ -20,15 +20,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -66,7 +66,7 @@ func TestOneBadResponseIsNoDamage(t *testing.T) {
 				require.NoError(w, err)
 				require.NotEmpty(w, healthy.responses)
 				flips := healthy.flips()
-				for i := 0; i < len(flips); i += testlevel.Scale(3, 1) {
+				for i := 0; i < len(flips); i += testenv.Scale(3, 1) {
 					f := flips[i]
 					store := w.storeOf(c)
 					store.flip = f
@@ -267,7 +267,7 @@ func inResponseWorld(t *testing.T, script func(w *responseWorld)) {
 	})
 }
 
-func statelessOn(t *testing.T, raw blobcore.Raw) *testcluster.World {
+func statelessOn(t *testing.T, raw blobstore.Raw) *testcluster.World {
 	home := &testcluster.World{Raw: raw, Config: node.Config{Stateless: true}}
 	configure(&home.Config)
 	home.Config.Log.FragmentBytes = 64 << 10

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -172,7 +172,7 @@ func (c runCost) String() string {
 
 func measure(f func()) (c runCost) {
 	debug.FreeOSMemory()
-	process.ResetPeakRSS()
+	telemetry.ResetPeakRSS()
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -190,7 +190,7 @@ func measure(f func()) (c runCost) {
 	began := time.Now()
 	f()
 	c.time = time.Since(began)
-	_, c.rss = process.RSS()
+	_, c.rss = telemetry.RSS()
 	close(done)
 	wg.Wait()
 	return c

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+	"github.com/wpd-io/wpd/testcluster/fakes3"
 )
 
 // pretender is an S3 that answers the first PUT of some keys with 200, and stores nothing.

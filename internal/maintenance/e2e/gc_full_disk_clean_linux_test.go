@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -82,14 +82,14 @@ func TestFullDiskIsCleaned(t *testing.T) {
 }
 
 func TestFullDiskWithAJournalIsCleaned(t *testing.T) {
-	testlevel.FullOnly(t, "it waits for the upload to time out")
+	testenv.FullOnly(t, "it waits for the upload to time out")
 	if dir := smallDisk(t); dir != "" {
 		overwrite(t, dir, -1, wpd.LogConfig{Durability: wpd.DurabilityJournal}, cleanNow(t))
 	}
 }
 
 func TestFullDiskIsCleanedInTheBackground(t *testing.T) {
-	testlevel.FullOnly(t, "it waits for the background")
+	testenv.FullOnly(t, "it waits for the background")
 	if dir := smallDisk(t); dir != "" {
 		overwrite(t, dir, time.Hour, wpd.LogConfig{}, func(*node.Node) {})
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // The journal takes entries before the bucket does. When it cannot grow any more, its chain is sealed,

@@ -18,9 +18,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 const diskBytes = 64 << 20
@@ -187,7 +187,7 @@ func TestWaitingFragmentsOfADeletedLog(t *testing.T) {
 }
 
 func TestDiskThatAJournalHasFilled(t *testing.T) {
-	testlevel.FullOnly(t, "it waits for the upload to time out")
+	testenv.FullOnly(t, "it waits for the upload to time out")
 	if dir := smallDisk(t); dir != "" {
 		n := openOnDisk(t, dir, -1)
 		check := overfill(t, n, wpd.DurabilityJournal)
@@ -198,7 +198,7 @@ func TestDiskThatAJournalHasFilled(t *testing.T) {
 
 // With nothing to free, a cycle ends and says why. After a deletion, the background makes room.
 func TestDiskFullOfLiveEntries(t *testing.T) {
-	testlevel.FullOnly(t, "it waits for cycles to give up, and for the background")
+	testenv.FullOnly(t, "it waits for cycles to give up, and for the background")
 	if dir := smallDisk(t); dir != "" {
 		n := openOnDisk(t, dir, time.Hour)
 		check := overfill(t, n, wpd.DurabilityBucket)

@@ -12,13 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -36,7 +36,7 @@ type lossWorld struct {
 func inLossWorld(t *testing.T, interval time.Duration, script func(w *lossWorld)) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &lossWorld{T: t, mem: blobtest.NewMem(), gone: make(map[string][]byte)}
-		w.cfg = node.Config{Store: blobcore.New(w.mem, blobcore.Options{}), DataDir: t.TempDir(), NoSync: true}
+		w.cfg = node.Config{Store: blobstore.New(w.mem, blobstore.Options{}), DataDir: t.TempDir(), NoSync: true}
 		w.cfg.GC.Interval = interval
 		w.cfg.Log.ScrubBytesPerSec = -1
 		w.start()
@@ -254,7 +254,7 @@ func TestCleaningGoesPastSkippedLSNs(t *testing.T) {
 		w.mem = crashed
 		w.mem.Put(fragments[2], []byte("damaged"))
 		w.gone[fragments[2]] = nil
-		w.cfg.Store = blobcore.New(w.mem, blobcore.Options{})
+		w.cfg.Store = blobstore.New(w.mem, blobstore.Options{})
 		w.cfg.DataDir = w.TempDir()
 		r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: w.cfg.Store, DataDir: w.cfg.DataDir})
 		require.NoError(w, err)

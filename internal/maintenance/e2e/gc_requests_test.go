@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -37,7 +37,7 @@ func newCounted(t *testing.T, interval time.Duration) *counted {
 		c.ops = append(c.ops, op)
 		return nil
 	})
-	c.cfg = node.Config{Store: blobcore.New(faults, blobcore.Options{}), DataDir: t.TempDir(), NoSync: true}
+	c.cfg = node.Config{Store: blobstore.New(faults, blobstore.Options{}), DataDir: t.TempDir(), NoSync: true}
 	c.cfg.GC.Interval, c.cfg.Log.ScrubBytesPerSec = interval, -1
 	c.open()
 	t.Cleanup(func() { require.NoError(t, c.node.Close()) })
@@ -123,7 +123,7 @@ func TestUnchangedChainsCostNoRequest(t *testing.T) {
 
 func TestUsageReadsNoObjectForItsSize(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		logs := testlevel.Pick(200, 20000)
+		logs := testenv.Pick(200, 20000)
 		c := newCounted(t, -1)
 		require.NoError(t, c.node.Close())
 		c.cfg.Log.CutFragments = uint64(logs) * 3 / 10

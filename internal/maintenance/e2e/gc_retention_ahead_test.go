@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -80,7 +80,7 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 				time.Sleep(2 * time.Minute)
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 26)
-				r, err := offline.Verify(w.t.Context(), blobcore.New(w.mem, blobcore.Options{}), offline.VerifyOptions{})
+				r, err := offline.Verify(w.t.Context(), blobstore.New(w.mem, blobstore.Options{}), offline.VerifyOptions{})
 				require.NoError(w.t, err)
 				require.True(w.t, r.OK(), "%v", r.Problems)
 			})

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -24,7 +24,7 @@ import (
 // the log begins exactly where a list of its batches says.
 func TestTrimPointsEqualAModel(t *testing.T) {
 	t.Parallel()
-	for seed := range testlevel.Pick[uint64](1, 20) {
+	for seed := range testenv.Pick[uint64](1, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
@@ -227,7 +227,7 @@ func TestManyLogs(t *testing.T) {
 		p, err := world.Start(t.Context())
 		require.NoError(t, err)
 		defer func() { require.NoError(t, p.Stop()) }()
-		logs := testlevel.Pick(100, 10_000)
+		logs := testenv.Pick(100, 10_000)
 		for i := range logs {
 			write(t, create(t, p.Client(), fmt.Sprint(i), wpd.LogConfig{RetentionAge: interval}), 1, 1)
 		}

@@ -9,12 +9,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 const (
@@ -28,7 +27,7 @@ type retentionWorld struct {
 	t     *testing.T
 	mem   *blobtest.Mem
 	world *testcluster.World
-	made  idletest.RequestCounter
+	made  blobtest.RequestCounter
 }
 
 func newRetentionWorld(t *testing.T, cycles time.Duration) *retentionWorld {

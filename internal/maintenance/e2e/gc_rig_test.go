@@ -16,15 +16,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // rig is an embedded node on a file bucket whose requests are counted.
 type rig struct {
-	blobcore.Raw
+	blobstore.Raw
 	reads, lists, writes, readBytes, packBytes atomic.Int64
 
 	b    *testing.B
@@ -36,10 +36,10 @@ type rig struct {
 // newRig opens a node without a scrub and, unless c asks for them, without background cycles.
 func newRig(b *testing.B, c node.Config) *rig {
 	r := &rig{b: b, dir: b.TempDir(), cfg: c}
-	bucket, err := blobstore.Open(b.Context(), "file://"+r.dir, blobcore.Options{})
+	bucket, err := drivers.Open(b.Context(), "file://"+r.dir, blobstore.Options{})
 	require.NoError(b, err)
 	r.Raw = bucket.Raw()
-	r.cfg.Store, r.cfg.DataDir, r.cfg.Log.ScrubBytesPerSec = blobcore.New(r, blobcore.Options{}), b.TempDir(), -1
+	r.cfg.Store, r.cfg.DataDir, r.cfg.Log.ScrubBytesPerSec = blobstore.New(r, blobstore.Options{}), b.TempDir(), -1
 	if c.GC.Interval == 0 {
 		r.cfg.GC.Interval = -1
 	}

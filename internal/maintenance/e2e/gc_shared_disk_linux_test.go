@@ -14,9 +14,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 const sharedMinFree = 24 << 20
@@ -100,7 +100,7 @@ func TestFastAppendsLeaveSpaceForTheDataDirectory(t *testing.T) {
 }
 
 func TestNewRetentionLimitOnASharedDisk(t *testing.T) {
-	testlevel.FullOnly(t, "it waits for the background")
+	testenv.FullOnly(t, "it waits for the background")
 	dir := smallDisk(t)
 	if dir == "" {
 		return

@@ -18,21 +18,21 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 var benchProducers = flag.Int("producers", 1000, "Kafka producers of BenchmarkManyProducers")
 
 // byteMeter is a store that counts bytes.
 type byteMeter struct {
-	blobcore.Raw
+	blobstore.Raw
 	fetched atomic.Int64
 	written atomic.Int64 // under index/
 	cuts    chan int64   // gets written at each index or root, if it has room

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 func (w *indexWorld) requireProducers(log string, want ...string) {
@@ -57,7 +57,7 @@ func TestRemovedProducerStaysGone(t *testing.T) {
 		for _, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
 			t.Run(fmt.Sprint(how, " ", durability), func(t *testing.T) {
 				if how == "expired" && durability == wpd.DurabilityJournal {
-					testlevel.Slow(t)
+					testenv.Slow(t)
 				}
 				inIndexWorld(t, 3, tiny, cutOften, func(w *indexWorld) {
 					w.configure("log0", func(c *wpd.LogConfig) { c.Durability = durability })
@@ -123,7 +123,7 @@ func TestBackupKnowsADeletedProducer(t *testing.T) {
 		w.backup(target)
 		w.deleteProducer(0, "log0", "a")
 		w.backup(target)
-		require.Empty(w, w.problems(blobcore.New(target, blobcore.Options{})))
+		require.Empty(w, w.problems(blobstore.New(target, blobstore.Options{})))
 
 		w.Kill(0)
 		for _, key := range w.mem.Keys("") {

@@ -6,19 +6,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 func cutOften(c *node.Config) { c.Log.CutFragments = 4 }
 
 func (w *indexWorld) backup(to *blobtest.Mem) {
 	w.Helper()
-	_, err := node.Backup(w.Context(), w.Node(w.Up()[0]).Node(), node.BackupConfig{ToStore: blobcore.New(to, blobcore.Options{}), Keep: node.BackupKeepNone})
+	_, err := node.Backup(w.Context(), w.Node(w.Up()[0]).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{}), Keep: node.BackupKeepNone})
 	require.NoError(w, err)
 }
 
@@ -45,7 +45,7 @@ func TestSplitIndexesSurviveEverything(t *testing.T) {
 		w.requireWhole()
 		w.gc()
 		require.Empty(w, w.problems(w.bucket()))
-		logs, err := second.Read(w.mem.Keys(""), func(key string) ([]byte, error) {
+		logs, err := decoder.Read(w.mem.Keys(""), func(key string) ([]byte, error) {
 			data, _, err := w.mem.ReadRange(w.Context(), key, 0, fragment.ObjectBytesMax)
 			return data, err
 		})
@@ -106,7 +106,7 @@ func TestBackupOfSplitIndexesRecovers(t *testing.T) {
 		require.True(w, w.mem.Lose(lost), "the second copy serves")
 		w.backup(target)
 		require.NotEmpty(w, parts(target))
-		require.Empty(w, w.problems(blobcore.New(target, blobcore.Options{})))
+		require.Empty(w, w.problems(blobstore.New(target, blobstore.Options{})))
 
 		w.Kill(0)
 		for _, key := range w.mem.Keys("") {

@@ -11,14 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -69,7 +69,7 @@ func newIndexWorld(t *testing.T, nodes int, mem *blobtest.Mem, config func(*node
 	return w
 }
 
-func (w *indexWorld) bucket() *blobcore.Bucket { return blobcore.New(w.mem, blobcore.Options{}) }
+func (w *indexWorld) bucket() *blobstore.Bucket { return blobstore.New(w.mem, blobstore.Options{}) }
 
 func (w *indexWorld) client() *wpd.Client { return w.Node(w.Up()[0]).Client() }
 
@@ -146,7 +146,7 @@ func (w *indexWorld) requireWhole() {
 	}
 }
 
-func (w *indexWorld) problems(store *blobcore.Bucket) []offline.Problem {
+func (w *indexWorld) problems(store *blobstore.Bucket) []offline.Problem {
 	w.Helper()
 	report, err := offline.Verify(w.Context(), store, offline.VerifyOptions{})
 	require.NoError(w, err)

@@ -6,9 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -24,7 +24,7 @@ func TestBackupInventsNoDamageInTrimmedStay(t *testing.T) {
 		require.NoError(w, log.Trim(w.Context(), 2))
 		w.gc()
 
-		report, err := node.Backup(w.Context(), n, node.BackupConfig{ToStore: blobcore.New(blobtest.NewMem(), blobcore.Options{})})
+		report, err := node.Backup(w.Context(), n, node.BackupConfig{ToStore: blobstore.New(blobtest.NewMem(), blobstore.Options{})})
 		require.NoError(w, err)
 		require.Equal(w, []backup.Range{{Log: "a", First: 2, End: 3}}, report.Logs)
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/node"
 )
@@ -71,7 +71,7 @@ func (a *aged) makeOldTables() {
 
 // Little tells the cleaned parts of tables of equal lengths apart, and a fork may have its source's.
 func TestRecoveryServesEveryCleanedPart(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](6, 100) {
+	for seed := range testenv.Pick[uint64](6, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inAged(t, seed%2 == 1, seed, func(a *aged) {

@@ -10,14 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -39,7 +39,7 @@ func (d *damaged) derivedKeys() (keys []string) {
 
 // recoverCopy recovers a stateless node in another bucket, and returns what wpd verify says afterwards.
 func (d *damaged) recoverCopy(mem *blobtest.Mem) (*adopt.Report, []offline.Problem) {
-	bucket := blobcore.New(keepOpen{mem}, blobcore.Options{})
+	bucket := blobstore.New(keepOpen{mem}, blobstore.Options{})
 	r, err := node.OpenRecovery(d.Context(), node.RecoverConfig{Store: bucket, Stateless: true, Force: true})
 	require.NoError(d, err)
 	preview, err := r.Look(d.Context())

@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 func (w *world) dryRun(c node.RecoverConfig) *adopt.Report {

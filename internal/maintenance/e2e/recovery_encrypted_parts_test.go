@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -26,13 +26,13 @@ func inEncrypted(t *testing.T, seed uint64, script func(a *aged, withKeys func()
 	place := blobtest.NewMem()
 	secret := bytes.Repeat([]byte{7}, 32)
 	encrypt := func(c *node.Config) {
-		c.Encryption = node.EncryptionConfig{Store: blobcore.New(place, blobcore.Options{}), MasterKey: secret, NewLogs: true}
+		c.Encryption = node.EncryptionConfig{Store: blobstore.New(place, blobstore.Options{}), MasterKey: secret, NewLogs: true}
 	}
 	inAged(t, seed%2 == 1, seed, func(a *aged) {
 		script(a, func() node.RecoverConfig {
 			master, err := keystore.LocalMaster(secret)
 			require.NoError(a, err)
-			store, err := keystore.Open(a.Context(), blobcore.New(place, blobcore.Options{}), master)
+			store, err := keystore.Open(a.Context(), blobstore.New(place, blobstore.Options{}), master)
 			require.NoError(a, err)
 			return node.RecoverConfig{Keys: keystore.NewCache(store, slog.New(slog.DiscardHandler))}
 		})
@@ -47,7 +47,7 @@ func (a *aged) requireAllEncrypted() {
 }
 
 func TestRecoveryWithKeysServesEncryptedCleanedParts(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](3, 50) {
+	for seed := range testenv.Pick[uint64](3, 50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inEncrypted(t, seed, func(a *aged, withKeys func() node.RecoverConfig) {
@@ -62,7 +62,7 @@ func TestRecoveryWithKeysServesEncryptedCleanedParts(t *testing.T) {
 }
 
 func TestSecondRecoveryServesWhatTheFirstCouldNotDecrypt(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](3, 50) {
+	for seed := range testenv.Pick[uint64](3, 50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inEncrypted(t, seed, func(a *aged, withKeys func() node.RecoverConfig) {
@@ -86,7 +86,7 @@ func TestSecondRecoveryServesWhatTheFirstCouldNotDecrypt(t *testing.T) {
 
 // The old metadata may know of an earlier cleaned part, which is collected.
 func TestRecoveryWithoutKeysFromOldMetadataDeletesNoCleanedPart(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](3, 60) {
+	for seed := range testenv.Pick[uint64](3, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			inEncrypted(t, seed, func(a *aged, withKeys func() node.RecoverConfig) {

@@ -7,10 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
 // A node keeps all but a log's last two extents in runs of 64. Each entry here has an extent of its own.
@@ -40,9 +40,9 @@ func TestLogWithRunsOfExtents(t *testing.T) {
 		require.Len(w, info.Extents, entries-trimmed)
 
 		copied := blobtest.NewMem()
-		store := blobcore.New(keepOpen{copied}, blobcore.Options{})
+		store := blobstore.New(keepOpen{copied}, blobstore.Options{})
 		require.NoError(w, errorOf(node.Backup(w.Context(), w.Node(1).Node(), node.BackupConfig{ToStore: store})))
-		decoded, err := second.Read(copied.Keys(""), func(key string) ([]byte, error) {
+		decoded, err := decoder.Read(copied.Keys(""), func(key string) ([]byte, error) {
 			b, _ := copied.Object(key)
 			return b, nil
 		})

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -49,7 +49,7 @@ func TestForcedRecoveryFencesABusyNode(t *testing.T) {
 		far := blobtest.NewFaults(keepOpen{w.Store})
 		far.Hook(func(ctx context.Context, _ blobtest.Op) error { return retry.Sleep(ctx, 40*time.Millisecond) })
 		began := time.Now()
-		r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: blobcore.New(far, blobcore.Options{}), DataDir: w.TempDir(), Force: true})
+		r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: blobstore.New(far, blobstore.Options{}), DataDir: w.TempDir(), Force: true})
 		require.NoError(w, err)
 		defer func() { require.NoError(w, r.Close()) }()
 		_, err = r.Look(ctx)

@@ -16,12 +16,12 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -357,7 +357,7 @@ func TestRecoveryFromAnyMetadata(t *testing.T) {
 	for i, left := range slices.Sorted(maps.Keys(metadataLeft)) {
 		for n := range 100 {
 			seed := uint64(100*i + n)
-			if n >= testlevel.Pick(2, 40) && !slices.Contains(rare, seed) {
+			if n >= testenv.Pick(2, 40) && !slices.Contains(rare, seed) {
 				continue
 			}
 			t.Run(fmt.Sprint(left, "/", seed), func(t *testing.T) {

@@ -14,15 +14,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -86,7 +86,7 @@ func TestEveryLostObjectHasAWayForward(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("stateless=%v/%s", stateless, kind.name), func(t *testing.T) {
 				if mainCase := kind.recovers && !kind.sealed; !stateless && !mainCase {
-					testlevel.FullOnly(t, "restarts three nodes several times")
+					testenv.FullOnly(t, "restarts three nodes several times")
 				}
 				t.Parallel()
 				inDamaged(t, stateless, func(d *damaged) { d.survive(kind) })

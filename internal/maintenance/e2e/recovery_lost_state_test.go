@@ -8,15 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -93,7 +93,7 @@ func TestLostStateAbortsItsTransactionsAndNamesThem(t *testing.T) {
 			w.backUp(0)
 			w.restore(restore.Config{Name: "t", As: "u"})
 			require.Equal(w, after, w.contents("u").entries)
-		}, testcluster.WithStoreWrapper(func(raw blobcore.Raw) blobcore.Raw {
+		}, testcluster.WithStoreWrapper(func(raw blobstore.Raw) blobstore.Raw {
 			bucket = blobtest.NewFaults(raw)
 			return bucket
 		}))

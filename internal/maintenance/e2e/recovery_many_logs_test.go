@@ -6,10 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -23,7 +23,7 @@ func TestFinderReadsAFragmentOnceForAllItsLogs(t *testing.T) {
 	}
 	w.Flush()
 	meter := &chaintest.Meter{Raw: w.Mem}
-	finder, err := offline.NewFinder(t.Context(), blobcore.New(meter, blobcore.Options{}), offline.Options{})
+	finder, err := offline.NewFinder(t.Context(), blobstore.New(meter, blobstore.Options{}), offline.Options{})
 	require.NoError(t, err)
 	cost := meter.During(func() {
 		found, err := finder.Find(t.Context(), []fragment.Epoch{chaintest.Epoch})

@@ -12,14 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -132,7 +132,7 @@ func TestRecoveryKeepsTheKeyStoreObjectAfterOneBadRead(t *testing.T) {
 		time.Sleep(time.Second) // requests that were on their way end
 		mem := w.Store.(*blobtest.Mem).Clone()
 		faults := blobtest.NewFaults(mem)
-		r := value(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(keepOpen{faults}, blobcore.Options{}), Stateless: true}))
+		r := value(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(keepOpen{faults}, blobstore.Options{}), Stateless: true}))
 		value(r.Look(w.Context()))
 		bad := faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: keys.StoreObject, Count: 1, Flip: 1})
 		_, err := r.Run(w.Context())

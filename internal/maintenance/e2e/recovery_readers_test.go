@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -20,7 +20,7 @@ import (
 // entries and the same losses, and those must fit a model.
 func TestReadersAgree(t *testing.T) {
 	t.Parallel()
-	for seed := range testlevel.Pick(testlevel.Scale[uint64](1, 2), 24) {
+	for seed := range testenv.Pick(testenv.Scale[uint64](1, 2), 24) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {
 				h := newHistory(w, seed)
@@ -94,7 +94,7 @@ func (h *history) readRestored(name, as string) readResult {
 // compareReaders compares the node with both readers of the last backup, and returns how many LSNs are lost.
 // It aborts the open transactions, as a restore does.
 func (h *history) compareReaders(phase string) (lost int) {
-	bucket := value(offline.Open(h.Context(), blobcore.New(keepOpen{h.copied}, blobcore.Options{}), offline.Options{Keys: h.keys()}))
+	bucket := value(offline.Open(h.Context(), blobstore.New(keepOpen{h.copied}, blobstore.Options{}), offline.Options{Keys: h.keys()}))
 	for _, l := range h.logs {
 		want := h.readOnNode(l.name)
 		h.requireFitsModel(l, want)

@@ -11,15 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
 // startOn recovers a bucket with a new data directory, and starts a node on it.
-func (w *world) startOn(bucket *blobcore.Bucket) (*node.Node, *adopt.Report) {
+func (w *world) startOn(bucket *blobstore.Bucket) (*node.Node, *adopt.Report) {
 	dir := w.TempDir()
 	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: bucket, DataDir: dir})
 	require.NoError(w, err)
@@ -104,7 +104,7 @@ func TestOldBackupKeepsItsEntries(t *testing.T) {
 					w.Kill(0)
 					mem = recordedBackup(level)
 				}
-				backup := blobcore.New(mem, blobcore.Options{})
+				backup := blobstore.New(mem, blobstore.Options{})
 				time.Sleep(2 * time.Hour)
 
 				first, report := w.startOn(backup)

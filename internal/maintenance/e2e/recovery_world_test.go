@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -42,12 +42,12 @@ func inWorld(t *testing.T, nodes int, config func(*node.Config), script func(w *
 	})
 }
 
-type keepOpen struct{ blobcore.Raw }
+type keepOpen struct{ blobstore.Raw }
 
 func (keepOpen) Close() error { return nil }
 
-func (w *world) bucket() *blobcore.Bucket {
-	return blobcore.New(keepOpen{w.Store}, blobcore.Options{})
+func (w *world) bucket() *blobstore.Bucket {
+	return blobstore.New(keepOpen{w.Store}, blobstore.Options{})
 }
 
 func (w *world) create(name string, c wpd.LogConfig) *wpd.Log {

@@ -10,14 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func (w *restoreWorld) readStrictly(name string, from wpd.LSN, opts ...wpd.ReadOption) error {
@@ -155,9 +155,9 @@ func TestRestoreIntoAStatelessNode(t *testing.T) {
 		w.create("log", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 		w.append("log", 1)
 		w.backUp(0)
-		n := value(node.Open(w.Context(), node.Config{Store: blobcore.New(blobtest.NewMem(), blobcore.Options{}), Stateless: true}))
+		n := value(node.Open(w.Context(), node.Config{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), Stateless: true}))
 		defer func() { require.NoError(w, n.Close()) }()
-		r := value(restore.Run(w.Context(), restore.Config{Name: "log", Copy: blobcore.New(w.faults, blobcore.Options{}), Client: n.Client()}))
+		r := value(restore.Run(w.Context(), restore.Config{Name: "log", Copy: blobstore.New(w.faults, blobstore.Options{}), Client: n.Client()}))
 		require.Contains(w, r.Notes[0], "has durability bucket now")
 		info := value(value(n.Client().Log(w.Context(), "log")).Info(w.Context()))
 		require.Equal(w, wpd.DurabilityBucket, info.Config.Durability)

@@ -9,28 +9,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
 	"github.com/wpd-io/wpd/internal/dev/logfields"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // stored returns the state of a log, as a new backup has it.
-func (w *restoreWorld) stored(name string) *bucketread.ReaderLog {
+func (w *restoreWorld) stored(name string) *offline.ReaderLog {
 	ctx := w.Context()
 	to := keepOpen{blobtest.NewMem()}
-	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(to, blobcore.Options{})}))
-	view := value(backup.OpenAt(ctx, blobcore.New(to, blobcore.Options{}), time.Time{}))
+	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{})}))
+	view := value(backup.OpenAt(ctx, blobstore.New(to, blobstore.Options{}), time.Time{}))
 	meta := value(view.Metadata(ctx))
-	run := bucketread.OpenReader(bucketread.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
+	run := offline.OpenReader(offline.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
 	defer run.Close()
 	l, ok := meta.LogByName(name)
 	require.True(w, ok, name)
@@ -129,7 +129,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 		t.Run(o.String(), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {
 				names := w.fillLogs()
-				before := map[string]*bucketread.ReaderLog{}
+				before := map[string]*offline.ReaderLog{}
 				for _, name := range names {
 					before[name] = w.stored(name)
 				}

@@ -13,18 +13,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 func (w *restoreWorld) requireSameTopic(want, got string, partitions int) {
@@ -123,8 +123,8 @@ func TestRestoreCompletesADecidedTransaction(t *testing.T) {
 		value(backup.Run(w.Context(), backup.Config{
 			Snapshot: w.Node(0).Node().SaveSnapshot,
 			Pause:    func(context.Context, uint64, bool) ([]uint64, error) { return nil, nil },
-			Source:   blobcore.New(keepOpen{w.Store}, blobcore.Options{}),
-			Target:   blobcore.New(keepOpen{w.copied}, blobcore.Options{}),
+			Source:   blobstore.New(keepOpen{w.Store}, blobstore.Options{}),
+			Target:   blobstore.New(keepOpen{w.copied}, blobstore.Options{}),
 			Logger:   slog.New(slog.DiscardHandler),
 		}))
 		stuck.Release()
@@ -142,7 +142,7 @@ func TestRestoreCompletesADecidedTransaction(t *testing.T) {
 		require.True(w, errs.Has[*wpd.DataLossError](w.refusal(restore.Config{Name: "t", As: "short"})))
 		r = w.restore(restore.Config{Name: "t", As: "short", SkipLost: true})
 		require.Equal(w, restore.Range{Log: "short~1", First: 1}, r.Lost[0].Range)
-	}, testcluster.WithStoreWrapper(func(raw blobcore.Raw) blobcore.Raw {
+	}, testcluster.WithStoreWrapper(func(raw blobstore.Raw) blobstore.Raw {
 		bucket = blobtest.NewFaults(raw)
 		return bucket
 	}))
@@ -151,7 +151,7 @@ func TestRestoreCompletesADecidedTransaction(t *testing.T) {
 // One of 100 topics is restored from packs, through a store that is 25 ms away.
 func TestRestoreFetchesLittleMoreThanItsTopic(t *testing.T) {
 	partitions, others := 100, 9
-	if testlevel.FullSize() {
+	if testenv.FullSize() {
 		partitions, others = 1000, 99
 	}
 	inRestoreWorld(t, 1, func(w *restoreWorld) {

@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -69,13 +69,13 @@ func value[T any](v T, err error) T {
 }
 
 func (w *restoreWorld) backUp(keep time.Duration) *backup.Report {
-	to := blobcore.New(keepOpen{w.copied}, blobcore.Options{})
+	to := blobstore.New(keepOpen{w.copied}, blobstore.Options{})
 	return value(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: to, Keep: keep}))
 }
 
 // countedReads counts what is read from the backup.
 type countedReads struct {
-	blobcore.Raw
+	blobstore.Raw
 	w *restoreWorld
 }
 
@@ -88,7 +88,7 @@ func (c countedReads) ReadRange(ctx context.Context, key string, offset, length 
 
 // try runs a restore with the world's backup and client.
 func (w *restoreWorld) try(ctx context.Context, c restore.Config) (*restore.Report, error) {
-	c.Copy = blobcore.New(countedReads{w.faults, w}, blobcore.Options{HedgePercent: -1})
+	c.Copy = blobstore.New(countedReads{w.faults, w}, blobstore.Options{HedgePercent: -1})
 	c.Client = w.Client()
 	return restore.Run(ctx, c)
 }

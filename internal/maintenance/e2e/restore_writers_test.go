@@ -11,19 +11,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/internal/tools/restore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // afterEachRestore runs a script with each way to bring a log back. bringBack deletes the log first.
@@ -179,14 +179,14 @@ func TestRestoreOfProducersIntoAnotherCluster(t *testing.T) {
 		}
 		w.backUp(0)
 		bucket := keepOpen{blobtest.NewMem()}
-		config := node.Config{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: w.TempDir(), NoSync: true}
+		config := node.Config{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
 		n := value(node.Open(w.Context(), config))
-		r := value(restore.Run(w.Context(), restore.Config{Name: "log8", Copy: blobcore.New(w.faults, blobcore.Options{HedgePercent: -1}), Client: n.Client()}))
+		r := value(restore.Run(w.Context(), restore.Config{Name: "log8", Copy: blobstore.New(w.faults, blobstore.Options{HedgePercent: -1}), Client: n.Client()}))
 		stored := w.appendAs(value(n.Client().Log(w.Context(), "log8")), "p", 1)
 		require.Empty(w, r.Notes)
 		require.EqualValues(w, 2, stored)
 		require.NoError(w, n.Close())
-		require.Empty(w, value(offline.Verify(w.Context(), blobcore.New(bucket, blobcore.Options{}), offline.VerifyOptions{})).Problems)
+		require.Empty(w, value(offline.Verify(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.VerifyOptions{})).Problems)
 	})
 }
 
@@ -194,12 +194,12 @@ func TestRestoreWithoutProducersSaysSoEachTime(t *testing.T) {
 	inRestoreWorld(t, 1, func(w *restoreWorld) {
 		w.appendAs(w.create("log", wpd.LogConfig{}), "p", 2)
 		w.backUp(0)
-		config := node.Config{Store: blobcore.New(blobtest.NewMem(), blobcore.Options{}), DataDir: w.TempDir(), NoSync: true}
+		config := node.Config{Store: blobstore.New(blobtest.NewMem(), blobstore.Options{}), DataDir: w.TempDir(), NoSync: true}
 		n := value(node.Open(w.Context(), config))
 		defer func() { require.NoError(w, n.Close()) }()
 		notes := func(c restore.Config) string {
 			c.Name = "log"
-			c.Copy = blobcore.New(w.faults, blobcore.Options{HedgePercent: -1})
+			c.Copy = blobstore.New(w.faults, blobstore.Options{HedgePercent: -1})
 			c.Client = n.Client()
 			return strings.Join(value(restore.Run(w.Context(), c)).Notes, "\n")
 		}

@@ -13,20 +13,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 func (w *world) dialAdmin() *client.Admin {
@@ -231,7 +231,7 @@ func (w *world) giveUpJournalsWithoutRanges(e fragment.Epoch) {
 		return sealed
 	})
 	log := w.openAt0("a").ID()
-	node.MemberOf(n.Node()).View(func(s *fsm.State) { require.Empty(w, lost.AcceptedLosses(s, log)) })
+	node.MemberOf(n.Node()).View(func(s *fsm.State) { require.Empty(w, visibility.AcceptedLosses(s, log)) })
 }
 
 func TestLossOfJournalsIsAcceptedOnce(t *testing.T) {
@@ -314,7 +314,7 @@ func TestBasesAddNoReadOfASmallDeadObject(t *testing.T) {
 		dead := w.put("plain", "a b c")
 		require.NoError(w, w.log("plain").Trim(w.Context(), 4))
 		faults := blobtest.NewFaults(w.mem)
-		w.cfg.Store = blobcore.New(faults, blobcore.Options{})
+		w.cfg.Store = blobstore.New(faults, blobstore.Options{})
 		w.restart()
 		reads := make(chan string, 1<<16)
 		faults.Hook(func(_ context.Context, op blobtest.Op) error {

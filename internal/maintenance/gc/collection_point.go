@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 )
 
 // applied returns a private copy of this node's metadata. It shares their records, and so takes no memory of its own.

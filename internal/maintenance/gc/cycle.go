@@ -12,9 +12,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 const (
@@ -203,7 +203,7 @@ func (s *Service) chains(chosen func(*fsm.Chain) bool) (epochs []fragment.Epoch)
 }
 
 func (s *Service) compactChains(ctx context.Context, r *Report, eager bool, epochs []fragment.Epoch) error {
-	stats := make([]repack.Stats, len(epochs))
+	stats := make([]compaction.Stats, len(epochs))
 	errs := make([]error, len(epochs))
 	var g errgroup.Group
 	g.SetLimit(s.compactor.AtOnce())
@@ -220,7 +220,7 @@ func (s *Service) compactChains(ctx context.Context, r *Report, eager bool, epoc
 	return errors.Join(errs...)
 }
 
-func (s *Service) compactChain(ctx context.Context, e fragment.Epoch, eager bool) (total repack.Stats, _ error) {
+func (s *Service) compactChain(ctx context.Context, e fragment.Epoch, eager bool) (total compaction.Stats, _ error) {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		stats, err := s.compactor.Chain(ctx, e, eager)

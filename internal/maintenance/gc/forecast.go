@@ -8,38 +8,37 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
 // fails for some logs. Unless purge is nil, the copy loses the items of the trash that EmptyTrash and that cycle
 // would remove. Forecast proposes nothing.
-func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (survey.SurveySource, error) {
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge *logservice.Cycle) (SurveySource, error) {
 	if err := s.cfg.Meta.Confirm(ctx); err != nil {
-		return survey.SurveySource{}, err
+		return SurveySource{}, err
 	}
 	trims, unplanned := plan(ctx)
 	state, err := s.state(ctx)
 	if err != nil {
-		return survey.SurveySource{}, err
+		return SurveySource{}, err
 	}
 	s.uncut.Prune(state)
-	src := survey.SurveySource{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
+	src := SurveySource{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
 	if unplanned != nil {
 		src.Skipped = []string{unplanned.Error()}
 	}
 	if purge != nil {
 		if err := s.forecastPurge(state, *purge); err != nil {
-			return survey.SurveySource{}, err
+			return SurveySource{}, err
 		}
 	}
 	for some := range slices.Chunk(trims, fsm.ExpiriesMax) {
 		if err := apply(state, fsm.NewExpire(fragment.Micros(time.Now().UnixMicro()), some)); err != nil {
-			return survey.SurveySource{}, err
+			return SurveySource{}, err
 		}
 	}
 	// Even with nothing to retire, the index advances. That makes every checkpoint an old one,

@@ -7,14 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -53,15 +53,15 @@ func TestCycleFollowsTheChange(t *testing.T) {
 		"second gc run": {eager: true, eagerBefore: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			defer func(old repack.Tiers) { repack.Limits = old }(repack.Limits)
+			defer func(old compaction.Tiers) { compaction.Limits = old }(compaction.Limits)
 			if cycle.noMerges {
-				repack.Limits.MergeRows = 0
+				compaction.Limits.MergeRows = 0
 			}
 			cost := func(cuts int) (c chaintest.Cost) {
 				bubble.Test(t, func(t *testing.T) {
 					w := chaintest.New(t)
 					meter := &chaintest.Meter{Raw: w.Mem}
-					s := New(Config{Store: blobcore.New(meter, blobcore.Options{}), Meta: w, Interval: interval})
+					s := New(Config{Store: blobstore.New(meter, blobstore.Options{}), Meta: w, Interval: interval})
 					logs := createLogs(w)
 					write := func(logs ...fragment.LogID) {
 						w.Fragments(1, 10, logs...)
@@ -93,7 +93,7 @@ func TestCycleFollowsTheChange(t *testing.T) {
 func TestChangesShowAllWork(t *testing.T) {
 	defer func(old indexstore.Sizes) { indexstore.Limits = old }(indexstore.Limits)
 	indexstore.Limits = indexstore.Sizes{Whole: 8 << 10, Block: 4 << 10, RowPart: 16 << 10, StatePart: 8 << 10}
-	for seed := range uint64(testlevel.Pick(2, 20)) {
+	for seed := range uint64(testenv.Pick(2, 20)) {
 		bubble.Test(t, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			w := chaintest.New(t)
@@ -136,7 +136,7 @@ func TestChangesShowAllWork(t *testing.T) {
 					require.NoError(t, err)
 					require.Equal(t, collect.OldCheckpoint, o.Reason, "seed %d, step %d: %s", seed, step, o.Key)
 				}
-				stats, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(t.Context(), chaintest.Epoch, false)
+				stats, err := compaction.New(compaction.Config{Store: w.Store, Meta: w}).Chain(t.Context(), chaintest.Epoch, false)
 				require.NoError(t, err)
 				require.Zero(t, stats.Jobs, "seed %d, step %d", seed, step)
 				time.Sleep(time.Minute)

@@ -11,12 +11,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -54,7 +54,7 @@ func TestIdleLogsCostACycleOnlyItsCheckpoint(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, logs := idleLogs(t, idle)
 		meter := &chaintest.Meter{Raw: w.Mem}
-		s := New(Config{Store: blobcore.New(meter, blobcore.Options{}), Meta: w, Interval: interval})
+		s := New(Config{Store: blobstore.New(meter, blobstore.Options{}), Meta: w, Interval: interval})
 		cycle := func() { require.NoError(t, s.inTurn(t.Context(), &Report{}, s.background)) }
 		compact := func() {
 			require.NoError(t, s.compact(t.Context(), &Report{}, false, func(*fsm.Chain) bool { return true }))
@@ -117,8 +117,8 @@ func TestCompactionEqualsAFullLook(t *testing.T) {
 			w.Seal()
 			w.Must(fsm.NewSetTrashWindow(fragment.Micros(time.Hour.Microseconds())))
 			meta := &changingMeta{World: w, change: func() { releaseSome(w, rnd, large) }}
-			c := repack.New(repack.Config{Store: w.Store, Meta: meta})
-			compact := func(c *repack.Compactor) uint64 {
+			c := compaction.New(compaction.Config{Store: w.Store, Meta: meta})
+			compact := func(c *compaction.Compactor) uint64 {
 				stats, err := c.Chain(t.Context(), chaintest.Epoch, false)
 				require.NoError(t, err)
 				return stats.Jobs
@@ -129,7 +129,7 @@ func TestCompactionEqualsAFullLook(t *testing.T) {
 				jobs += compact(c)
 				meta.views.Store(0)
 				jobs += compact(c)
-				require.Zero(t, compact(repack.New(repack.Config{Store: w.Store, Meta: w})), "seed %d, step %d", seed, step)
+				require.Zero(t, compact(compaction.New(compaction.Config{Store: w.Store, Meta: w})), "seed %d, step %d", seed, step)
 			}
 		})
 	}

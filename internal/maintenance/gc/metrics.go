@@ -3,13 +3,13 @@ package gc
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 )
 
 type metrics struct {
-	metricset.Metrics
+	telemetry.Metrics
 	cycles, failures              prometheus.Counter
 	jobs, readBytes, writtenBytes prometheus.Counter
 	deletedObjects, deletedBytes  prometheus.Counter
@@ -17,7 +17,7 @@ type metrics struct {
 }
 
 func newMetrics() *metrics {
-	m := &metrics{Metrics: metricset.Metrics{Prefix: "wpd_gc_"}}
+	m := &metrics{Metrics: telemetry.Metrics{Prefix: "wpd_gc_"}}
 	m.cycles = m.Counter("cycles_total", "Cycles of retention, compaction and collection that this node has run.")
 	m.failures = m.Counter("failures_total", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
 	m.jobs = m.Counter("compactions_total", "Compactions that this node has committed.")
@@ -37,7 +37,7 @@ func (m *metrics) ended(err error) {
 	}
 }
 
-func (m *metrics) compacted(s repack.Stats) {
+func (m *metrics) compacted(s compaction.Stats) {
 	m.jobs.Add(float64(s.Jobs))
 	m.merges.Add(float64(s.Merges))
 	m.readBytes.Add(float64(s.ReadBytes))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // A process may end before its first cycle, and so may all that follow it. So the time of the last collection, which the
@@ -35,7 +35,7 @@ func (s *Service) Overdue() bool {
 // A collection that a wrong clock has dated in the future counts as equally old.
 func (s *Service) sinceCollection() time.Duration {
 	var last time.Time
-	s.cfg.Meta.View(func(m *fsm.State) { last = timegap.LastCollection(m, time.Now()) })
+	s.cfg.Meta.View(func(m *fsm.State) { last = trash.LastCollection(m, time.Now()) })
 	return time.Since(last).Abs()
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 )
 
 // A trickle of appends makes tens of thousands of fragments between two cycles, and each would cost a replay or a
@@ -93,7 +93,7 @@ func (r *recentCompaction) due() (epochs []fragment.Epoch) {
 	loose := r.loose()
 	maps.DeleteFunc(r.left, func(e fragment.Epoch, left uint64) bool { return left == 0 || loose[e] < left }) // a cycle has taken them
 	for e, n := range loose {
-		if n >= max(uint64(repack.Limits.LooseFragments), 2*r.left[e]) {
+		if n >= max(uint64(compaction.Limits.LooseFragments), 2*r.left[e]) {
 			epochs = append(epochs, e)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -20,10 +20,10 @@ const looseFragments = 6
 
 // writing returns a running service on an open chain, after its first cycle. cut adds a cut of enough fragments,
 // and gives the service the time to compact.
-func writing(t *testing.T, c repack.Config) (w *chaintest.World, cut func()) {
-	old := repack.Limits
-	t.Cleanup(func() { repack.Limits = old })
-	repack.Limits.LooseFragments = looseFragments
+func writing(t *testing.T, c compaction.Config) (w *chaintest.World, cut func()) {
+	old := compaction.Limits
+	t.Cleanup(func() { compaction.Limits = old })
+	compaction.Limits.LooseFragments = looseFragments
 
 	w = chaintest.New(t)
 	a := w.Log(fsm.LogConfig{})
@@ -48,7 +48,7 @@ func looseCuts(w *chaintest.World) (n int) {
 
 func TestWriterCompactsBetweenCycles(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, cut := writing(t, repack.Config{})
+		w, cut := writing(t, compaction.Config{})
 		checkpoints := w.Mem.Keys("checkpoints/")
 		for range 5 {
 			cut()
@@ -77,7 +77,7 @@ func TestManyLogsAreCompactedLessOften(t *testing.T) {
 
 func TestCutsThatWaitAreNotReadAfterEachCut(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, cut := writing(t, repack.Config{StrictDelay: true})
+		w, cut := writing(t, compaction.Config{StrictDelay: true})
 		reads := w.Faults.Count(blobtest.Read)
 		const cuts = 17
 		for range cuts {
@@ -90,7 +90,7 @@ func TestCutsThatWaitAreNotReadAfterEachCut(t *testing.T) {
 
 func TestSweepDoesNotHoldUpCompaction(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w, cut := writing(t, repack.Config{})
+		w, cut := writing(t, compaction.Config{})
 		cut()
 		cut()
 		var waiting atomic.Int64
@@ -116,7 +116,7 @@ func TestYoungProcessBeginsNoLargeMerge(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := chaintest.New(t)
 		logs := w.Logs(15)
-		first := repack.New(repack.Config{Store: w.Store, Meta: w})
+		first := compaction.New(compaction.Config{Store: w.Store, Meta: w})
 		first.LimitMerges(0)
 		for i := range 6 {
 			w.Fragments(1, 200<<10, logs...)
@@ -128,7 +128,7 @@ func TestYoungProcessBeginsNoLargeMerge(t *testing.T) {
 			require.NoError(t, err)
 		}
 		s := New(Config{Store: w.Store, Meta: w, Interval: interval})
-		cycle := func() repack.Stats {
+		cycle := func() compaction.Stats {
 			var r Report
 			require.NoError(t, s.inTurn(t.Context(), &r, s.background))
 			return r.Compaction

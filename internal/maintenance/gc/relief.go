@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -105,7 +104,7 @@ func (s *Service) trashSizes(ctx context.Context) (map[fragment.LogID]uint64, er
 	if err != nil {
 		return nil, err
 	}
-	usage, err := survey.SurveyUsage(ctx, src, "", api.RequestRates{}, time.Hour)
+	usage, err := SurveyUsage(ctx, src, "", api.RequestRates{}, time.Hour)
 	if err != nil {
 		return nil, fmt.Errorf("survey the bucket: %w", err)
 	}

@@ -31,23 +31,22 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/reserve"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
 	"github.com/wpd-io/wpd/internal/maintenance/keycompact"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retention"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
-	repack.Meta
+	compaction.Meta
 	Changed() <-chan struct{}
 	FreezeApplied() (*fsm.Frozen, error)
 	CheckIncarnation(ctx context.Context) error
@@ -76,13 +75,13 @@ type Config struct {
 	// Restores finishes interrupted restores before their items leave the trash; nil: none is finished.
 	Restores trash.Finisher
 	// Gaps is the node's watch for gaps in time; nil: the Service has its own.
-	Gaps *timegap.GapWatch
+	Gaps *trash.GapWatch
 	// ClockSkew is that of cluster.Member; nil: the clock agrees with the leader's.
 	ClockSkew func() (skew time.Duration, ok bool)
 	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
 	Unsaved func() error
 	// Compaction is passed on; its Store, Meta and Logger are filled in.
-	Compaction repack.Config
+	Compaction compaction.Config
 	Logger     *slog.Logger // nil: silent
 }
 
@@ -90,7 +89,7 @@ type Config struct {
 type Report struct {
 	Trimmed    uint64 // logs, by retention
 	Cleaning   keycompact.Stats
-	Compaction repack.Stats
+	Compaction compaction.Stats
 	Retired    uint64 // chains
 	Deleted    collect.Result
 
@@ -110,15 +109,15 @@ type Service struct {
 	started time.Time
 	deletes *rate.Limiter
 	metrics *metrics
-	uncut   repack.Uncut   // for surveys
-	paused  *fsm.Selection // the logs whose retention is paused
+	uncut   compaction.Uncut // for surveys
+	paused  *fsm.Selection   // the logs whose retention is paused
 
 	store *countingStore
 	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
 	cleaning chan struct{}
 
 	compacting chan struct{} // holds one while a cycle or the compaction between cycles may use compactor
-	compactor  *repack.Compactor
+	compactor  *compaction.Compactor
 
 	turn      chan struct{}     // holds one while a cycle runs
 	collector collect.Collector // belongs to that cycle
@@ -140,7 +139,7 @@ type Service struct {
 // New returns a Service. The caller runs its [Service.Jobs].
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.Gaps = cmp.Or(c.Gaps, timegap.NewGapWatch())
+	c.Gaps = cmp.Or(c.Gaps, trash.NewGapWatch())
 	store := &countingStore{Store: c.Store}
 	c.Store = store
 	c.Meta = failFastMeta{c.Meta, c.Space}
@@ -152,7 +151,7 @@ func New(c Config) *Service {
 	s := &Service{
 		cfg: c, started: time.Now(), deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(), paused: fsm.Select(retention.Paused),
 		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1),
-		compacting: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
+		compacting: make(chan struct{}, 1), compactor: compaction.New(c.Compaction),
 	}
 	s.collector.Guard = &collect.Guard{View: c.Meta.View, Confirm: c.Meta.Confirm, Rows: c.Rows, Pace: s.compactor.Pace}
 	return s
@@ -160,7 +159,7 @@ func New(c Config) *Service {
 
 // Collectors returns the metrics, for the caller to register.
 func (s *Service) Collectors() []prometheus.Collector {
-	set := metricset.Metrics{All: slices.Clip(s.metrics.All)}
+	set := telemetry.Metrics{All: slices.Clip(s.metrics.All)}
 	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
 	set.Flag("wpd_gc_checkpoint_failing", "1 while this node leads and cannot write the latest holds, forks and settings to the bucket. wpd status says why.", func() bool { return s.unsaved() != nil })
 	set.GaugeFunc("wpd_trash_items", "Items in the trash. wpd du says how much space they keep.", func() float64 {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
+	"github.com/wpd-io/wpd/wal/changelog"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retention"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // EmptyTrash removes the items of the trash that an operator's cycle asks it to, and returns their number.

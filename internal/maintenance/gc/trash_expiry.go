@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/timegap"
+	"github.com/wpd-io/wpd/wal/retention"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // expireTrash removes the items that have outlived the window, and restarts the window after a gap in time.
@@ -19,7 +19,7 @@ func (s *Service) expireTrash(ctx context.Context, r *Report) error {
 	var expired []*fsm.TrashItem
 	var restart *fsmpb.Command
 	s.cfg.Meta.View(func(m *fsm.State) {
-		var gap timegap.TimeGap
+		var gap trash.TimeGap
 		expired, gap = s.expiredTrash(m, s.paused)
 		expired = append(expired, s.expiredMisdated(m)...)
 		if gap.Unrecorded {
@@ -53,7 +53,7 @@ func (s *Service) clockAgrees() bool {
 // expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
 // free nothing. While a recovery has paused retention, the operator has yet to decide about what it brought back.
 // After a gap in time, only the items go whose window has been restarted before.
-func (s *Service) expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem, gap timegap.TimeGap) {
+func (s *Service) expiredTrash(m *fsm.State, paused *fsm.Selection) (expired []*fsm.TrashItem, gap trash.TimeGap) {
 	now := fragment.Micros(time.Now().UnixMicro())
 	gap = s.cfg.Gaps.Look(m)
 	if m.Collection().Paused {

@@ -17,10 +17,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retention"
 )
 
 // Logs is this node's logs. The contracts are those of wal.Service.
@@ -34,7 +33,7 @@ type Logs interface {
 type Config struct {
 	Meta   retention.Meta
 	Logs   Logs
-	Grown  agenda.Grown
+	Grown  retention.Grown
 	Router logservice.Router // appends to bases, which may move like any log
 	// TopicSettings returns the Kafka settings of a log, by name.
 	TopicSettings func(fragment.LogID) (map[string]string, error)
@@ -91,7 +90,7 @@ type Cleaner struct {
 	started time.Time
 	large   chan struct{} // holds one while a run writes a base that is large for the disk
 
-	agenda *agenda.Agenda[struct{}]
+	agenda *retention.Agenda[struct{}]
 	unused unusedBases
 
 	mu   sync.Mutex
@@ -106,7 +105,7 @@ func New(cfg Config) *Cleaner {
 		started: time.Now(),
 	}
 	enabled := func(l *fsm.Log) bool { return l.Config.Compaction.Enabled }
-	c.agenda = agenda.NewAgenda[struct{}](agenda.AgendaConfig{Meta: cfg.Meta, Grown: cfg.Grown, Match: enabled, Left: c.forget})
+	c.agenda = retention.NewAgenda[struct{}](retention.AgendaConfig{Meta: cfg.Meta, Grown: cfg.Grown, Match: enabled, Left: c.forget})
 	c.metrics.init(c)
 	return c
 }
@@ -114,7 +113,7 @@ func New(cfg Config) *Cleaner {
 // Run cleans the logs that are due. A log that fails does not hold up the others.
 func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
 	all := p.Eager || p.OnReserve
-	round, err := c.agenda.Begin(fragment.Micros(time.Now().UnixMicro()), agenda.AgendaScope{Others: all, Early: all})
+	round, err := c.agenda.Begin(fragment.Micros(time.Now().UnixMicro()), retention.AgendaScope{Others: all, Early: all})
 	if err != nil {
 		return Stats{}, fmt.Errorf("compaction by key: %w", err)
 	}
@@ -188,7 +187,7 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) (_ Stats
 	}
 	v.publish()
 	if err != nil || v.log == nil {
-		return v.stats, agenda.Always
+		return v.stats, retention.Always
 	}
 	return v.stats, v.nextDue(logs)
 }

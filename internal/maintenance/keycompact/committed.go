@@ -5,7 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // entriesEnd returns the LSN after the last committed entry in [v.log.First, end), or v.log.First if there

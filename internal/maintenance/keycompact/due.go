@@ -11,11 +11,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/agenda"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/retention"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 const (
@@ -156,7 +155,7 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 		}
 	}
 	tail, _, err := v.cfg.Logs.Tail(ctx, v.id, level)
-	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && lost.LossesCover(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
+	if loss, isLoss := errors.AsType[*api.DataLossError](err); isLoss && visibility.LossesCover(v.losses.accepted, max(loss.From, v.log.First), loss.To) {
 		level.AtLeast = 0 // the log ends with an accepted loss, and all before that is uploaded
 		tail, _, err = v.cfg.Logs.Tail(ctx, v.id, level)
 	}
@@ -338,14 +337,14 @@ func (v *visit) reachesRatio(bytes uint64) bool {
 // the same. The node cleans so many logs.
 func (v *visit) nextDue(logs int) fragment.Micros {
 	c, b := v.log.Config.Compaction, v.base()
-	due := agenda.Never
+	due := retention.Never
 	atMost := func(from, wait fragment.Micros) {
 		if wait < due-from {
 			due = from + wait
 		}
 	}
 	if b.Start > b.From {
-		return agenda.Always
+		return retention.Always
 	}
 	if b.Tombstones != 0 {
 		atMost(b.Tombstones, v.tombstoneAge())
@@ -355,7 +354,7 @@ func (v *visit) nextDue(logs int) fragment.Micros {
 		return due
 	}
 	if len(v.losses.accepted)+len(v.losses.ofBase) > 0 {
-		return agenda.Always
+		return retention.Always
 	}
 	// The acceptance of a loss changes only the record of a chain.
 	atMost(v.now, micros(time.Duration(logs)*time.Second/lossChecksPerSec))

@@ -12,9 +12,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // step is a kind of call that the cleaner makes.
@@ -68,7 +68,7 @@ func (n *fakeNode) FreezeApplied() (f *fsm.Frozen, _ error) {
 	return f, nil
 }
 
-// watchGrowth returns an agenda.Grown that reports only the logs whose tails have moved.
+// watchGrowth returns an retention.Grown that reports only the logs whose tails have moved.
 func (n *fakeNode) watchGrowth() func() ([]fragment.LogID, bool) {
 	seen := make(map[fragment.LogID][3]fragment.LSN)
 	return func() (grown []fragment.LogID, _ bool) {

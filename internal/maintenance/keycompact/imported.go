@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/wal/base"
 )
 
 // The uncleaned part of an imported log has sparse batches, and its gaps can be longer than any memory has bits.

@@ -8,10 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A base turns lost entries into removed ones. So a cleaning goes past a loss only after an operator has accepted it,
@@ -31,16 +30,16 @@ type losses struct {
 
 func (v *visit) loadLosses() {
 	v.cfg.Meta.View(func(m *fsm.State) {
-		v.losses = losses{accepted: lost.AcceptedLosses(m, v.id), ofBase: lost.AcceptedLosses(m, v.log.Base.ID()), passed: lost.CleanedLosses(m, v.log)}
+		v.losses = losses{accepted: visibility.AcceptedLosses(m, v.id), ofBase: visibility.AcceptedLosses(m, v.log.Base.ID()), passed: visibility.CleanedLosses(m, v.log)}
 	})
 }
 
 // baseAttributes returns those of the new base's log.
 func (v *visit) baseAttributes() string {
-	attributes := lost.WithEarlierBase(lost.LossAttributes(v.losses.passed), v.log.Base)
+	attributes := visibility.WithEarlierBase(visibility.LossAttributes(v.losses.passed), v.log.Base)
 	v.cfg.Meta.View(func(m *fsm.State) {
 		if earlier, ok := m.Log(v.log.Base.ID()); ok {
-			attributes = lost.WithEarlierEnds(attributes, earlier.Config.Attributes)
+			attributes = visibility.WithEarlierEnds(attributes, earlier.Config.Attributes)
 		}
 	})
 	return attributes
@@ -68,7 +67,7 @@ func (v *visit) passLoss(ctx context.Context, err error) error {
 		if accepted, failed = v.baseLossAccepted(ctx); failed != nil {
 			return failed
 		}
-	case lost.LossesCover(v.losses.accepted, loss.From, loss.To):
+	case visibility.LossesCover(v.losses.accepted, loss.From, loss.To):
 		accepted = true
 	case errors.Is(err, visibility.ErrMarkerLost): // the entries are intact, but no reader knows whether they count
 		var failed error
@@ -117,7 +116,7 @@ func (v *visit) checkLosses(ctx context.Context, from fragment.LSN) error {
 			v.losses.checkedFrom = from
 			v.losses.checked = objects
 			return nil
-		case isLoss && lost.LossesCover(v.losses.accepted, loss.From, loss.To):
+		case isLoss && visibility.LossesCover(v.losses.accepted, loss.From, loss.To):
 			objects[loss.Object] = true
 		case err != nil:
 			return err
@@ -144,7 +143,7 @@ func (v *visit) baseLossAccepted(ctx context.Context) (bool, error) {
 		_, _, err := pieces.Next(ctx)
 		loss, isLoss := errors.AsType[*api.DataLossError](err)
 		switch {
-		case isLoss && !lost.LossesCover(v.losses.ofBase, loss.From, loss.To):
+		case isLoss && !visibility.LossesCover(v.losses.ofBase, loss.From, loss.To):
 			return false, nil
 		case err == io.EOF:
 			v.losses.baseRead = true

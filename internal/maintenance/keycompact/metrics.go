@@ -5,12 +5,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 type metrics struct {
-	metricset.Metrics
+	telemetry.Metrics
 	runs, failures, removed, read, written prometheus.Counter
 }
 

@@ -12,10 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/readmem"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 const (
@@ -295,7 +294,7 @@ func (x *numbering) first(c api.Chunk) (uint64, error) {
 func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitmap, f func(*entry) error) error {
 	numbers := numbering{log: v.log, start: v.start, blocks: v.old.Blocks}
 	request := v.request(from, end)
-	request.Memory = &readmem.ReadMemory{BorrowChunks: true}
+	request.Memory = &api.ReadMemory{BorrowChunks: true}
 	stream, err := v.cfg.Logs.Read(ctx, request)
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
+	"github.com/wpd-io/wpd/wal/base"
 )
 
 func TestLastEntryOfEachKeySurvives(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 )
 
 const (
@@ -53,7 +53,7 @@ func (s *spill) add(m *keyMap) (err error) {
 		return errFull
 	}
 	if s.file == nil {
-		if s.file, err = repack.ScratchFile(dir); err != nil {
+		if s.file, err = compaction.ScratchFile(dir); err != nil {
 			return err
 		}
 	}

@@ -9,13 +9,13 @@ import (
 	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -92,7 +92,7 @@ func (r *Recovery) openView(ctx context.Context) error {
 	from := c.FromStore
 	if from == nil && c.From != "" {
 		var err error
-		if from, err = blobstore.Open(ctx, c.From, blobcore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+		if from, err = drivers.Open(ctx, c.From, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
 			return err
 		}
 		r.closers = append(r.closers, from.Close)
@@ -212,7 +212,7 @@ func (r *Recovery) takeBucket(ctx context.Context) error {
 func (r *Recovery) checkWritable(ctx context.Context, isCopy bool) error {
 	err := r.store.Probe(ctx)
 	// The node refuses an unsafe store, unless its operator accepts that.
-	if err == nil || errs.Has[*blobcore.ProbeError](err) {
+	if err == nil || errs.Has[*blobstore.ProbeError](err) {
 		return nil
 	}
 	if ctx.Err() != nil {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/journal"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
+	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

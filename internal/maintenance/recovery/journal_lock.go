@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/journal"
+	"github.com/wpd-io/wpd/segment/journal"
 )
 
 // A recovery fences a journal by writing to its file. A node that runs does not read the file

@@ -18,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/journal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/journal"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -23,7 +23,7 @@ const keysNamedMax = 1000
 
 // ownBucket returns the cluster if the bucket is the one that from is a backup of, and otherwise zero. It only reads,
 // so it creates no directory.
-func (r *Recovery) ownBucket(ctx context.Context, from *blobcore.Bucket) (id fragment.ClusterID, err error) {
+func (r *Recovery) ownBucket(ctx context.Context, from *blobstore.Bucket) (id fragment.ClusterID, err error) {
 	conf := r.cfg
 	conf.DryRun = true
 	store, closeStore, err := r.buckets.Open(ctx, conf)
@@ -49,7 +49,7 @@ func (r *Recovery) ownBucket(ctx context.Context, from *blobcore.Bucket) (id fra
 }
 
 // clusterOfBucket returns zero if nothing in a bucket names a cluster.
-func clusterOfBucket(ctx context.Context, store *blobcore.Bucket) (fragment.ClusterID, error) {
+func clusterOfBucket(ctx context.Context, store *blobstore.Bucket) (fragment.ClusterID, error) {
 	id, err := clusterOfChains(ctx, store)
 	if err != nil || !id.IsZero() {
 		return id, err
@@ -61,7 +61,7 @@ func clusterOfBucket(ctx context.Context, store *blobcore.Bucket) (fragment.Clus
 }
 
 // openRepair makes r.view the bucket with the records that it has lost, and offers the backup's metadata.
-func (r *Recovery) openRepair(ctx context.Context, from *blobcore.Bucket, id fragment.ClusterID) error {
+func (r *Recovery) openRepair(ctx context.Context, from *blobstore.Bucket, id fragment.ClusterID) error {
 	if !r.cfg.At.IsZero() {
 		return fmt.Errorf("%w: this is the cluster's own bucket, which gets what it has lost from any run and does not go back in time; "+
 			"to go back to a run, recover into an empty bucket or prefix", api.ErrInvalid)

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wpd-io/wpd/blobstore/overlay"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
-	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )

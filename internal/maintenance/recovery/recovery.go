@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -22,9 +23,8 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/journal/bucketjournal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -40,7 +40,7 @@ type Config struct {
 	// the backup, and is otherwise a recovery without From. At must then be zero.
 	From string
 	// FromStore is used in place of From; the caller closes it.
-	FromStore *blobcore.Bucket
+	FromStore *blobstore.Bucket
 	// At chooses the newest run of From at or before this time. Zero: the last run.
 	At time.Time
 	// CopyProgress is called after every object that is copied from the backup, never concurrently. It may be nil.
@@ -76,7 +76,7 @@ type Config struct {
 	// Those of another bucket are refused, so a recovery of a copy or a backup takes only new ones.
 	JournalBuckets []string
 	// JournalStores are used like JournalBuckets; the caller closes them.
-	JournalStores []*blobcore.Bucket
+	JournalStores []*blobstore.Bucket
 	// AcceptJournalLoss continues with too few journals, and gives up the entries that only the
 	// missing journals held. Without it, Run returns a *JournalLossError.
 	AcceptJournalLoss bool
@@ -88,7 +88,7 @@ type Config struct {
 	Keys keys.Store
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
-	Store *blobcore.Bucket
+	Store *blobstore.Bucket
 	// Progress is called periodically. It may be nil.
 	Progress func(offline.Progress)
 	Logger   *slog.Logger // nil: silent
@@ -110,7 +110,7 @@ type Recovery struct {
 	*cluster.Recovery
 	cfg      Config
 	buckets  Buckets
-	store    *blobcore.Bucket
+	store    *blobstore.Bucket
 	view     segment.Store // store or, if that is a backup copy, its last committed backup
 	bucket   movingView    // view, for the embedded Recovery
 	closers  []func() error
@@ -147,15 +147,15 @@ type Recovery struct {
 // Buckets opens and refuses buckets as a node does at its start. Package node implements it.
 type Buckets interface {
 	// Open returns c.Store, or else opens c.Bucket, read-only in a dry run. It fails if the bucket cannot be read.
-	Open(ctx context.Context, c Config) (b *blobcore.Bucket, closeBucket func() error, err error)
+	Open(ctx context.Context, c Config) (b *blobstore.Bucket, closeBucket func() error, err error)
 	// JournalPlaces returns the journal buckets of c, read-only in a dry run. It refuses what a node's settings refuse.
 	JournalPlaces(c Config) ([]bucketjournal.Place, error)
 	// Checked returns b with a Probe that remembers a failure.
-	Checked(b *blobcore.Bucket) backup.Target
+	Checked(b *blobstore.Bucket) backup.Target
 	// Unusable returns the error for a bucket that cannot be used because of err.
-	Unusable(b *blobcore.Bucket, err error) error
+	Unusable(b *blobstore.Bucket, err error) error
 	// RefuseCopy returns the error for a bucket that is a backup copy.
-	RefuseCopy(b *blobcore.Bucket) error
+	RefuseCopy(b *blobstore.Bucket) error
 }
 
 // Open takes a data directory, and reads the metadata that a cluster is to go on with. Close must follow.

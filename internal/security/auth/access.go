@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/readquota"
+	"github.com/wpd-io/wpd/internal/limits/readquota"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

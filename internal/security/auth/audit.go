@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 	"github.com/wpd-io/wpd/internal/security/auth/secret"
-	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -146,7 +146,7 @@ func clip(s string) string {
 type auditLog struct {
 	path     string
 	logger   *slog.Logger
-	failures loglimit.LogLimiter
+	failures telemetry.LogLimiter
 
 	mu   sync.Mutex
 	file *os.File
@@ -154,7 +154,7 @@ type auditLog struct {
 }
 
 func openAuditFile(path string) (*os.File, error) {
-	return dirowner.GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
+	return localdisk.GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
 }
 
 func openAuditLog(path string, logger *slog.Logger) (*auditLog, error) {

@@ -5,17 +5,17 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 type metrics struct {
-	set      metricset.Metrics
+	set      telemetry.Metrics
 	failures *prometheus.CounterVec
 }
 
 func newMetrics() *metrics {
-	m := &metrics{set: metricset.Metrics{Prefix: "wpd_auth_"}}
+	m := &metrics{set: telemetry.Metrics{Prefix: "wpd_auth_"}}
 	m.failures = m.set.CounterVec("failures_total", "Logins and calls that were refused for their credential: token (also OIDC), password, certificate, or none if it was missing or unusable. The audit log has the details.", "credential")
 	for _, credential := range []string{byToken, byPassword, byCertificate, byNothing} {
 		m.failures.WithLabelValues(credential) // from the start, so that the first one shows as a rise

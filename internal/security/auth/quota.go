@@ -11,7 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/readquota"
+	"github.com/wpd-io/wpd/internal/limits/readquota"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -17,7 +17,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // clockSkew is how long before its issue a certificate is valid already.
@@ -187,13 +187,13 @@ func create(path string, content []byte, mode fs.FileMode) error {
 	if err := createOwn(path, content, mode); err != nil {
 		return err
 	}
-	dirowner.Give(path)
+	localdisk.Give(path)
 	return nil
 }
 
 // createOwn writes a new file, and its directory if that is missing.
 func createOwn(path string, content []byte, mode fs.FileMode) error {
-	if err := dirowner.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := localdisk.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)

@@ -12,7 +12,7 @@ const (
 	entryVersion = 1
 
 	flagHold = 1
-	// These two need readopts.LevelFirstPass.
+	// These two need api.LevelFirstPass.
 	flagUnread     = 2
 	flagNeededFrom = 4 // the number follows the name
 	flagsKnown     = flagHold | flagUnread | flagNeededFrom

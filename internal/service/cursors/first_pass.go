@@ -5,7 +5,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -15,7 +14,7 @@ type firstPass struct {
 	// unread says that the cursor was set without earlier entries, and has not moved since. LSN 1 implies that.
 	unread bool
 	// neededFrom is the end of the cleaned part when the cursor was last opened unread. The reader gets that part or a
-	// later one, so this is at most its readopts.Deletions.NeededFrom.
+	// later one, so this is at most its api.Deletions.NeededFrom.
 	neededFrom fragment.LSN
 }
 
@@ -60,7 +59,7 @@ func (s *Service) cleanedTo(log fragment.LogID) (end fragment.LSN, compacted boo
 func (s *Service) put(r *record, p place) {
 	r.next = p.next
 	r.updated = now()
-	r.pass = firstPass{unread: p.unread != nil && s.shards.HasLevel(readopts.LevelFirstPass)}
+	r.pass = firstPass{unread: p.unread != nil && s.shards.HasLevel(api.LevelFirstPass)}
 }
 
 // beginRead updates a record for a new reader, and returns that reader's api.Cursor.TombstonesFrom.
@@ -72,10 +71,10 @@ func (s *Service) beginRead(r *record) fragment.LSN {
 	if !r.pass.unread && r.next > 1 {
 		return min(r.pass.neededFrom, cleanedTo) // a recovery may have undone cleanings
 	}
-	if s.shards.HasLevel(readopts.LevelFirstPass) {
+	if s.shards.HasLevel(api.LevelFirstPass) {
 		r.pass.neededFrom = cleanedTo
 	}
-	return readopts.HoldsNothing
+	return api.HoldsNothing
 }
 
 // advance moves a record forward.

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 	"github.com/wpd-io/wpd/rpc"
 )
 
@@ -20,15 +19,15 @@ import (
 const holdsAtOnce = 64
 
 // keptPositions implements shardlog.Trash.Positions.
-func keptPositions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.KeptPosition] {
+func keptPositions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, shardlog.KeptPosition] {
 	t := of.(*table)
-	return func(yield func(fragment.LogID, kept.KeptPosition) bool) {
+	return func(yield func(fragment.LogID, shardlog.KeptPosition) bool) {
 		for log, names := range t.logs {
 			if !in(log) {
 				continue
 			}
 			for _, r := range names {
-				if !yield(log, kept.KeptPosition{Name: r.name, LSN: r.next, Hold: r.hold}) {
+				if !yield(log, shardlog.KeptPosition{Name: r.name, LSN: r.next, Hold: r.hold}) {
 					return
 				}
 			}
@@ -84,8 +83,8 @@ func (s *Service) restoredFrom(log fragment.LogID) (from *fsm.TrashItem, known b
 }
 
 // Kept is shardlog.Set.Kept for a shard that exists. This node must know the item.
-func (s *Service) Kept(ctx context.Context, shard int, item *fsm.TrashItem) (_ []kept.KeptPosition, evicted bool, _ error) {
-	r, err := shardlog.Do(ctx, s.shards.Shard(shard, s.shards.Log(shard)), true, func(_ context.Context, t *table) (r kept.KeptRecord, _ error) {
+func (s *Service) Kept(ctx context.Context, shard int, item *fsm.TrashItem) (_ []shardlog.KeptPosition, evicted bool, _ error) {
+	r, err := shardlog.Do(ctx, s.shards.Shard(shard, s.shards.Log(shard)), true, func(_ context.Context, t *table) (r shardlog.KeptRecord, _ error) {
 		r.Positions, r.Evicted = s.shards.Kept(t, item)
 		return r, nil
 	})
@@ -94,10 +93,10 @@ func (s *Service) Kept(ctx context.Context, shard int, item *fsm.TrashItem) (_ [
 
 // Restore stores the cursors of those logs of item.Restored that belong to a shard, unless that was done before.
 // The shard must exist. fetch returns the cursors, from the shards that have kept them.
-func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem, fetch func() (_ []kept.KeptPosition, evicted bool, _ error)) (kept.KeptOutcome, error) {
+func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem, fetch func() (_ []shardlog.KeptPosition, evicted bool, _ error)) (shardlog.KeptOutcome, error) {
 	sh := s.shards.Shard(shard, s.shards.Log(shard))
 	type stored struct {
-		outcome kept.KeptOutcome
+		outcome shardlog.KeptOutcome
 		done    bool
 	}
 	earlier, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (x stored, _ error) {
@@ -109,19 +108,19 @@ func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem, f
 	}
 	positions, evicted, err := fetch()
 	if err != nil || len(positions) == 0 {
-		return kept.KeptOutcome{Lost: evicted}, err
+		return shardlog.KeptOutcome{Lost: evicted}, err
 	}
-	return shardlog.Do(ctx, sh, true, func(ctx context.Context, t *table) (kept.KeptOutcome, error) {
+	return shardlog.Do(ctx, sh, true, func(ctx context.Context, t *table) (shardlog.KeptOutcome, error) {
 		if outcome, done := shardlog.Restored(t, item); done {
 			return outcome, nil
 		}
 		// The shard forgets the outcome with the item, so this call could repeat a restore that has finished.
 		logs := s.shards.RestoredLogs(item)
 		if from, _ := s.restoredFrom(item.Restored); from == nil || logs == nil {
-			return kept.KeptOutcome{Lost: true}, nil
+			return shardlog.KeptOutcome{Lost: true}, nil
 		}
 		if err := s.holdRestored(ctx, t.Tail(), positions, logs); err != nil {
-			return kept.KeptOutcome{}, err
+			return shardlog.KeptOutcome{}, err
 		}
 		outcome := s.restore(t, positions, logs)
 		outcome.Lost = evicted
@@ -131,7 +130,7 @@ func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem, f
 }
 
 // holdRestored creates the holds that the cursors need before their entry is appended; see holds.go.
-func (s *Service) holdRestored(ctx context.Context, asOf fragment.LSN, positions []kept.KeptPosition, logs []*fsm.Log) error {
+func (s *Service) holdRestored(ctx context.Context, asOf fragment.LSN, positions []shardlog.KeptPosition, logs []*fsm.Log) error {
 	floors := map[*fsm.Log]fragment.LSN{}
 	for _, p := range positions {
 		l := logs[p.Partition]
@@ -152,7 +151,7 @@ func (s *Service) holdRestored(ctx context.Context, asOf fragment.LSN, positions
 }
 
 // restore creates those of the cursors that do not exist.
-func (s *Service) restore(t *table, positions []kept.KeptPosition, logs []*fsm.Log) (outcome kept.KeptOutcome) {
+func (s *Service) restore(t *table, positions []shardlog.KeptPosition, logs []*fsm.Log) (outcome shardlog.KeptOutcome) {
 	if t.count+len(positions) > perShardMax {
 		s.shards.Drop(t)
 	}

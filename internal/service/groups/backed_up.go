@@ -3,9 +3,9 @@ package groups
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // BackedUp calls each with the offsets that the groups of a backup have committed. decisions has the last decision of each

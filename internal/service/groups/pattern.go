@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // patternsCached bounds the patterns whose topics a coordinator remembers.

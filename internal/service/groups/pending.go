@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // A shard of groups takes part in transactions as a log does. Offsets that a transaction commits are

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/admission/memlimit"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
 )
 
 // A group counts against the token that last made it larger. In each shard, a token may use a

@@ -9,9 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/service/groups/assignor"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // In an incremental group (KIP-848), each generation is a target assignment. Members move towards it
@@ -129,17 +128,17 @@ func (g *group) retarget(changed bool) {
 	all := slices.SortedFunc(maps.Values(g.members), staticFirst)
 	g.logs = version
 	g.protocol = voteAssignor(all)
-	members := make([]assignor.AssignorMember, len(all))
+	members := make([]AssignorMember, len(all))
 	partitions := map[string][]fragment.LogID{}
 	for i, m := range all {
-		members[i] = assignor.AssignorMember{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
+		members[i] = AssignorMember{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
 		for _, topic := range members[i].Topics {
 			if _, known := partitions[topic]; !known {
 				partitions[topic] = g.c.service.partitionsOf(topic)
 			}
 		}
 	}
-	for i, target := range assignor.AssignorByName[g.protocol](members, partitions) {
+	for i, target := range AssignorByName[g.protocol](members, partitions) {
 		if !slices.Equal(target, members[i].Has) {
 			g.change(all[i], func(c *Consumer) { c.Target = target })
 			changed = true
@@ -172,11 +171,11 @@ func staticFirst(a, b *member) int {
 
 // voteAssignor returns the assignor that most members name, or the default if none names one.
 func voteAssignor(members []*member) string {
-	chosen := assignor.DefaultAssignor
+	chosen := DefaultAssignor
 	votes := map[string]int{}
 	for _, m := range members {
 		name := m.Consumer.Assignor
-		if assignor.AssignorByName[name] == nil {
+		if AssignorByName[name] == nil {
 			continue
 		}
 		votes[name]++

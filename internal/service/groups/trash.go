@@ -8,10 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // The offsets that a shard keeps for the trash are apart from their groups. So no answer shows them, they
@@ -19,15 +18,15 @@ import (
 // knows of a restore commits them to the restored logs, before it serves any call.
 
 // positions implements shardlog.Trash.Positions.
-func (s *Service) positions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.KeptPosition] {
+func (s *Service) positions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, shardlog.KeptPosition] {
 	t := of.(*table)
-	return func(yield func(fragment.LogID, kept.KeptPosition) bool) {
+	return func(yield func(fragment.LogID, shardlog.KeptPosition) bool) {
 		for name, g := range t.groups {
 			for log, o := range g.offsets {
 				if !in(log) {
 					continue
 				}
-				p := kept.KeptPosition{Name: name, LSN: o.LSN(), Metadata: o.Metadata, Token: g.token, Retention: o.Retention}
+				p := shardlog.KeptPosition{Name: name, LSN: o.LSN(), Metadata: o.Metadata, Token: g.token, Retention: o.Retention}
 				p.Mirrored = o.Epoch == epochMirrored
 				if !yield(log, p) {
 					return
@@ -42,8 +41,8 @@ func (s *Service) Log(shard int) fragment.LogID { return s.shards.Log(shard) }
 
 // Restore returns once the groups of a shard that exists have their offsets in the logs of item.Restored.
 // This node must know those logs.
-func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem) (kept.KeptOutcome, error) {
-	return shardlog.Do(ctx, s.shards.Shard(shard, s.shards.Log(shard)), true, func(_ context.Context, t *table) (kept.KeptOutcome, error) {
+func (s *Service) Restore(ctx context.Context, shard int, item *fsm.TrashItem) (shardlog.KeptOutcome, error) {
+	return shardlog.Do(ctx, s.shards.Shard(shard, s.shards.Log(shard)), true, func(_ context.Context, t *table) (shardlog.KeptOutcome, error) {
 		outcome, _ := shardlog.Restored(t, item) // the round began with restore; without offsets, that stores no outcome
 		outcome.Denied = s.countDenied(t, item)
 		return outcome, nil
@@ -88,13 +87,13 @@ func (s *Service) restoreOffsets(t *table, item *fsm.TrashItem, logs []*fsm.Log)
 	if len(positions) == 0 && !evicted {
 		return
 	}
-	byGroup := map[string][]kept.KeptPosition{}
+	byGroup := map[string][]shardlog.KeptPosition{}
 	for _, p := range positions {
 		if item.RestoredGroups.Covers(p.Name) {
 			byGroup[p.Name] = append(byGroup[p.Name], p)
 		}
 	}
-	outcome := kept.KeptOutcome{Lost: evicted}
+	outcome := shardlog.KeptOutcome{Lost: evicted}
 	for name, own := range byGroup {
 		if !hasTopicName(logs[0]) {
 			outcome.Refused++
@@ -115,7 +114,7 @@ func (s *Service) restoreOffsets(t *table, item *fsm.TrashItem, logs []*fsm.Log)
 }
 
 // restoreGroup commits a group's kept offsets in the logs in which it has none. It reports whether one was beyond its log's end.
-func (s *Service) restoreGroup(t *table, name string, positions []kept.KeptPosition, logs []*fsm.Log) (lowered bool, _ error) {
+func (s *Service) restoreGroup(t *table, name string, positions []shardlog.KeptPosition, logs []*fsm.Log) (lowered bool, _ error) {
 	g := cmp.Or(t.groups[name], newStored())
 	var offsets []Offset
 	for _, p := range positions {

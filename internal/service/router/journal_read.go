@@ -9,13 +9,12 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // Only the writer of a journal log has its entries before they are uploaded. So a node reads
@@ -141,7 +140,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 			st.drop()
 			st.src, st.uploaded = part, part
 			st.planner, _ = part.Stream.(logservice.Planner)
-			endsAtTail := st.r.Level.Linearizable && !st.r.Follow && !readopts.MayEndBelowTail(st.r)
+			endsAtTail := st.r.Level.Linearizable && !st.r.Follow && !api.MayEndBelowTail(st.r)
 			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
 			if endsAtTail && asksForMore && !part.compacted {
@@ -255,7 +254,7 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			if err := retries.RemoteRead.Sleep(ctx, try); err != nil {
 				return c, err
 			}
-		case st.addr != "" && errs.Has[*readopts.OpenTransactionError](err):
+		case st.addr != "" && errs.Has[*api.OpenTransactionError](err):
 			return c, st.s.nameTransactions(ctx, err)
 		case errs.Has[*api.ElsewhereError](err):
 			st.mark()

@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -67,7 +66,7 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 		return nil, true, nil // the writer serves the read, or says what is wrong with it
 	}
 	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now(), compacted: compacted, skips: skips, end: end}
-	if readopts.MayEndBelowTail(r) { // the writer confirms the read if that gets to the tail
+	if api.MayEndBelowTail(r) { // the writer confirms the read if that gets to the tail
 		r.Level = api.Level{}
 	}
 	if done, err := p.ask(ctx, r.Level); !done || err != nil {

@@ -4,10 +4,9 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/prefixread"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // KeepAlive renews a log's time to live, if it has one. It is for a reader that waits at the tail without an open
@@ -49,7 +48,7 @@ func (r renewingRead) Close() error {
 }
 
 type renewingPrefixRead struct {
-	prefixread.PrefixStream
+	api.PrefixStream
 	release func()
 }
 

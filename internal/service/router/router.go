@@ -12,19 +12,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/membership/health"
-	"github.com/wpd-io/wpd/internal/service/streams/keepalive"
-	"github.com/wpd-io/wpd/internal/service/streams/sweep"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
@@ -72,7 +70,7 @@ type Router struct {
 	incarnation uint64 // the id of the current one
 
 	streams *Streams
-	alive   *keepalive.KeepAlive
+	alive   *KeepAlive
 	topics  *Topics
 	remotes remotes
 	routes  routes
@@ -106,8 +104,8 @@ func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 // SetMeta must be called before gRPC calls arrive, and before Start.
 func (s *Router) SetMeta(m Meta) {
 	s.meta = m
-	s.streams.sweep = sweep.SweepJob(s.streams, m, s.cfg.Logger)
-	s.alive = keepalive.NewKeepAlive(s.cfg.Draining, s.streams, m, s.cfg.Logger)
+	s.streams.sweep = SweepJob(s.streams, m, s.cfg.Logger)
+	s.alive = NewKeepAlive(s.cfg.Draining, s.streams, m, s.cfg.Logger)
 }
 
 // Start lets calls through to the node's logs.

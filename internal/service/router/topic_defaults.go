@@ -3,8 +3,8 @@ package router
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // Defaults implements topics.DefaultsAdmin.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // MarkersEnd implements topics.Forker.

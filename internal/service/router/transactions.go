@@ -7,14 +7,13 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // transactCallsMax bounds the calls of one depth that a node has open at other nodes. They share those
@@ -58,9 +57,9 @@ func (s *Router) openTransactions(ctx context.Context, log fragment.LogID) []str
 	return s.txns.ids(ctx, log)
 }
 
-// nameTransactions adds the ids to another node's *readopts.OpenTransactionError.
+// nameTransactions adds the ids to another node's *api.OpenTransactionError.
 func (s *Router) nameTransactions(ctx context.Context, err error) error {
-	if open, ok := errors.AsType[*readopts.OpenTransactionError](err); ok {
+	if open, ok := errors.AsType[*api.OpenTransactionError](err); ok {
 		open.Transactions = strings.Join(s.openTransactions(ctx, open.LogID), ", ")
 	}
 	return err

@@ -11,13 +11,13 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/telemetry/changelog"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/changelog"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/trash"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // A log comes back from the trash as a fork, which has a transaction only if it has its marker. So a change

@@ -3,9 +3,9 @@ package router
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // SetValueSpan implements logservice.Appends.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 // WriterTail returns a log's tail as its writer knows it. Unlike Tail, it does not make this node

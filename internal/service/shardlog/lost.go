@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A shard that went on past a loss would store a snapshot without those entries, and a copy that is put back
@@ -52,13 +52,13 @@ func (sh *Shard) stillWaits() error {
 }
 
 func (sh *Shard) accepted(r fsm.Range) (accepted bool) {
-	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = lost.IsAcceptedLoss(m, sh.Log, r) })
+	sh.set.cfg.Meta.View(func(m *fsm.State) { accepted = visibility.IsAcceptedLoss(m, sh.Log, r) })
 	return accepted
 }
 
 // HasAcceptedLoss reports whether an operator has given up entries that the shard's log still keeps.
 func (sh *Shard) HasAcceptedLoss() (has bool) {
-	sh.set.cfg.Meta.View(func(m *fsm.State) { has = len(lost.AcceptedLosses(m, sh.Log)) > 0 })
+	sh.set.cfg.Meta.View(func(m *fsm.State) { has = len(visibility.AcceptedLosses(m, sh.Log)) > 0 })
 	return has
 }
 

@@ -3,7 +3,6 @@ package shardlog
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 )
 
 // A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
@@ -55,7 +54,7 @@ type Progress struct {
 	checked  bool                // no position is beyond what a recovery kept: see setBack
 	recovery *positions.Recovery // that came after applied; nil: none is known
 
-	kept     kept.KeptRecords
+	kept     KeptRecords
 	followed fragment.LogID // the highest id of a log when followTrash last ran on this content; 0: it must run
 }
 
@@ -106,7 +105,7 @@ func replay(t Table, lsn fragment.LSN, stored []byte) (fragment.LSN, error) {
 		}
 		first, entry = p.assembly.first, p.assembly.data
 	}
-	prefix, own, err := kept.UnwrapKept(entry)
+	prefix, own, err := UnwrapKept(entry)
 	if err != nil {
 		return 0, err
 	}

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 const tailsAtOnce = 16

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // TermTable is a table that stores the number of its coordinator's term in each entry.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 )
 
 // A shard follows the trash by itself. Before a round changes anything, it copies the positions in the logs of the
@@ -18,16 +17,16 @@ import (
 // Trash is how the tables of a Set take part in the trash.
 type Trash struct {
 	// Positions yields the positions in some logs, without their Partition.
-	Positions func(t Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, kept.KeptPosition]
+	Positions func(t Table, in func(fragment.LogID) bool) iter.Seq2[fragment.LogID, KeptPosition]
 	// Restore, unless nil, is called for each item whose restore has not finished, before the calls of
 	// the first round that knows of it, and may be called again.
 	Restore func(t Table, item *fsm.TrashItem)
 }
 
-func markOf(item *fsm.TrashItem) kept.KeptMark { return kept.KeptMark{ID: item.ID, Time: item.Time} }
+func markOf(item *fsm.TrashItem) KeptMark { return KeptMark{ID: item.ID, Time: item.Time} }
 
 // itemOf returns nil if the trash does not have the item.
-func itemOf(m *fsm.State, mark kept.KeptMark) *fsm.TrashItem {
+func itemOf(m *fsm.State, mark KeptMark) *fsm.TrashItem {
 	if item, ok := m.TrashItem(mark.ID); ok && markOf(item) == mark {
 		return item
 	}
@@ -56,14 +55,14 @@ func (s *Set) Drop(t Table) {
 	s.dropRecords(records)
 }
 
-func (s *Set) dropRecords(records *kept.KeptRecords) {
+func (s *Set) dropRecords(records *KeptRecords) {
 	s.cfg.Meta.View(func(m *fsm.State) {
-		records.Drop(func(mark kept.KeptMark) bool { return mark.ID <= m.HighestLog() && itemOf(m, mark) == nil })
+		records.Drop(func(mark KeptMark) bool { return mark.ID <= m.HighestLog() && itemOf(m, mark) == nil })
 	})
 }
 
 // awaitsCopy reports whether an item has yet to get the positions in a log.
-func (s *Set) awaitsCopy(records *kept.KeptRecords, log fragment.LogID) (awaits bool) {
+func (s *Set) awaitsCopy(records *KeptRecords, log fragment.LogID) (awaits bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for item := range copiesOf(m, log) {
 			awaits = awaits || !records.HasSeen(markOf(item))
@@ -82,14 +81,14 @@ func (sh *Shard) followTrash(writes bool) {
 		return
 	}
 	var highest fragment.LogID
-	var newest kept.KeptMark
+	var newest KeptMark
 	var unseen, restored []*fsm.TrashItem
 	s.cfg.Meta.View(func(m *fsm.State) {
 		if highest = m.HighestLog(); highest == p.followed {
 			return // a new item and a restore both take ids
 		}
 		for item := range m.Trash() {
-			newest = kept.KeptMark{ID: item.ID, Time: max(newest.Time, item.Time)}
+			newest = KeptMark{ID: item.ID, Time: max(newest.Time, item.Time)}
 			if !p.kept.HasSeen(markOf(item)) {
 				unseen = append(unseen, item)
 			}
@@ -112,7 +111,7 @@ func (sh *Shard) followTrash(writes bool) {
 }
 
 // present returns the positions that a table has in the logs of each item.
-func (s *Set) present(t Table, items ...*fsm.TrashItem) [][]kept.KeptPosition {
+func (s *Set) present(t Table, items ...*fsm.TrashItem) [][]KeptPosition {
 	type place struct{ item, partition int }
 	places := map[fragment.LogID][]place{}
 	for i, item := range items {
@@ -120,7 +119,7 @@ func (s *Set) present(t Table, items ...*fsm.TrashItem) [][]kept.KeptPosition {
 			places[l.ID] = append(places[l.ID], place{i, partition})
 		}
 	}
-	byItem := make([][]kept.KeptPosition, len(items))
+	byItem := make([][]KeptPosition, len(items))
 	for log, position := range s.cfg.Trash.Positions(t, func(log fragment.LogID) bool { return places[log] != nil }) {
 		for _, at := range places[log] {
 			position.Partition = at.partition
@@ -140,8 +139,8 @@ func (s *Set) keep(t Table, items []*fsm.TrashItem) {
 			continue
 		}
 		positions = append(positions, r.Positions...)
-		slices.SortStableFunc(positions, kept.CompareKept)
-		r.Positions = slices.CompactFunc(positions, func(a, b kept.KeptPosition) bool { return kept.CompareKept(a, b) == 0 })
+		slices.SortStableFunc(positions, CompareKept)
+		r.Positions = slices.CompactFunc(positions, func(a, b KeptPosition) bool { return CompareKept(a, b) == 0 })
 		r.Owner = items[i].Owner
 		records.Put(r)
 	}
@@ -172,30 +171,30 @@ func (s *Set) KeepLate(t Table, logs []fragment.LogID) {
 	}
 }
 
-// Kept returns an item's positions in the order of kept.CompareKept. The caller must not change them. If they were
+// Kept returns an item's positions in the order of CompareKept. The caller must not change them. If they were
 // evicted, it returns the present ones. It is for Trash.Restore, and for a call that writes.
-func (s *Set) Kept(t Table, item *fsm.TrashItem) (_ []kept.KeptPosition, evicted bool) {
+func (s *Set) Kept(t Table, item *fsm.TrashItem) (_ []KeptPosition, evicted bool) {
 	r := t.progress().kept.Get(markOf(item))
 	if !r.Evicted || item.Reason == fsm.TrashDeleted {
 		return r.Positions, r.Evicted
 	}
 	positions := s.present(t, item)[0]
-	slices.SortFunc(positions, kept.CompareKept)
+	slices.SortFunc(positions, CompareKept)
 	return positions, true
 }
 
 // Restored returns the outcome that SetRestored has stored for the logs of item.Restored.
-func Restored(t Table, item *fsm.TrashItem) (_ kept.KeptOutcome, done bool) {
+func Restored(t Table, item *fsm.TrashItem) (_ KeptOutcome, done bool) {
 	r := t.progress().kept.Get(markOf(item))
 	if r.Restored != item.Restored {
-		return kept.KeptOutcome{}, false
+		return KeptOutcome{}, false
 	}
 	return r.Outcome, true
 }
 
 // SetRestored is a change of the round. It notes that the logs of item.Restored have got their positions in this
 // shard, so that a repeated restore does not bring back those that were deleted since.
-func SetRestored(t Table, item *fsm.TrashItem, outcome kept.KeptOutcome) {
+func SetRestored(t Table, item *fsm.TrashItem, outcome KeptOutcome) {
 	records := &t.progress().kept
 	r := records.Get(markOf(item))
 	r.Restored = item.Restored
@@ -221,7 +220,7 @@ func (s *Set) RestoredLogs(item *fsm.TrashItem) (logs []*fsm.Log) {
 // setBackKept is Table.SetBack for the records. It changes nothing if it fails.
 func (sh *Shard) setBackKept(limit Limit) error {
 	records := &sh.table.progress().kept
-	var changed []kept.KeptRecord
+	var changed []KeptRecord
 	for r := range records.All() {
 		var item *fsm.TrashItem
 		sh.set.cfg.Meta.View(func(m *fsm.State) { item = itemOf(m, r.Item) })

@@ -16,13 +16,13 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/retention"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retention"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // finishTimeout bounds the steps that follow the creation of the fork. They go on if the caller leaves.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // A partition of the fork has a transaction if it has the commit marker. So if one marker lies behind a fork point, the

@@ -9,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
@@ -23,23 +22,23 @@ func (s *Service) RestoreCursors(ctx context.Context, item *fsm.TrashItem, shard
 }
 
 // restoreCursors gives their cursors to the restored logs of one shard. It creates the shard only if there are any.
-func (s *Service) restoreCursors(ctx context.Context, item *fsm.TrashItem, shard int) (kept.KeptOutcome, error) {
+func (s *Service) restoreCursors(ctx context.Context, item *fsm.TrashItem, shard int) (shardlog.KeptOutcome, error) {
 	if !slices.ContainsFunc(s.sources(item, shard), func(log fragment.LogID) bool { return log != 0 }) {
-		return kept.KeptOutcome{}, nil
+		return shardlog.KeptOutcome{}, nil
 	}
 	log := s.Cursors.Log(shard)
 	if log == 0 {
 		positions, evicted, err := s.fetchCursors(ctx, item, shard)
 		if err != nil || len(positions) == 0 {
-			return kept.KeptOutcome{Lost: evicted}, err
+			return shardlog.KeptOutcome{Lost: evicted}, err
 		}
 		if log, err = s.Cursors.CreateShard(ctx, shard); err != nil {
-			return kept.KeptOutcome{}, err
+			return shardlog.KeptOutcome{}, err
 		}
 	}
 	a, err := s.ask(ctx, log, &request{Step: peerv1.CarryStep_CARRY_STEP_RESTORE_CURSORS, Shard: uint32(shard), Item: uint64(item.ID)})
 	if err != nil {
-		return kept.KeptOutcome{}, fmt.Errorf("restore the cursors of shard %d: %w", shard, err)
+		return shardlog.KeptOutcome{}, fmt.Errorf("restore the cursors of shard %d: %w", shard, err)
 	}
 	return outcomeOf(a), nil
 }
@@ -61,10 +60,10 @@ func (s *Service) sources(item *fsm.TrashItem, target int) []fragment.LogID {
 }
 
 // fetchCursors returns the cursors that were kept for the restored logs of a shard.
-func (s *Service) fetchCursors(ctx context.Context, item *fsm.TrashItem, target int) (_ []kept.KeptPosition, evicted bool, _ error) {
+func (s *Service) fetchCursors(ctx context.Context, item *fsm.TrashItem, target int) (_ []shardlog.KeptPosition, evicted bool, _ error) {
 	sources := s.sources(item, target)
-	bySource := make([][]kept.KeptPosition, len(sources))
-	outcome, err := eachShard(func(source int) (outcome kept.KeptOutcome, _ error) {
+	bySource := make([][]shardlog.KeptPosition, len(sources))
+	outcome, err := eachShard(func(source int) (outcome shardlog.KeptOutcome, _ error) {
 		var after *peerv1.KeptCursor
 		for more := sources[source] != 0; more; {
 			page, err := s.ask(ctx, sources[source], &request{
@@ -85,8 +84,8 @@ func (s *Service) fetchCursors(ctx context.Context, item *fsm.TrashItem, target 
 	return slices.Concat(bySource...), outcome.Lost, err
 }
 
-func positionOf(c *peerv1.KeptCursor) kept.KeptPosition {
-	return kept.KeptPosition{Partition: int(c.GetPartition()), Name: c.GetName(), LSN: fragment.LSN(c.GetNextLsn()), Hold: c.GetHold()}
+func positionOf(c *peerv1.KeptCursor) shardlog.KeptPosition {
+	return shardlog.KeptPosition{Partition: int(c.GetPartition()), Name: c.GetName(), LSN: fragment.LSN(c.GetNextLsn()), Hold: c.GetHold()}
 }
 
 func (s *Service) listCursors(ctx context.Context, item *fsm.TrashItem, q *request) (*response, error) {
@@ -97,7 +96,7 @@ func (s *Service) listCursors(ctx context.Context, item *fsm.TrashItem, q *reque
 	page := &response{Lost: evicted}
 	after := positionOf(q.GetAfter()) // without one, it precedes all cursors, since none has the empty name
 	for _, p := range positions {
-		if targetOf(item, p.Partition) != int(q.GetForShard()) || kept.CompareKept(p, after) <= 0 {
+		if targetOf(item, p.Partition) != int(q.GetForShard()) || shardlog.CompareKept(p, after) <= 0 {
 			continue
 		}
 		if len(page.Cursors) == pageMax {

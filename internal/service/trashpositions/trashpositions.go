@@ -15,15 +15,14 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
-	"github.com/wpd-io/wpd/internal/service/shardlog/kept"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/topics"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // callPatience bounds a call to one shard with its repetitions. It outlasts a take-over.
@@ -81,14 +80,14 @@ func (s *Service) Keep(ctx context.Context, item *fsm.TrashItem) error {
 
 // Restore implements trash.Positions.
 func (s *Service) Restore(ctx context.Context, item *fsm.TrashItem) (r trash.RestoredPositions, _ error) {
-	var ofGroups, ofCursors kept.KeptOutcome
+	var ofGroups, ofCursors shardlog.KeptOutcome
 	var g errgroup.Group
 	g.Go(func() (err error) {
-		ofGroups, err = eachShard(func(shard int) (kept.KeptOutcome, error) { return s.restoreGroups(ctx, item, shard) })
+		ofGroups, err = eachShard(func(shard int) (shardlog.KeptOutcome, error) { return s.restoreGroups(ctx, item, shard) })
 		return err
 	})
 	g.Go(func() (err error) {
-		ofCursors, err = eachShard(func(shard int) (kept.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) })
+		ofCursors, err = eachShard(func(shard int) (shardlog.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) })
 		return err
 	})
 	if err := g.Wait(); err != nil {
@@ -128,7 +127,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 	})
 	var failed []error
 	for _, item := range interrupted {
-		if _, err := eachShard(func(shard int) (kept.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) }); err != nil {
+		if _, err := eachShard(func(shard int) (shardlog.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) }); err != nil {
 			failed = append(failed, fmt.Errorf("restore the cursors of %q: %w", item.Name(), err))
 		}
 	}
@@ -136,7 +135,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 }
 
 // eachShard calls f for all shards at once, and adds up the outcomes.
-func eachShard(f func(shard int) (kept.KeptOutcome, error)) (sum kept.KeptOutcome, _ error) {
+func eachShard(f func(shard int) (shardlog.KeptOutcome, error)) (sum shardlog.KeptOutcome, _ error) {
 	var mu sync.Mutex
 	var g errgroup.Group
 	for shard := range shardlog.Count {
@@ -152,14 +151,14 @@ func eachShard(f func(shard int) (kept.KeptOutcome, error)) (sum kept.KeptOutcom
 	return sum, err
 }
 
-func (s *Service) restoreGroups(ctx context.Context, item *fsm.TrashItem, shard int) (kept.KeptOutcome, error) {
+func (s *Service) restoreGroups(ctx context.Context, item *fsm.TrashItem, shard int) (shardlog.KeptOutcome, error) {
 	log := s.Groups.Log(shard)
 	if log == 0 {
-		return kept.KeptOutcome{}, nil
+		return shardlog.KeptOutcome{}, nil
 	}
 	a, err := s.ask(ctx, log, &request{Step: peerv1.CarryStep_CARRY_STEP_RESTORE_GROUPS, Shard: uint32(shard), Item: uint64(item.ID)})
 	if err != nil {
-		return kept.KeptOutcome{}, fmt.Errorf("restore the offsets of the groups of shard %d: %w", shard, err)
+		return shardlog.KeptOutcome{}, fmt.Errorf("restore the offsets of the groups of shard %d: %w", shard, err)
 	}
 	return outcomeOf(a), nil
 }
@@ -175,7 +174,7 @@ func (s *Service) hasTopicName(log fragment.LogID) (ok bool) {
 }
 
 // warnings says how the groups or the cursors are not as they were.
-func warnings(item *fsm.TrashItem, noun string, o kept.KeptOutcome, refusal string) (all []string) {
+func warnings(item *fsm.TrashItem, noun string, o shardlog.KeptOutcome, refusal string) (all []string) {
 	warn := func(format string, args ...any) {
 		all = append(all, fmt.Sprintf(format, args...)+fmt.Sprintf(" Check them with: wpd %s list", noun))
 	}
@@ -243,20 +242,20 @@ func (s *Service) Serve(ctx context.Context, q *request) (*response, error) {
 	case peerv1.CarryStep_CARRY_STEP_RESTORE_GROUPS:
 		return responseOf(s.Groups.Restore(ctx, shard, item))
 	case peerv1.CarryStep_CARRY_STEP_RESTORE_CURSORS:
-		return responseOf(s.Cursors.Restore(ctx, shard, item, func() ([]kept.KeptPosition, bool, error) { return s.fetchCursors(ctx, item, shard) }))
+		return responseOf(s.Cursors.Restore(ctx, shard, item, func() ([]shardlog.KeptPosition, bool, error) { return s.fetchCursors(ctx, item, shard) }))
 	case peerv1.CarryStep_CARRY_STEP_LIST_CURSORS:
 		return s.listCursors(ctx, item, q)
 	}
 	return nil, fmt.Errorf("%w: the step %v is unknown", api.ErrInvalid, q.GetStep())
 }
 
-func responseOf(o kept.KeptOutcome, err error) (*response, error) {
+func responseOf(o shardlog.KeptOutcome, err error) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
 	return &response{Restored: uint32(o.Restored), Lowered: uint32(o.Lowered), Refused: uint32(o.Refused), Lost: o.Lost, Denied: uint32(o.Denied)}, nil
 }
 
-func outcomeOf(a *response) kept.KeptOutcome {
-	return kept.KeptOutcome{Restored: int(a.GetRestored()), Lowered: int(a.GetLowered()), Refused: int(a.GetRefused()), Lost: a.GetLost(), Denied: int(a.GetDenied())}
+func outcomeOf(a *response) shardlog.KeptOutcome {
+	return shardlog.KeptOutcome{Restored: int(a.GetRestored()), Lowered: int(a.GetLowered()), Refused: int(a.GetRefused()), Lost: a.GetLost(), Denied: int(a.GetDenied())}
 }

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // AbortAt aborts the whole transaction that a producer has open in a log, unless it is decided.

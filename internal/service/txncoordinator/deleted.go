@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // mayReplaceDeleted reports whether a log may be the re-created partition of a deleted participant. Such a log

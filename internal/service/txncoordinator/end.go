@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // ErrOldConnection refuses an End that may be a delayed one, meant for an earlier transaction.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"math/rand/v2"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // idempotentIDs is the number of producer ids, from 0 on, that are for producers without a transactional id. So their

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // Caller is who a call claims to come from.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // reservationLife covers the time from a check to its write, which includes a join.

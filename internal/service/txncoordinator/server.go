@@ -13,15 +13,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/listenerbudget"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/contract/txn/upload"
+	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
-	"github.com/wpd-io/wpd/internal/service/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // appendingBytesMax bounds the calls of AppendAtomic that wait at one node. Each is in memory about four times.
@@ -32,12 +31,12 @@ type Server struct {
 	logv1.UnimplementedTransactionServiceServer
 	s         *Service
 	appending *listenerbudget.Pool
-	uploads   *upload.UploadReceiver
+	uploads   *rpc.UploadReceiver
 }
 
 // Server returns the calls of gRPC clients.
 func (s *Service) Server() *Server {
-	return &Server{s: s, appending: upload.NewUploadPool(appendingBytesMax), uploads: upload.NewUploadReceiver(time.Second)}
+	return &Server{s: s, appending: rpc.NewUploadPool(appendingBytesMax), uploads: rpc.NewUploadReceiver(time.Second)}
 }
 
 // AppendAtomic implements logv1.TransactionServiceServer.
@@ -60,7 +59,7 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	if err := allowAgain(ctx, changed, r); err != nil {
 		return nil, err
 	}
-	hold := v.appending.HoldFor(upload.UploadOwner(auth.From(ctx).Tenant(), q), nil)
+	hold := v.appending.HoldFor(rpc.UploadOwner(auth.From(ctx).Tenant(), q), nil)
 	if !hold.TryTake(size) {
 		return nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
@@ -86,14 +85,14 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	if err != nil {
 		return err
 	}
-	size, err := upload.AnnouncedSize(first)
+	size, err := rpc.AnnouncedSize(first)
 	if err != nil {
 		return err
 	}
 	if err := chargeWhileAllowed(ctx, changed, authorized, size.Bytes()); err != nil {
 		return err
 	}
-	q, release, err := v.uploads.Receive(ctx, auth.From(ctx).Tenant(), first, func() (*upload.UploadPiece, error) {
+	q, release, err := v.uploads.Receive(ctx, auth.From(ctx).Tenant(), first, func() (*rpc.UploadPiece, error) {
 		if err := allowAgain(ctx, changed, authorized); err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 const (
@@ -73,7 +73,7 @@ type file struct {
 
 // destination is what a run knows of the place that it writes to.
 type destination struct {
-	store *blobcore.Bucket
+	store *blobstore.Bucket
 	place
 	expired expired
 	holes   holes

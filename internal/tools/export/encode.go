@@ -12,13 +12,13 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 const (
 	// fileBytesMax leaves room for the footer, the page index and the headers of the last pages.
 	// A larger row gets a file of its own.
-	fileBytesMax = blobcore.ObjectBytesMax - 1<<20
+	fileBytesMax = blobstore.ObjectBytesMax - 1<<20
 	// rawBytesMax bounds a file before compression. It is one row group, which some readers
 	// decode at once.
 	rawBytesMax = 128 << 20

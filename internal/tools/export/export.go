@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/filter"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 // progressBytes is how much is encoded between two calls of Config.Progress.
@@ -22,7 +22,7 @@ const progressBytes = 1 << 20
 type Config struct {
 	Identity Identity
 	Source   Source
-	To       *blobcore.Bucket
+	To       *blobstore.Bucket
 	From     wpd.LSN // earlier entries are neither exported nor reported
 
 	// Filter selects the entries; nil: all. Where is its expression, which must not use the clock.

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -144,7 +144,7 @@ func TestReusedLSNsAreRefused(t *testing.T) {
 
 // hookedStore calls a hook before each create. An error from it fails the create.
 type hookedStore struct {
-	blobcore.Raw
+	blobstore.Raw
 	before func(key string) error
 }
 
@@ -155,8 +155,8 @@ func (s hookedStore) Create(ctx context.Context, key string, parts [][]byte) err
 	return s.Raw.Create(ctx, key, parts)
 }
 
-func (w *world) hooked(before func(key string) error) *blobcore.Bucket {
-	return blobcore.New(hookedStore{w.store.Raw(), before}, blobcore.Options{RequestTimeout: time.Hour})
+func (w *world) hooked(before func(key string) error) *blobstore.Bucket {
+	return blobstore.New(hookedStore{w.store.Raw(), before}, blobstore.Options{RequestTimeout: time.Hour})
 }
 
 // TestRunBetweenAnyTwoCreates pauses a run before each of its creates, while another one, which
@@ -185,7 +185,7 @@ func TestRunBetweenAnyTwoCreates(t *testing.T) {
 // removals of files.
 func TestRandomRuns(t *testing.T) {
 	var deaths, pending int
-	for seed := range uint64(testlevel.Pick(8, 300)) {
+	for seed := range uint64(testenv.Pick(8, 300)) {
 		bubble.Test(t, func(t *testing.T) {
 			t.Logf("seed %d", seed)
 			rnd := rand.New(rand.NewPCG(seed, 0))
@@ -334,7 +334,7 @@ func TestFollowSaysWhyItsLastPassFailed(t *testing.T) {
 // TestLargestEntries checks that a file stays within the store's limit when nothing compresses,
 // and when columns repeat an entry several times.
 func TestLargestEntries(t *testing.T) {
-	testlevel.FullOnly(t, "it encodes and decodes 50 MiB")
+	testenv.FullOnly(t, "it encodes and decodes 50 MiB")
 	rnd := rand.NewChaCha8([32]byte{})
 	noise := make([]byte, fragment.EntryBytesMax)
 	w := newWorld(t, logOf())
@@ -351,7 +351,7 @@ func TestLargestEntries(t *testing.T) {
 
 // TestLargestKafkaRecords exports records that no compression fits into an object of the cluster.
 func TestLargestKafkaRecords(t *testing.T) {
-	testlevel.FullOnly(t, "it encodes and decodes 40 MiB")
+	testenv.FullOnly(t, "it encodes and decodes 40 MiB")
 	noise := make([]byte, fragment.ObjectBytesMax+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	w := newWorld(t, logOf("first"))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // lastPassTimeout bounds how long Follow takes to stop.

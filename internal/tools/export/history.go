@@ -11,8 +11,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // pageReadBytes is about a page, so that reading one takes few requests.
@@ -104,7 +104,7 @@ func (d *destination) noteLast(f file) {
 }
 
 // lastRow returns the LSN, the time and the data of a file's last row, by column.
-func lastRow(ctx context.Context, store *blobcore.Bucket, l *layout, key string) (row []parquet.Value, err error) {
+func lastRow(ctx context.Context, store *blobstore.Bucket, l *layout, key string) (row []parquet.Value, err error) {
 	row = make([]parquet.Value, l.leaves)
 	_, size, err := store.ReadRange(ctx, key, 0, 1)
 	if err != nil {
@@ -156,7 +156,7 @@ func valueAt(column parquet.ColumnChunk, row int64) (_ parquet.Value, err error)
 // objectReader is an io.ReaderAt. It keeps the store's error, to tell an outage from damage.
 type objectReader struct {
 	ctx   context.Context
-	store *blobcore.Bucket
+	store *blobstore.Bucket
 	key   string
 	err   error
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // valueBytesMax bounds a large value, because a row is built in memory. A Kafka record can be as large.

@@ -6,8 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // logWithValue has a large value at LSN 5, and the chunks of failed appends at 3 and 6.
@@ -16,7 +15,7 @@ func logWithValue() *fakeLog {
 	log.add(noon, "1234", largevalue.Chunk{}.Header())
 	log.add(noon, "failed", largevalue.Chunk{ID: largevalue.ID{1}}.Header())
 	log.add(noon, "56789", largevalue.Chunk{Index: 1}.Header())
-	value := largevalue.Value{First: 2, Sum: chunks.Sum{Bytes: 9, Chunks: 2, CRC: 0xe3069283}}
+	value := largevalue.Value{First: 2, Sum: largevalue.Sum{Bytes: 9, Chunks: 2, CRC: 0xe3069283}}
 	log.add(noon, "", wpd.Header{Key: "own"}, value.Header())
 	log.add(noon, "failed", largevalue.Chunk{ID: largevalue.ID{2}}.Header())
 	return log
@@ -48,7 +47,7 @@ func TestLargeValueWithoutItsBeginningIsTrimmed(t *testing.T) {
 
 func TestLargeValueThatFitsNoRow(t *testing.T) {
 	log := logOf("before")
-	log.add(noon, "", largevalue.Value{First: 1, Sum: chunks.Sum{Bytes: valueBytesMax + 1}}.Header())
+	log.add(noon, "", largevalue.Value{First: 1, Sum: largevalue.Sum{Bytes: valueBytesMax + 1}}.Header())
 	newWorld(t, log).fails(Config{}, wpd.ErrInvalid, "LSN 2 is a large value")
 	w := newWorld(t, log)
 	w.run(where(t, `!("wpd.value" in headers)`))

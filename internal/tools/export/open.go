@@ -12,15 +12,15 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Open opens a destination, and makes its directory if it is missing. It refuses a place in the
 // bucket of the cluster, where verification would report the files as foreign. It also refuses to
 // begin an export inside another, whose queries would read the new files.
-func Open(ctx context.Context, rawURL, cluster string, logger *slog.Logger) (*blobcore.Bucket, error) {
-	if err := blobstore.CheckURL(rawURL); err != nil {
+func Open(ctx context.Context, rawURL, cluster string, logger *slog.Logger) (*blobstore.Bucket, error) {
+	if err := drivers.CheckURL(rawURL); err != nil {
 		return nil, err
 	}
 	u, err := url.Parse(rawURL)
@@ -35,7 +35,7 @@ func Open(ctx context.Context, rawURL, cluster string, logger *slog.Logger) (*bl
 	if err != nil {
 		return nil, err
 	}
-	return blobstore.Open(ctx, rawURL, blobcore.Options{Logger: logger})
+	return drivers.Open(ctx, rawURL, blobstore.Options{Logger: logger})
 }
 
 // checkFolders looks for the cluster's id and for exports in folders: the destination, and then those
@@ -46,7 +46,7 @@ func checkFolders(folders []string, cluster string, read func(folder, key string
 	for i, folder := range folders {
 		data, err := read(folder, fragment.ClusterKey)
 		switch {
-		case errors.Is(err, blobcore.ErrUnavailable):
+		case errors.Is(err, blobstore.ErrUnavailable):
 			return fmt.Errorf("check that the destination is outside of the cluster's bucket: %w", err)
 		case err == nil && strings.Contains(string(data), cluster):
 			return conflictf("it is the cluster's own bucket, or lies inside it")
@@ -55,7 +55,7 @@ func checkFolders(folders []string, cluster string, read func(folder, key string
 		}
 		_, err = read(folder, manifestKey)
 		switch {
-		case errors.Is(err, blobcore.ErrUnavailable):
+		case errors.Is(err, blobstore.ErrUnavailable):
 			return fmt.Errorf("check that the destination is outside of other exports: %w", err)
 		case err == nil && i > 0:
 			return conflictf("it lies inside the export in %q, whose queries would read its files", folder)
@@ -94,7 +94,7 @@ func checkPrefix(ctx context.Context, u url.URL, cluster string, logger *slog.Lo
 	}
 	q.Del("prefix")
 	u.RawQuery = q.Encode()
-	whole, err := blobstore.Open(ctx, u.String(), blobcore.Options{ReadOnly: true, Logger: logger})
+	whole, err := drivers.Open(ctx, u.String(), blobstore.Options{ReadOnly: true, Logger: logger})
 	if err != nil {
 		return nil // opening the destination fails too, and says why
 	}

@@ -6,10 +6,10 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -57,7 +57,7 @@ func (s *logSource) Bounds(ctx context.Context) (Range, error) {
 
 func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
 	// Only the exporter knows which values its files hold: see checkingDeletions.
-	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}), readopts.AsStored)
+	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}), api.AsStored)
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
@@ -77,7 +77,7 @@ func (*logSource) MayLag() bool { return false }
 func (*logSource) MayBeIncomplete() bool { return false }
 
 func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
-	r, err := s.log.Reader(ctx, wpd.Tail, wpd.AllowStale(), wpd.AllowIncomplete(), readopts.WithIncarnation(&id))
+	r, err := s.log.Reader(ctx, wpd.Tail, wpd.AllowStale(), wpd.AllowIncomplete(), api.WithIncarnation(&id))
 	if err != nil {
 		return 0, err
 	}
@@ -86,14 +86,14 @@ func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
 
 // FromBucket reads a log of b without a node. A Bucket shows the logs as they were when it was
 // opened, so every Bounds after the first opens store again.
-func FromBucket(b *offline.Bucket, log *offline.Log, store *blobcore.Bucket, o offline.Options) Source {
+func FromBucket(b *offline.Bucket, log *offline.Log, store *blobstore.Bucket, o offline.Options) Source {
 	return &bucketSource{bucket: b, log: log, store: store, opts: o}
 }
 
 type bucketSource struct {
 	bucket *offline.Bucket
 	log    *offline.Log
-	store  *blobcore.Bucket
+	store  *blobstore.Bucket
 	opts   offline.Options
 	used   bool
 	met    wpd.CleaningInfo // by the reads since the last Bounds

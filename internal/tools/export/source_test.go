@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -26,7 +26,7 @@ func TestIdlePassOverABucketReadsNoFragment(t *testing.T) {
 	ctx := t.Context()
 	mem := blobtest.NewMem()
 	faults := blobtest.NewFaults(mem)
-	store := blobcore.New(faults, blobcore.Options{HedgePercent: -1})
+	store := blobstore.New(faults, blobstore.Options{HedgePercent: -1})
 	chain := segment.Chain{Cluster: fragment.ClusterID{1}, Incarnation: 1, Epoch: 1, Node: "n1-a", Boot: 1, Window: 4}
 	mem.Put(fragment.ClusterKey, []byte(`{"version":1,"cluster":"`+chain.Cluster.String()+`"}`))
 	writer, err := segment.Create(ctx, store, chain, segment.Options{FlushInterval: time.Hour})
@@ -54,7 +54,7 @@ func TestIdlePassOverABucketReadsNoFragment(t *testing.T) {
 	require.NoError(t, err)
 	x := New(Config{
 		Identity: Identity{Cluster: bucket.Cluster(), Log: "a", ID: log.ID},
-		Source:   FromBucket(bucket, log, store, offline.Options{}), To: blobcore.New(blobtest.NewMem(), blobcore.Options{}),
+		Source:   FromBucket(bucket, log, store, offline.Options{}), To: blobstore.New(blobtest.NewMem(), blobstore.Options{}),
 	})
 	var reads atomic.Int64
 	faults.Hook(func(_ context.Context, op blobtest.Op) error {

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // topicWorld is a topic and a destination.
@@ -211,7 +211,7 @@ func TestTopicColumnsAndFilter(t *testing.T) {
 // TestTopicRandomRuns has concurrent runs that die at random creates, while the topic grows.
 func TestTopicRandomRuns(t *testing.T) {
 	deaths := 0
-	for seed := range uint64(testlevel.Pick(2, 100)) {
+	for seed := range uint64(testenv.Pick(2, 100)) {
 		bubble.Test(t, func(t *testing.T) {
 			t.Logf("seed %d", seed)
 			rnd, w := rand.New(rand.NewPCG(seed, 0)), newTopicWorld(t, logOf())

@@ -8,9 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/entries/filter"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // A file ends at a match, and begins behind the file before it. So the entries after the last

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/entries/filter"
+	"github.com/wpd-io/wpd/wal/filter"
 )
 
 func where(t *testing.T, expression string) Config {

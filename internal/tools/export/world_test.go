@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -107,11 +107,11 @@ func (*fakeLog) MayLag() bool                                { return false }
 type world struct {
 	*testing.T
 	log   *fakeLog
-	store *blobcore.Bucket
+	store *blobstore.Bucket
 }
 
 func newWorld(t *testing.T, log *fakeLog) *world {
-	store, err := blobstore.Open(t.Context(), "mem://", blobcore.Options{})
+	store, err := drivers.Open(t.Context(), "mem://", blobstore.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, store.Close()) })
 	return &world{t, log, store}

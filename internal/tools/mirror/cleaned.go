@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // If the source lacks the copy's last record, it was either compacted, or truncated and then compacted. Its settings do
@@ -98,7 +97,7 @@ func (p *partition) explainByCompaction(ctx context.Context, request fetch.Reque
 	}
 	p.sawCompaction = p.sawCompaction || s.compacted
 	switch {
-	case errors.Is(err, errNoAnchor) && covers(s.accepted, batches.LSN(s.anchor), batches.LSN(s.anchor+1)): // cleaning has dropped it
+	case errors.Is(err, errNoAnchor) && covers(s.accepted, fetch.LSN(s.anchor), fetch.LSN(s.anchor+1)): // cleaning has dropped it
 		return lacksToCompare(s.anchor, s.anchor+1)
 	case errors.Is(err, errNoAnchor):
 		return rewritten(check.differs)
@@ -152,9 +151,9 @@ func (s *search) run(ctx context.Context) error {
 func (s *search) describeCopy(ctx context.Context) error {
 	info, err := s.describe(ctx)
 	s.accepted = info.AcceptedLosses
-	s.first = batches.Offset(info.First)
+	s.first = fetch.Offset(info.First)
 	s.from = max(s.start, s.first)
-	s.dropped = batches.Offset(info.Cleaning.DroppedTombstone)
+	s.dropped = fetch.Offset(info.Cleaning.DroppedTombstone)
 	return err
 }
 
@@ -209,7 +208,7 @@ func (s *search) readKeys(ctx context.Context, anchor *fingerprint) error {
 		from = anchor.offset
 	}
 	anchored := anchor == nil
-	err := s.readCopy(ctx, wpd.From(batches.LSN(from)), func(r records.Record, _ time.Time) error {
+	err := s.readCopy(ctx, wpd.From(fetch.LSN(from)), func(r records.Record, _ time.Time) error {
 		key := keyHash(r)
 		deletedAt, deleted := s.deleted[key]
 		switch {

@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
-	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // attach finds or creates a topic's copy, and gives it the source's partitions. s has passed its check.
@@ -48,7 +47,7 @@ func (t *topic) attach(ctx context.Context, s sides, listed map[source.Partition
 	}
 	for i, id := range source.PartitionsOf(*s.source) {
 		p := &partition{t: t, a: a, id: id, log: created.Logs[i], listed: listed[id], untouched: i >= had}
-		p.progress.begin(listed[id], batches.Offset(created.First[i]))
+		p.progress.begin(listed[id], fetch.Offset(created.First[i]))
 		a.partitions = append(a.partitions, p)
 	}
 	t.warnOfUncopied(s)
@@ -79,7 +78,7 @@ func (t *topic) spec(s sides, listed map[source.Partition]source.Bounds) (import
 		spec.Source = s.copy.GetImportSource()
 	}
 	for _, id := range source.PartitionsOf(*s.source) {
-		spec.First = append(spec.First, batches.LSN(listed[id].Start))
+		spec.First = append(spec.First, fetch.LSN(listed[id].Start))
 	}
 	return spec, nil
 }
@@ -187,7 +186,7 @@ func (t *topic) changeSettings(ctx context.Context, s sides, changed []*logv1.To
 	t.refused.note(settingsText(changed))
 	var deciding, others []*logv1.TopicSetting
 	for _, setting := range changed {
-		if topicconfig.DecidesDeletion(setting.GetName()) {
+		if source.DecidesDeletion(setting.GetName()) {
 			deciding = append(deciding, setting)
 		} else {
 			others = append(others, setting)

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // The refusals of a promotion for the sake of a group that has not read records.
@@ -116,7 +116,7 @@ func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*ex
 			expiries[t.name] = e
 			described = partitions[:min(len(a.partitions), len(partitions))]
 			for i, p := range a.partitions[:len(described)] {
-				if start := batches.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start || e.mayExpire() {
+				if start := fetch.Offset(wpd.LSN(partitions[i].GetFirstLsn())); start > p.listed.Start || e.mayExpire() {
 					starts[p.id] = start
 				}
 			}
@@ -130,11 +130,11 @@ func (m *Mirror) findExpiries(ctx context.Context, all []*topic) (map[string]*ex
 				return nil
 			}
 			copied := described[p.id.Number]
-			found, err := p.findCleanedAway(ctx, batches.Offset(wpd.LSN(copied.GetCleaning().GetToLsn())))
+			found, err := p.findCleanedAway(ctx, fetch.Offset(wpd.LSN(copied.GetCleaning().GetToLsn())))
 			mu.Lock()
 			defer mu.Unlock()
 			cleaned[p.id] = found
-			starts[p.id] = batches.Offset(wpd.LSN(copied.GetFirstLsn()))
+			starts[p.id] = fetch.Offset(wpd.LSN(copied.GetFirstLsn()))
 			return err
 		})
 	})

@@ -10,13 +10,12 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // The copy's own cleaning may have removed records that the source has. No metadata tell which, so both sides are read.
@@ -28,7 +27,7 @@ func (s *search) scanBoth(ctx context.Context, from, until int64, f func(r recor
 		if err != nil {
 			return err
 		}
-		reader, err := log.Reader(ctx, wpd.From(batches.LSN(from)), wpd.Linearizable(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
+		reader, err := log.Reader(ctx, wpd.From(fetch.LSN(from)), wpd.Linearizable(), api.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err
 		}
@@ -43,7 +42,7 @@ func (s *search) scanBoth(ctx context.Context, from, until int64, f func(r recor
 				case err != nil:
 					return err
 				default:
-					inCopy = batches.Offset(e.LSN)
+					inCopy = fetch.Offset(e.LSN)
 				}
 			}
 			from = r.Offset + 1 // for another try

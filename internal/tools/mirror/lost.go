@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
+	"github.com/wpd-io/wpd/wal/records"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // A copy waits at a loss of its own records until that is repaired or accepted. After an acceptance, its last intact
@@ -41,7 +41,7 @@ func (p *partition) readBeforeLoss(ctx context.Context, o *overlap, last *wpd.Da
 			case !isLoss || !covers(info.AcceptedLosses, loss.From, loss.To):
 				return err
 			case hasSkipped(info.AcceptedLosses, loss.From):
-				return fmt.Errorf("%w: it has skipped the offsets %d to %d, which the source's next records need", ErrCopyLost, batches.Offset(loss.From), batches.Offset(loss.To-1))
+				return fmt.Errorf("%w: it has skipped the offsets %d to %d, which the source's next records need", ErrCopyLost, fetch.Offset(loss.From), fetch.Offset(loss.To-1))
 			case lostFrom == 0:
 				lostFrom = loss.From
 			}
@@ -49,7 +49,7 @@ func (p *partition) readBeforeLoss(ctx context.Context, o *overlap, last *wpd.Da
 		}
 	}
 	if lostFrom != 0 {
-		o.lost = o.to - batches.Offset(lostFrom)
+		o.lost = o.to - fetch.Offset(lostFrom)
 		p.t.warnOnce("the copy goes on after its last records, whose loss was accepted; if the source still has them, copying the topic anew brings them back")
 	}
 	return nil
@@ -65,7 +65,7 @@ func (p *partition) explainLoss(ctx context.Context, err error) error {
 	if failed != nil || !covers(info.AcceptedLosses, loss.From, loss.To) {
 		return errors.Join(err, failed)
 	}
-	return lacksToCompare(batches.Offset(loss.From), batches.Offset(loss.To))
+	return lacksToCompare(fetch.Offset(loss.From), fetch.Offset(loss.To))
 }
 
 func lacksToCompare(from, to int64) error {

@@ -25,13 +25,12 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 const (
@@ -81,7 +80,7 @@ type Mirror struct {
 	imports   importing.Service
 	sender    *importing.Sender
 	fetcher   *fetch.Fetcher
-	converter *batches.Converter
+	converter *fetch.Converter
 	calls     *semaphore.Weighted
 	reads     *semaphore.Weighted
 	searches  *semaphore.Weighted
@@ -112,7 +111,7 @@ func New(c Config) (*Mirror, error) {
 		cfg: c, source: kafka, imports: imports,
 		sender:    importing.NewSender(imports, importing.BytesDefault),
 		fetcher:   fetch.New(kafka),
-		converter: batches.NewConverter(kafka.OptValue(kgo.WithDecompressor).(kgo.Decompressor)),
+		converter: fetch.NewConverter(kafka.OptValue(kgo.WithDecompressor).(kgo.Decompressor)),
 		calls:     semaphore.NewWeighted(callsAtOnce),
 		reads:     semaphore.NewWeighted(readsAtOnce),
 		searches:  semaphore.NewWeighted(largeSearchesAtOnce),

@@ -11,9 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // overlap is the end of a copy, from its last record on. A truncation that has cut into the copied offsets has also
@@ -99,7 +99,7 @@ func (p *partition) readCopy(ctx context.Context, from wpd.Position, f func(r re
 		if err != nil {
 			return err
 		}
-		r, err := log.Reader(ctx, from, wpd.Linearizable(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
+		r, err := log.Reader(ctx, from, wpd.Linearizable(), api.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))
 		if err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (o *overlap) begin(start int64, c cleaning) *overlapCheck {
 }
 
 // pass takes the next batch. Errors: ErrDiverged, errUnproven.
-func (c *overlapCheck) pass(converter *batches.Converter, b batches.Batch) error {
+func (c *overlapCheck) pass(converter *fetch.Converter, b fetch.Batch) error {
 	from := c.next
 	c.next = b.Next
 	if from >= c.to {

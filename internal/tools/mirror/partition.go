@@ -13,12 +13,11 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // errShorter says that a broker's partition ends before the mirror's position. A new leader may say so for a moment.
@@ -67,7 +66,7 @@ func (p *partition) position() int64 {
 	if p.writer == nil {
 		return p.overlap.to
 	}
-	return batches.Offset(p.writer.Next())
+	return fetch.Offset(p.writer.Next())
 }
 
 // copy checks the overlap, and copies the offsets before until, which are durable on return. It waits through the
@@ -142,7 +141,7 @@ func (p *partition) consume(ctx context.Context, until int64) error {
 		return p.trimmed(start)
 	}
 	if p.position() < start && p.writer != nil {
-		p.writer.Skip(batches.LSN(start))
+		p.writer.Skip(fetch.LSN(start))
 		if err := p.writer.Push(ctx); err != nil {
 			return err
 		}
@@ -292,7 +291,7 @@ const absenceMin = time.Hour
 // checkDeletions is called where compaction may have removed records that the copy lacks, between from and the end of
 // b. One of them may have been the tombstone of a key that the copy has. It was then written after the copy's last record
 // and after the copy was last complete, and the source has kept it for the tombstone age since the copy got the key.
-func (p *partition) checkDeletions(ctx context.Context, c cleaning, from int64, b batches.Batch) error {
+func (p *partition) checkDeletions(ctx context.Context, c cleaning, from int64, b fetch.Batch) error {
 	if p.lastAppend().IsZero() {
 		return nil
 	}
@@ -310,7 +309,7 @@ func (p *partition) checkDeletions(ctx context.Context, c cleaning, from int64, 
 
 // warnOfGap is for a source that does not compact now. It does not stop the copy, because another wpd also has gaps
 // for aborted records, and for those of a source that it has copied.
-func (p *partition) warnOfGap(ctx context.Context, from int64, b batches.Batch) error {
+func (p *partition) warnOfGap(ctx context.Context, from int64, b fetch.Batch) error {
 	missing := b.Next - from
 	if !b.Hidden { // messages in an old format do not tell how many they are
 		err := p.t.m.converter.Each(b, func(r records.Record) error {
@@ -373,7 +372,7 @@ func (p *partition) tail(ctx context.Context) (offset int64, _ error) {
 			return err
 		}
 		tail, err := log.Tail(ctx, wpd.Linearizable())
-		offset = batches.Offset(tail)
+		offset = fetch.Offset(tail)
 		return err
 	})
 	return offset, err
@@ -399,9 +398,9 @@ func (p *partition) followStart(ctx context.Context) {
 			return err
 		}
 		if !final {
-			return p.t.m.cfg.Client.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: batches.LSN(before), Keep: true})
+			return p.t.m.cfg.Client.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: fetch.LSN(before), Keep: true})
 		}
-		return log.Trim(ctx, batches.LSN(before))
+		return log.Trim(ctx, fetch.LSN(before))
 	})
 	switch {
 	case ctx.Err() != nil:

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // QuietDefault is how long the source must stand still for a promotion, by default.

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // State is what a mirror does with a topic.
@@ -155,7 +155,7 @@ func (p *progress) advanceLocked() {
 	if p.writer == nil {
 		return
 	}
-	p.known.copied = batches.Offset(p.writer.Acknowledged())
+	p.known.copied = fetch.Offset(p.writer.Acknowledged())
 	if !p.goalTime.IsZero() && p.known.copied >= p.goal {
 		p.known.complete = p.goalTime
 		p.goalTime = time.Time{}

@@ -15,11 +15,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // standbyPatience is how long another mirror may leave a topic behind before this one takes it back.
@@ -207,7 +206,7 @@ func (t *topic) settle(ctx context.Context, err error) {
 // lasting reports whether another attempt on the same two topics would fail in the same way.
 func lasting(err error) bool {
 	return errors.Is(err, ErrDiverged) || errors.Is(err, ErrMissed) || errors.Is(err, ErrCopyLost) || errors.Is(err, wpd.ErrExists) ||
-		errors.Is(err, ErrTrashed) || errors.Is(err, ErrOverride) || errors.Is(err, batches.ErrTooLarge) ||
+		errors.Is(err, ErrTrashed) || errors.Is(err, ErrOverride) || errors.Is(err, fetch.ErrTooLarge) ||
 		errors.Is(err, topics.ErrName) || errors.Is(err, topics.ErrPartitions) || errs.Has[*fragment.LimitError](err) || errs.Has[*wpd.LevelError](err)
 }
 
@@ -274,7 +273,7 @@ func (o *otherMirror) stalled(ctx context.Context, m *Mirror, s sides) bool {
 	for _, id := range ids {
 		tail := int64(-1)
 		if int(id.Number) < len(copies) {
-			tail = batches.Offset(wpd.LSN(copies[id.Number].GetTailLsn()))
+			tail = fetch.Offset(wpd.LSN(copies[id.Number].GetTailLsn()))
 		}
 		now.tails[id.Number] = tail
 		now.behind[id.Number] = tail < listed[id].Stable

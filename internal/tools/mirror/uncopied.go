@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
+	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
@@ -75,5 +75,5 @@ func uncopiedWithoutSource(copied *logv1.Topic) []string {
 	if !wpdCluster.MatchString(from.cluster) {
 		return nil
 	}
-	return []string{fmt.Sprintf("if the source's log had any of these, the copy lacks them: %s", topicconfig.AnyState)}
+	return []string{fmt.Sprintf("if the source's log had any of these, the copy lacks them: %s", source.AnyState)}
 }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/release"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/entries/records"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
+	"github.com/wpd-io/wpd/internal/tools/mirror/fetch"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // A source that is wpd may have large values. The mirror records their spans in the copy as their writers did in the
@@ -42,12 +42,12 @@ type endedSpan struct {
 }
 
 // openValueSpans is called before a batch is imported.
-func (p *partition) openValueSpans(ctx context.Context, b batches.Batch) error {
+func (p *partition) openValueSpans(ctx context.Context, b fetch.Batch) error {
 	if p.id.Number > 0 { // only a topic's first partition can have values
 		return nil
 	}
 	return p.t.m.converter.EachIfLargeValues(b, func(r records.Record) error {
-		lsn := batches.LSN(r.Offset)
+		lsn := fetch.LSN(r.Offset)
 		if lsn < p.writer.Next() {
 			return nil
 		}

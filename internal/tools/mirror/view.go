@@ -16,10 +16,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
-	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 const (
@@ -46,8 +45,8 @@ type view struct {
 type sides struct {
 	source   *kmsg.MetadataResponseTopic
 	origin   origin // of source
-	settings topicconfig.DescribedConfig
-	uncopied []string     // the warnings of topicconfig.Uncopied, from when the mirror found the topic
+	settings source.DescribedConfig
+	uncopied []string     // the warnings of source.Uncopied, from when the mirror found the topic
 	copy     *logv1.Topic // what has the name in wpd, which need not be a mirror's
 }
 
@@ -210,7 +209,7 @@ func (m *Mirror) addSettings(ctx context.Context, v, old *view) error {
 			names = append(names, name)
 		}
 	}
-	described, err := topicconfig.DescribeConfigs(ctx, m.source, names)
+	described, err := source.DescribeConfigs(ctx, m.source, names)
 	if err != nil {
 		return &SourceError{err}
 	}
@@ -228,7 +227,7 @@ func (m *Mirror) addUncopied(ctx context.Context, v, old *view) error {
 	if old != nil {
 		known = old.topics
 	}
-	found := make(map[string]topicconfig.DescribedConfig)
+	found := make(map[string]source.DescribedConfig)
 	for name, s := range v.topics {
 		if was := known[name]; was.origin == s.origin && was.settings.Err == nil {
 			s.uncopied = was.uncopied
@@ -237,7 +236,7 @@ func (m *Mirror) addUncopied(ctx context.Context, v, old *view) error {
 			found[name] = s.settings
 		}
 	}
-	uncopied, err := topicconfig.Uncopied(ctx, m.source, v.selection.Topics, found)
+	uncopied, err := source.Uncopied(ctx, m.source, v.selection.Topics, found)
 	if err != nil {
 		return &SourceError{err}
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // A copy stores the warnings that it may be wrong, for the promotion to repeat. Once the copy has gone past the offsets

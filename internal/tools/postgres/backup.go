@@ -17,7 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/chunks"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 const (
@@ -230,7 +230,7 @@ func (c *catalog) storeBackup(ctx context.Context, s *server, log *wpd.Log, b *B
 	}
 	defer func() { err = cmp.Or(err, w.Close()) }()
 	file := ""
-	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.PendingChunk {
+	split := largevalue.NewSplitter(ctx, chunkBytes, func(chunk []byte) largevalue.PendingChunk {
 		pending := w.AppendAsync(ctx, wpd.Entry{Headers: []wpd.Header{{Key: fileHeader, Value: []byte(file)}}, Data: chunk})
 		b.Entries++
 		b.Bytes += int64(len(chunk))

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 // PrefetchDir is where the restore_command of a restored server reads ahead, relative to its data directory.
@@ -119,7 +119,7 @@ func Restore(ctx context.Context, source Source, cfg RestoreConfig) (_ *Restored
 			}
 		}
 		for _, root := range d.roots {
-			dirowner.GiveAll(root.Name())
+			localdisk.GiveAll(root.Name())
 		}
 		cfg.warnAbout(chain)
 		cfg.warnAboutKept(plan.Kept)

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
+	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
 const (
@@ -45,7 +45,7 @@ func makeDirectory(dir string, spaces []Tablespace) (_ *directory, err error) {
 		paths[space.archive()] = space.Path
 	}
 	for archive, dir := range paths {
-		if err = dirowner.MkdirAll(dir, 0o700); err == nil {
+		if err = localdisk.MkdirAll(dir, 0o700); err == nil {
 			err = os.Chmod(dir, 0o700) // PostgreSQL insists
 		}
 		if err == nil {

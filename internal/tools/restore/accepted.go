@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // ErrLossAccepted means that a run lacks entries because the cluster had given them up. Nothing can mend that run.
@@ -20,7 +20,7 @@ func markAccepted(meta *fsm.State, err error) error {
 		return err
 	}
 	covers := func(r api.LostRange) bool { return r.From <= loss.From && loss.To <= r.To }
-	if slices.ContainsFunc(lost.DescribeLosses(meta, loss.Log), covers) {
+	if slices.ContainsFunc(visibility.DescribeLosses(meta, loss.Log), covers) {
 		return fmt.Errorf("%w; %w", err, ErrLossAccepted)
 	}
 	return err

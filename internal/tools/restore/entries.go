@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // progressEvery is how often Config.Progress is called.
@@ -31,7 +31,7 @@ func (r *restore) copyEntries(ctx context.Context) error {
 	c := &copying{restore: r, writers: make([]*importing.Writer, len(r.logs))}
 	defer func() { r.report.Bytes += c.bytes.Load() }()
 	defer c.reportProgress()()
-	reads := make([]bucketread.Read, len(r.logs))
+	reads := make([]offline.Read, len(r.logs))
 	err := r.eachPartition(ctx, func(opening context.Context, p int) error {
 		w, err := sender.Open(opening, r.targets[p].ID())
 		if err != nil {
@@ -44,7 +44,7 @@ func (r *restore) copyEntries(ctx context.Context) error {
 		w.Skip(l.Start())
 		c.writers[p] = w
 		c.lsns.Add(uint64(w.Next() - l.Start()))
-		reads[p] = l.Read(w.Next(), func(part bucketread.ReaderPart) error { return c.take(ctx, p, part) })
+		reads[p] = l.Read(w.Next(), func(part offline.ReaderPart) error { return c.take(ctx, p, part) })
 		return nil
 	})
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *restore) copyEntries(ctx context.Context) error {
 }
 
 // take passes a part of a partition on to its writer.
-func (c *copying) take(ctx context.Context, p int, part bucketread.ReaderPart) error {
+func (c *copying) take(ctx context.Context, p int, part offline.ReaderPart) error {
 	w := c.writers[p]
 	c.lsns.Add(uint64(part.To - part.From))
 	if part.Lost != nil {

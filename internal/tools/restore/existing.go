@@ -10,10 +10,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
-	"github.com/wpd-io/wpd/internal/maintenance/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/base"
+	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // countsAtOnce is how many partitions the cluster counts at a time. It reads their entries for that.
@@ -96,10 +96,10 @@ func (r *restore) compareCounts(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	var reads []bucketread.Read
+	var reads []offline.Read
 	for p, l := range r.logs {
 		if tallies[p].have < uint64(l.End-l.Start()) {
-			reads = append(reads, l.Read(l.Start(), func(part bucketread.ReaderPart) error { return tallies[p].add(ctx, part) }))
+			reads = append(reads, l.Read(l.Start(), func(part offline.ReaderPart) error { return tallies[p].add(ctx, part) }))
 		}
 	}
 	if err := r.run.Read(ctx, reads...); err != nil {
@@ -132,7 +132,7 @@ func (r *restore) judge(ctx context.Context, p int, t tally) error {
 }
 
 // add counts a part of the run.
-func (t *tally) add(ctx context.Context, part bucketread.ReaderPart) error {
+func (t *tally) add(ctx context.Context, part offline.ReaderPart) error {
 	b := part.Batch
 	switch {
 	case part.Lost != nil:

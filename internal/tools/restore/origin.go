@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
 )
 
 // origin is what the source of an importing log says of its restore.

@@ -10,14 +10,14 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/retries"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
-	"github.com/wpd-io/wpd/internal/service/streams"
-	"github.com/wpd-io/wpd/internal/storage/storedconfig"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/loginfo"
+	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/retries"
+	"github.com/wpd-io/wpd/wal/streams"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // plan finds the logs in the run, and begins the report. It refuses what would fail later, before the cluster has changed.
@@ -85,7 +85,7 @@ func (r *restore) noteDeleted(ctx context.Context) error {
 // spec describes the importing log.
 func (r *restore) spec() (importing.Spec, error) {
 	config := r.logs[0].Config
-	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: storedconfig.SettingsOf(config), Topic: r.isTopic, Attributes: config.Attributes}
+	spec := importing.Spec{Name: r.As, Source: r.origin.String(), Config: loginfo.SettingsOf(config), Topic: r.isTopic, Attributes: config.Attributes}
 	for _, l := range r.logs {
 		spec.First = append(spec.First, l.Start())
 		spec.Cleaned = append(spec.Cleaned, l.CleanedPart().Before(l.End))
@@ -119,7 +119,7 @@ func isPaused(info wpd.LogInfo) bool {
 // noteDifferences says what the logs have in the backup, and will not have in the cluster.
 func (r *restore) noteDifferences() {
 	first := r.logs[0]
-	note := func(applies func(*bucketread.ReaderLog) bool, format string) {
+	note := func(applies func(*offline.ReaderLog) bool, format string) {
 		var names []string
 		for _, l := range r.logs {
 			if applies(l) {
@@ -133,10 +133,10 @@ func (r *restore) noteDifferences() {
 	if first.Import.Active() && importing.IsMirrored(first.Import.Source) {
 		r.noteMirror(first.Log)
 	} else {
-		note(func(l *bucketread.ReaderLog) bool { return l.Import.Active() },
+		note(func(l *offline.ReaderLog) bool { return l.Import.Active() },
 			"the backup was made during an import into %s, so entries may be missing")
 	}
-	note(func(l *bucketread.ReaderLog) bool { return l.Config.Attributes != first.Config.Attributes },
+	note(func(l *offline.ReaderLog) bool { return l.Config.Attributes != first.Config.Attributes },
 		"%s had another content type than partition 0, whose type all partitions get")
 	if len(r.logs) > 1 && !isPartitionName(first.Name) {
 		r.note("partition 0 was the log %s, and is restored as %s", first.Name, r.targetName(0))

@@ -15,14 +15,14 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/bucketread"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // Config says what to restore, and where to.
@@ -69,10 +69,10 @@ type restore struct {
 	Config
 	imports importing.Service
 	origin  origin
-	run     *bucketread.Run
-	logs    []*bucketread.ReaderLog // in the backup, by partition
-	isTopic bool                    // they become a topic, and not a plain log
-	targets []*wpd.Log              // in the cluster, by partition; none in a dry run of a new restore
+	run     *offline.Run
+	logs    []*offline.ReaderLog // in the backup, by partition
+	isTopic bool                 // they become a topic, and not a plain log
+	targets []*wpd.Log           // in the cluster, by partition; none in a dry run of a new restore
 	report  *Report
 
 	decisions decisions
@@ -106,7 +106,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of %s: %w", view.Run(), err)
 	}
-	r.run = bucketread.OpenReader(bucketread.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
+	r.run = offline.OpenReader(offline.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
 	defer r.run.Close()
 	if err := r.plan(ctx, view.Run(), existing); err != nil {
 		return nil, err

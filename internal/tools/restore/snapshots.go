@@ -12,9 +12,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/chunks"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // bringSnapshots saves the snapshots that the logs lack, one at a time and the oldest first.
@@ -44,7 +44,7 @@ func (r *restore) bringSnapshot(ctx context.Context, p int, x fsm.LogSnapshot) e
 	}
 	next, stop := iter.Pull2(r.run.Entries(ctx, x.Data, 1, fragment.LSN(x.Chunks)+1))
 	defer stop()
-	data := chunks.NewChunkReader(chunks.Sum{Bytes: int64(x.Bytes), Chunks: x.Chunks, CRC: x.Checksum}, func() ([]byte, error) {
+	data := largevalue.NewChunkReader(largevalue.Sum{Bytes: int64(x.Bytes), Chunks: x.Chunks, CRC: x.Checksum}, func() ([]byte, error) {
 		e, err, more := next()
 		if !more {
 			err = io.EOF
@@ -56,7 +56,7 @@ func (r *restore) bringSnapshot(ctx context.Context, p int, x fsm.LogSnapshot) e
 	switch {
 	case errs.Has[*api.StaleError](err): // another restore is ahead
 		return nil
-	case errs.Has[*chunks.MismatchError](err):
+	case errs.Has[*largevalue.MismatchError](err):
 		return &api.DataLossError{Log: x.Data, From: 1, To: fragment.LSN(x.Chunks) + 1, Object: fmt.Sprintf("(log %d, the snapshot)", x.Data), Err: err}
 	}
 	return err

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/retries"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // A primary may have been deposed since the backup. So the cluster raises the term of a restored log to the highest

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/largevalue"
-	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // bringValueSpans tells the restored logs where their large values lie, so that no trim cuts through one.

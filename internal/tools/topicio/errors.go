@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/retries"
+	"github.com/wpd-io/wpd/wal/retries"
 )
 
 // PartitionError is the error of one partition's log. Its text has offsets in place of LSNs.

@@ -8,14 +8,14 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // findJournalEnd finds the stable tail with a read that starts there. Unlike Log.Stable, that says whether the
 // partition's writer has answered.
 func (r *Reader) findJournalEnd(ctx context.Context, p *partition) error {
 	p.TailUnconfirmed = false
-	stream, err := p.log.Reader(ctx, wpd.Tail, wpd.Limit(1), wpd.AllowStale(), readopts.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(warning error) {
+	stream, err := p.log.Reader(ctx, wpd.Tail, wpd.Limit(1), wpd.AllowStale(), api.AsStored, wpd.AllowIncomplete(), wpd.OnWarning(func(warning error) {
 		if errs.Has[*wpd.UnconfirmedTailError](warning) {
 			p.TailUnconfirmed = true
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
@@ -48,7 +48,7 @@ type page struct {
 
 	cleaning  wpd.CleaningInfo // see askCleaning
 	fetched   bool             // a stream has set deletions
-	deletions readopts.Deletions
+	deletions api.Deletions
 	counts    wpd.FilterCounts
 	warnings  []string
 }
@@ -114,7 +114,7 @@ func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts
 	}
 	opts = append(opts, wpd.Where(r.q.Where))
 	if r.q.ByDefault {
-		opts = append(opts, readopts.WaitBriefly)
+		opts = append(opts, api.WaitBriefly)
 	}
 	if r.q.CountOnly {
 		opts = append(opts, wpd.CountOnly())

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // appender answers with its errors in turn, and repeats the last.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Query says what to read.
@@ -67,7 +67,7 @@ type Progress struct {
 	// Cleaning is as of the moment when the read got to its end; zero if no record can be missing.
 	Cleaning wpd.CleaningInfo
 	// Deletions is as of the last page that was written.
-	Deletions readopts.Deletions
+	Deletions api.Deletions
 }
 
 // Reader reads the partitions of a topic as one sequence. Not safe for concurrent use.
@@ -91,7 +91,7 @@ type partition struct {
 	fetched     uint64 // records, also those that do not match
 	// fetchedDeletions is updated by the partition's streams as they fetch. Progress.Deletions follows it
 	// later, when the fetched page is written.
-	fetchedDeletions readopts.Deletions
+	fetchedDeletions api.Deletions
 
 	stream *wpd.Reader // unless nil, it gives all further pages
 	page   *page       // being written
@@ -104,7 +104,7 @@ type partition struct {
 }
 
 func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
-	opts = append(opts, readopts.WithDeletions(&p.fetchedDeletions), readopts.WithIncarnation(&p.incarnation))
+	opts = append(opts, api.WithDeletions(&p.fetchedDeletions), api.WithIncarnation(&p.incarnation))
 	// Keep the client from logging its warnings. The caller learns the same from Progress: of an open
 	// transaction, of missed deletions, and of a cleaning that has overtaken the read.
 	opts = append(opts, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))

@@ -327,7 +327,7 @@ func (x *StreamHeader) GetValue() []byte {
 	return nil
 }
 
-// DoResponse is a Result of package internal/service/streams.
+// DoResponse is a Result of package wal/streams.
 type DoResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdict       uint32                 `protobuf:"varint,1,opt,name=verdict,proto3" json:"verdict,omitempty"`

@@ -14,12 +14,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/internal/cli/config"
-	"github.com/wpd-io/wpd/internal/cli/daemon"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
+	"github.com/wpd-io/wpd/internal/cli/servecmd"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -28,21 +28,21 @@ var puts atomic.Int64
 
 // distantBucket counts creates, and adds a constant delay to every request.
 type distantBucket struct {
-	blobcore.Raw
+	blobstore.Raw
 	delay time.Duration
 }
 
 // openBucket gives a directory the profile of S3, unless there is a delay.
-func openBucket(dir string, delay time.Duration) (*blobcore.Bucket, error) {
+func openBucket(dir string, delay time.Duration) (*blobstore.Bucket, error) {
 	files, err := filebucket.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	var raw blobcore.Raw = files
+	var raw blobstore.Raw = files
 	if delay == 0 {
 		raw = cloudmodel.New(files, cloudmodel.S3(), 1)
 	}
-	return blobcore.New(distantBucket{raw, delay}, blobcore.Options{}), nil
+	return blobstore.New(distantBucket{raw, delay}, blobstore.Options{}), nil
 }
 
 func (b distantBucket) Create(ctx context.Context, key string, parts [][]byte) error {
@@ -81,7 +81,7 @@ func serveWPD(ctx context.Context, args []string, ready func()) error {
 	if err != nil {
 		return err
 	}
-	return (&daemon.Service{Settings: s, Out: os.Stderr, Opened: func(*node.Node) { ready() }}).Run(ctx)
+	return (&servecmd.Service{Settings: s, Out: os.Stderr, Opened: func(*node.Node) { ready() }}).Run(ctx)
 }
 
 // startWPD starts n daemons with their default settings, and returns a client.

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 func metadata(conn *kafkatest.Conn, names ...string) *kmsg.MetadataResponse {

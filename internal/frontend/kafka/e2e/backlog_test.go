@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -79,8 +79,8 @@ func TestBacklogLocksNoClientOut(t *testing.T) {
 // The first batch of a partition waits in the router's queue. If the link is full by then, the later ones pile up behind it.
 func TestBacklogOnASlowLinkIsStored(t *testing.T) {
 	const clients, requests, rate = 9, 15, 3_000_000
-	slowLink := testcluster.WithNodeStore(func(_ int, raw blobcore.Raw, o *blobcore.Options) blobcore.Raw {
-		*o = blobcore.Options{}
+	slowLink := testcluster.WithNodeStore(func(_ int, raw blobstore.Raw, o *blobstore.Options) blobstore.Raw {
+		*o = blobstore.Options{}
 		return cloudmodel.NewLink(raw, cloudmodel.LinkShape{Up: rate, Queue: 100 * time.Millisecond}, 1)
 	})
 	onOneNode(t, 1, func(c *node.Config) { c.MemoryLimit = 256 << 20 }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {

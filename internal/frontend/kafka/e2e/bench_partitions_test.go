@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -62,7 +62,7 @@ func BenchmarkPartitions(b *testing.B) {
 
 // serveOnS3Profile starts a node with default settings, and returns its Kafka address.
 func serveOnS3Profile(b *testing.B) string {
-	store := blobcore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobcore.Options{})
+	store := blobstore.New(blobtest.LikeS3(blobtest.NewMem(), 1), blobstore.Options{})
 	n, err := node.Open(b.Context(), node.Config{Store: store, DataDir: b.TempDir(), Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
 	require.NoError(b, err)
 	b.Cleanup(func() {

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -28,7 +28,7 @@ func delayReads(faults *blobtest.Faults) (counts func() (bytes, gets float64)) {
 }
 
 // countReads counts the reads from now on. It looks up the sizes of objects in direct.
-func countReads(faults *blobtest.Faults, direct blobcore.Raw) (counts func() (bytes, gets float64)) {
+func countReads(faults *blobtest.Faults, direct blobstore.Raw) (counts func() (bytes, gets float64)) {
 	var bytes, gets atomic.Int64
 	faults.Hook(func(ctx context.Context, op blobtest.Op) error {
 		if op.Kind == blobtest.Read {
@@ -79,7 +79,7 @@ func consumeRounds(t *testing.T, conn *kafkatest.Conn, partitions, rounds, size 
 func TestConsumerReadsEachObjectOnce(t *testing.T) {
 	t.Parallel()
 	const rounds, size = 48, 4 << 10
-	many := testlevel.Pick(32, 1000)
+	many := testenv.Pick(32, 1000)
 	for _, c := range []struct {
 		name       string
 		partitions int

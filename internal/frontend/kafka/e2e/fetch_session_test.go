@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -191,7 +191,7 @@ func TestSessionChecksTheToken(t *testing.T) {
 // The decoded requests alone would exceed their budget, and have to take turns.
 func TestIdleConsumersAllWait(t *testing.T) {
 	t.Parallel()
-	consumers, partitions := testlevel.Pick(40, 100), 1000
+	consumers, partitions := testenv.Pick(40, 100), 1000
 	registry := prometheus.NewRegistry()
 	onOneNode(t, int32(partitions), func(c *node.Config) { c.Registerer = registry }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		produce(t, conn, 999, batchOf("first"))

@@ -14,12 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 func deleteRecords(conn *kafkatest.Conn, offset int64) kmsg.DeleteRecordsResponseTopicPartition {
@@ -113,7 +112,7 @@ func TestFetchWaits(t *testing.T) {
 		req := kafkatest.FetchRequest("t", 0, make([]int64, 100)...)
 		req.MaxWaitMillis = 3000
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)
-		var requests idletest.RequestCounter
+		var requests blobtest.RequestCounter
 		c.Node(0).Faults.Hook(requests.Hook)
 		began := time.Now()
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)

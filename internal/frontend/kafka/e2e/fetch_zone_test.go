@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -142,7 +142,7 @@ func TestReplicaFollowsTheTail(t *testing.T) {
 			offset++
 		}
 		arrives(100*time.Millisecond, func() {
-			if testlevel.Full() {
+			if testenv.Full() {
 				time.Sleep(4 * time.Minute) // longer than a chain without readers is followed
 			}
 		})

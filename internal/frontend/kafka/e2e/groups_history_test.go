@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,7 +24,7 @@ func (w *world) lags(at int, group string) []int64 {
 // requireIdle lets the nodes take two samples.
 func (w *world) requireIdle() {
 	w.Helper()
-	var requests idletest.RequestCounter
+	var requests blobtest.RequestCounter
 	for _, i := range w.Up() {
 		w.Node(i).Faults.Hook(requests.Hook)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/node"
@@ -261,7 +261,7 @@ func TestBadHeartbeats(t *testing.T) {
 
 // The others keep all but the partitions that move, and the new member needs two heartbeats, with its join.
 func TestOneMemberJoinsMany(t *testing.T) {
-	members := testlevel.Pick(20, 100)
+	members := testenv.Pick(20, 100)
 	inWorld(t, 1, nil, func(w *world) {
 		w.CreateTopic("wide", int32(10*members))
 		all := make([]*consumer, members+1)
@@ -367,7 +367,7 @@ func TestALiveGroupChangesItsProtocol(t *testing.T) {
 
 // Members of both protocols come and go, responses are lost, and the coordinator restarts.
 func TestNoPartitionHasTwoOwners(t *testing.T) {
-	for seed := range testlevel.Pick[uint64](2, 40) {
+	for seed := range testenv.Pick[uint64](2, 40) {
 		inWorld(t, 1, nil, func(w *world) {
 			w.CreateTopic("u", 9)
 			rnd, all := rand.New(rand.NewPCG(seed, 0)), make([]*consumer, 6)

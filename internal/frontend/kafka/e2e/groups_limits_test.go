@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -168,10 +168,10 @@ func TestCostOfManyGroups(t *testing.T) {
 		latency    time.Duration
 		createsMax float64
 	}{{false, time.Microsecond, 25}, {false, 25 * time.Millisecond, 25}, {true, 25 * time.Millisecond, 5}}
-	for _, c := range testlevel.Cases(cases[:1], cases) {
+	for _, c := range testenv.Cases(cases[:1], cases) {
 		journal, latency, createsMax := c.journal, c.latency, c.createsMax
 		commits := map[int]uint64{}
-		counts := testlevel.Pick([]int{20, 100}, []int{50, 1000})
+		counts := testenv.Pick([]int{20, 100}, []int{50, 1000})
 		for _, n := range counts {
 			configure := func(c *node.Config) {
 				c.Kafka.GroupJournal, c.RequestBudget = journal, 250
@@ -235,7 +235,7 @@ func TestBusyGroupsDoNotTakeTurns(t *testing.T) {
 
 // It gives figures of docs/reference/benchmarks.md.
 func TestBusyGroupsOnProfile(t *testing.T) {
-	testlevel.FullOnly(t, "it only measures")
+	testenv.FullOnly(t, "it only measures")
 	const commits = 500
 	for _, names := range [][]string{inShard("g", 5), {"g0", "g1", "g2", "g3", "g4"}} {
 		inWorld(t, 1, nil, func(w *world) {

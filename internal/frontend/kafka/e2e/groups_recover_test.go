@@ -17,19 +17,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // recovered recovers a bucket into a single node, and starts that.
@@ -41,7 +41,7 @@ func (w *world) recovered(bucket *blobtest.Mem) ([]adopt.SetBack, *wpd.Client, c
 // recoveredAt is recovered, and returns how to dial the node.
 func (w *world) recoveredAt(bucket *blobtest.Mem) ([]adopt.SetBack, *wpd.Client, client.Config) {
 	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node"), Network: &testcluster.Network{}}
-	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: home.Dir})
+	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir})
 	require.NoError(w, err)
 	report, err := r.Run(w.Context())
 	require.NoError(w, errors.Join(err, r.Close()))
@@ -77,7 +77,7 @@ func TestRecoverySetsOffsetsBack(t *testing.T) {
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
 			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobcore.New(source, blobcore.Options{}), Target: blobcore.New(target, blobcore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)
@@ -173,7 +173,7 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	inWorld(t, 1, func(c *node.Config) { c.Registerer = registry }, func(w *world) {
 		// The limits grow with each 8,192 logs, and three times the first ones admit more than an entry.
-		for i := range testlevel.Scale(17, 25) {
+		for i := range testenv.Scale(17, 25) {
 			w.CreateTopic(fmt.Sprint("wide", i), 1000)
 		}
 		names, metadata := inShard("g", 3), strings.Repeat("m", 4096)
@@ -183,7 +183,7 @@ func TestShardAboveOneEntryIsRecovered(t *testing.T) {
 		}
 		w.settle(w.member(names[0]), w.member(names[0]))
 		used := limitsUsed(w.T, registry)
-		require.InDelta(w, testlevel.Scale(0.66, 0.5), used["group_offsets"], 0.01)
+		require.InDelta(w, testenv.Scale(0.66, 0.5), used["group_offsets"], 0.01)
 		require.Equal(w, 0.002, used["group_members"])
 
 		w.gc()

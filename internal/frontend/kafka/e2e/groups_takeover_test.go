@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 )
@@ -55,7 +55,7 @@ func TestMembersGoOnWithoutARebalance(t *testing.T) {
 			w.AwaitBrokers()
 		},
 	} {
-		for _, journal := range testlevel.Cases([]bool{name == "kill"}, []bool{false, true}) {
+		for _, journal := range testenv.Cases([]bool{name == "kill"}, []bool{false, true}) {
 			t.Run(fmt.Sprint(name, " journal=", journal), func(t *testing.T) {
 				inWorld(t, 3, func(c *node.Config) { c.Kafka.GroupJournal = journal }, func(w *world) {
 					a, b := w.member("g"), w.member("g")

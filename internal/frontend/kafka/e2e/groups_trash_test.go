@@ -19,18 +19,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func (w *world) deleteTopic(name string) {
@@ -283,7 +283,7 @@ func TestRecoverySetsOffsetsInTheTrashBack(t *testing.T) {
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
 			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobcore.New(source, blobcore.Options{}), Target: blobcore.New(target, blobcore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)
@@ -351,7 +351,7 @@ func TestRunningClientsGoOnAfterARestore(t *testing.T) {
 }
 
 func TestUndoOfAThousandPartitionsOnProfile(t *testing.T) {
-	testlevel.FullOnly(t, "it only measures")
+	testenv.FullOnly(t, "it only measures")
 	const partitions, cursors = 1000, 50
 	inWorld(t, 3, func(c *node.Config) { c.GC.Interval = -1 }, func(w *world) {
 		w.CreateTopic("large", partitions)

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -35,7 +35,7 @@ type inJournalBuckets struct {
 
 var errOutage = errors.New("the bucket cannot be reached")
 
-func failingWhile(raw blobcore.Raw, fails func() bool) blobcore.Raw {
+func failingWhile(raw blobstore.Raw, fails func() bool) blobstore.Raw {
 	faults := blobtest.NewFaults(raw)
 	faults.Hook(func(context.Context, blobtest.Op) error {
 		if fails() {
@@ -60,13 +60,13 @@ func startInJournalBuckets(t *testing.T, nodes int) *inJournalBuckets {
 		kills := w.kills.Load()
 		for _, mem := range members {
 			raw := failingWhile(leftOpen{mem}, func() bool { return w.kills.Load() > kills })
-			c.JournalStores = append(c.JournalStores, blobcore.New(raw, blobcore.Options{}))
+			c.JournalStores = append(c.JournalStores, blobstore.New(raw, blobstore.Options{}))
 		}
 		c.Kafka.GroupJournal = true
 		c.HTTPListen = "127.0.0.1:0"
 		c.HTTPAPI.Enabled = true
 	}
-	w.Cluster = kafkatest.Start(t, nodes, configure, testcluster.WithStoreWrapper(func(raw blobcore.Raw) blobcore.Raw {
+	w.Cluster = kafkatest.Start(t, nodes, configure, testcluster.WithStoreWrapper(func(raw blobstore.Raw) blobstore.Raw {
 		return failingWhile(raw, w.outage.Load)
 	}))
 	return w

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/internal/tools/mirror/verify"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // expireTombstones cleans a topic with a tombstone age of a second until it has so many records left.

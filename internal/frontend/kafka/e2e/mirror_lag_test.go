@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -17,7 +17,7 @@ import (
 // TestStandbyInAnotherRegion logs the time from each acknowledgement at the source until a reader of the standby has the record.
 func TestStandbyInAnotherRegion(t *testing.T) {
 	const oneWay, every = 35 * time.Millisecond, 10 * time.Millisecond
-	records := testlevel.Pick(100, 6000)
+	records := testenv.Pick(100, 6000)
 	bubble.Test(t, func(t *testing.T) {
 		region := func(seed uint64, clients time.Duration) *mirrorSide {
 			store := blobtest.LikeS3(blobtest.NewMem(), seed)

@@ -12,15 +12,15 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 func TestMirrorKeepsOffsets(t *testing.T) {

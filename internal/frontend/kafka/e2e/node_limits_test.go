@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/internal/admission/memlimit"
-	"github.com/wpd-io/wpd/internal/admission/readquota"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/limits/memlimit"
+	"github.com/wpd-io/wpd/internal/limits/readquota"
 	"github.com/wpd-io/wpd/internal/security/auth"
 )
 

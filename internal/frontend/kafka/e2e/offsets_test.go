@@ -17,15 +17,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 const largestTimestamp = -3
@@ -213,7 +213,7 @@ func (m *searchModel) step() {
 func (m *searchModel) recover() {
 	m.Kill(0)
 	m.Wipe(0)
-	bucket := blobcore.New(keepOpen{m.Store}, blobcore.Options{})
+	bucket := blobstore.New(keepOpen{m.Store}, blobstore.Options{})
 	r, err := node.OpenRecovery(m.t.Context(), node.RecoverConfig{Store: bucket, DataDir: m.Node(0).Dir, Name: m.Node(0).Name})
 	require.NoError(m.t, err)
 	_, err = r.Run(m.t.Context())
@@ -225,8 +225,8 @@ func (m *searchModel) recover() {
 }
 
 func TestSearchByTimeAgainstAModel(t *testing.T) {
-	testlevel.Slow(t)
-	for seed := range testlevel.Pick[uint64](4, 60) {
+	testenv.Slow(t)
+	for seed := range testenv.Pick[uint64](4, 60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				nodes, encrypt, durability := 1, seed%2 == 1, "bucket"
@@ -279,7 +279,7 @@ func countGets(bucket *blobtest.Mem) (testcluster.Option, *blobtest.Faults, *ato
 // first after a restart. docs/reference/benchmarks.md has the figures of the full test.
 func TestSearchByTimeNeedsFewGets(t *testing.T) {
 	t.Parallel()
-	fragments := testlevel.Pick[int64](80, 1280)
+	fragments := testenv.Pick[int64](80, 1280)
 	for _, x := range []struct {
 		name             string
 		cuts             int64
@@ -290,7 +290,7 @@ func TestSearchByTimeNeedsFewGets(t *testing.T) {
 		{name: "entries", cuts: 10, chains: 1, entries: true},
 		{name: "many cuts", cuts: fragments / 2, chains: 1},
 		{name: "compacted", cuts: 10, chains: 1, compact: true},
-		{name: "restarts", cuts: 10, chains: testlevel.Pick[int64](20, 64)},
+		{name: "restarts", cuts: 10, chains: testenv.Pick[int64](20, 64)},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			store, _, gets := countGets(blobtest.NewMem())

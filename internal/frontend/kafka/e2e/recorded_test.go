@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -54,7 +54,7 @@ func (r recording) start(t *testing.T, change func(*node.Config), opts ...testcl
 				t.Error(err)
 			}
 		})
-		c.Encryption = node.EncryptionConfig{Store: blobcore.New(r.keys, blobcore.Options{}), MasterKey: []byte("the master key of a test cluster")}
+		c.Encryption = node.EncryptionConfig{Store: blobstore.New(r.keys, blobstore.Options{}), MasterKey: []byte("the master key of a test cluster")}
 		if change != nil {
 			change(c)
 		}

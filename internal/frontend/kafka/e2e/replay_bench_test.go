@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -50,7 +50,7 @@ func farNode(b *testing.B) restartable {
 		far := blobtest.NewFaults(blobtest.LikeS3(mem, 1))
 		reads := countReads(far, mem)
 		n, err := node.Open(b.Context(), node.Config{
-			Store: blobcore.New(far, blobcore.Options{}), DataDir: dir, Log: wal.Settings{FlushInterval: flush},
+			Store: blobstore.New(far, blobstore.Options{}), DataDir: dir, Log: wal.Settings{FlushInterval: flush},
 			Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"},
 		})
 		require.NoError(b, err)

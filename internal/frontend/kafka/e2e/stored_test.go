@@ -15,14 +15,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // at returns a batch as a consumer gets it at an offset.
@@ -47,13 +47,13 @@ func entriesOf(t *testing.T, log *wpd.Log, opts ...wpd.ReadOption) (all []fragme
 	return all
 }
 
-type keepOpen struct{ blobcore.Raw }
+type keepOpen struct{ blobstore.Raw }
 
 func (keepOpen) Close() error { return nil }
 
 func requireWholeBucket(t *testing.T, c *kafkatest.Cluster) {
 	t.Helper()
-	report, err := offline.Verify(t.Context(), blobcore.New(keepOpen{c.Store}, blobcore.Options{}), offline.VerifyOptions{})
+	report, err := offline.Verify(t.Context(), blobstore.New(keepOpen{c.Store}, blobstore.Options{}), offline.VerifyOptions{})
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 }
@@ -202,7 +202,7 @@ func sizedZstd(t *testing.T, value []byte) []byte {
 
 // The largest batches rest on journals when their writer dies, and are read whole afterwards.
 func TestLargestBatches(t *testing.T) {
-	testlevel.FullOnly(t, "it stores and reads 80 MB several times")
+	testenv.FullOnly(t, "it stores and reads 80 MB several times")
 	noise := make([]byte, fragment.KafkaBytesMax-74)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // it never fails
 	zeros := make([]byte, fragment.KafkaRawBytesMax-13)

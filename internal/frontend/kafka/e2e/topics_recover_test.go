@@ -6,12 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // recover loses the only node's disk, and recovers the cluster from the bucket.
@@ -19,7 +19,7 @@ func (w *topicWorld) recover(keepCheckpoints bool) {
 	w.Helper()
 	w.Kill(0)
 	w.Wipe(0)
-	bucket := blobcore.New(keepOpen{w.Store}, blobcore.Options{})
+	bucket := blobstore.New(keepOpen{w.Store}, blobstore.Options{})
 	all, err := checkpoint.List(w.Context(), bucket)
 	require.NoError(w, err)
 	for _, c := range all {
@@ -53,7 +53,7 @@ func TestTopicsAreRecovered(t *testing.T) {
 				w.warm(0, shrunk.Partitions[1].Log, api.DurabilityBucket)
 				if withCheckpoint {
 					node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
-						_, err := checkpoint.Write(ctx, blobcore.New(keepOpen{w.Store}, blobcore.Options{}), s)
+						_, err := checkpoint.Write(ctx, blobstore.New(keepOpen{w.Store}, blobstore.Options{}), s)
 						require.NoError(w, err)
 					})
 				}
@@ -104,7 +104,7 @@ func TestRecoveryDropsRetentionOfCompactedTopic(t *testing.T) {
 		topic, err := w.at(0).Create(ctx, "t", 2, topics.Config{LogConfig: api.LogConfig{RetentionAge: time.Hour}}, false)
 		require.NoError(w, err)
 		node.MemberOf(w.Node(0).Node()).View(func(s *fsm.State) {
-			_, err := checkpoint.Write(ctx, blobcore.New(keepOpen{w.Store}, blobcore.Options{}), s)
+			_, err := checkpoint.Write(ctx, blobstore.New(keepOpen{w.Store}, blobstore.Options{}), s)
 			require.NoError(w, err)
 		})
 		compacted, err := w.at(0).Configure(ctx, "t", func(c *topics.Config) error {

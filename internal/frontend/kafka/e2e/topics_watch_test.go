@@ -8,11 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/topics"
-	"github.com/wpd-io/wpd/internal/dev/idletest"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // await looks at a log after each signal, until the answer is the wanted one.
@@ -66,7 +66,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				_, err := watcher.Bounds(w.Context(), p.Log)
 				require.NoError(w, err)
 			}
-			var requests idletest.RequestCounter
+			var requests blobtest.RequestCounter
 			w.Node(0).Faults.Hook(requests.Hook)
 			select {
 			case <-watcher.Changed():

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -40,10 +40,10 @@ func openBank(t *testing.T, client *wpd.Client, config wpd.LogConfig) *bank {
 
 // inBanks runs a test embedded, and on three nodes that share the accounts.
 func inBanks(t *testing.T, test func(b *bank)) {
-	onS3 := func(raw blobcore.Raw) blobcore.Raw { return blobtest.LikeS3(raw, 1) }
+	onS3 := func(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeS3(raw, 1) }
 	t.Run("embedded", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
-			bucket := blobcore.New(onS3(blobtest.NewMem()), blobcore.Options{})
+			bucket := blobstore.New(onS3(blobtest.NewMem()), blobstore.Options{})
 			defer bucket.Close()
 			n := must(node.Open(t.Context(), node.Config{Store: bucket, Jobs: jobs.Held()}))
 			defer func() { require.NoError(t, n.Close()) }()

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -40,12 +40,12 @@ func inConvertible(t *testing.T, test func(w *convertible)) {
 }
 
 // leftOpen keeps an offline command from closing the world's bucket.
-type leftOpen struct{ blobcore.Raw }
+type leftOpen struct{ blobstore.Raw }
 
 func (leftOpen) Close() error { return nil }
 
-func (w *convertible) store() *blobcore.Bucket {
-	return blobcore.New(leftOpen{w.Store}, blobcore.Options{})
+func (w *convertible) store() *blobstore.Bucket {
+	return blobstore.New(leftOpen{w.Store}, blobstore.Options{})
 }
 
 // convert gives the stopped node its other form.
@@ -74,7 +74,7 @@ func (w *convertible) cutOffConversion() {
 		}
 		return ctx.Err()
 	})
-	_, err := node.Convert(ctx, node.ConvertConfig{Store: blobcore.New(faults, blobcore.Options{}), DataDir: w.dir, Stateless: true})
+	_, err := node.Convert(ctx, node.ConvertConfig{Store: blobstore.New(faults, blobstore.Options{}), DataDir: w.dir, Stateless: true})
 	require.ErrorIs(w, err, context.Canceled)
 }
 

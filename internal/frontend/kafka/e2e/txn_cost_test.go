@@ -12,14 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/blobstore/cloudmodel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/cloudmodel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // These tests give figures of docs/reference/benchmarks.md. Their time is fake, so the machine does not matter.
@@ -41,10 +41,10 @@ func TestCostInRoundTrips(t *testing.T) {
 	}, testcluster.WithLinks(near, near))
 }
 
-func likeS3(raw blobcore.Raw) blobcore.Raw { return blobtest.LikeS3(raw, 1) }
+func likeS3(raw blobstore.Raw) blobstore.Raw { return blobtest.LikeS3(raw, 1) }
 
 func TestCostOnProfile(t *testing.T) {
-	testlevel.FullOnly(t, "it only measures")
+	testenv.FullOnly(t, "it only measures")
 	near := testcluster.Link{Delay: 50 * time.Microsecond}
 	inWorld(t, 1, nil, func(w *world) {
 		w.timeTransactions(201, func(version int, pause, median time.Duration) {
@@ -104,7 +104,7 @@ func TestCostInRaftCommits(t *testing.T) {
 		return n
 	}
 	inWorld(t, 1, func(c *node.Config) { c.Registerer = metrics }, func(w *world) {
-		producers := make([]producer, testlevel.Pick(20, 1000))
+		producers := make([]producer, testenv.Pick(20, 1000))
 		each := func(f func(int, *producer) error) {
 			var g errgroup.Group
 			for i := range producers {

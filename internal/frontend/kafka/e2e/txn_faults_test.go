@@ -16,19 +16,19 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/service/groups"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // dieAt runs work, and kills a node in its nth write to the bucket, which lands or not. It reports whether there was one.
@@ -56,7 +56,7 @@ func TestNodeDiesAtEveryWrite(t *testing.T) {
 		w.ok(p.write(1), p.end(true))
 		want, n := []int64{1}, int64(1)
 		for victim := range 3 {
-			for _, lands := range testlevel.Cases([]bool{(victim+p.version)%2 == 0}, []bool{false, true}) {
+			for _, lands := range testenv.Cases([]bool{(victim+p.version)%2 == 0}, []bool{false, true}) {
 				deaths := 0
 				for ; ; deaths++ {
 					w.move(0, shardOf("x"))
@@ -210,7 +210,7 @@ func TestAbandonedTransactionTimesOutWithoutClients(t *testing.T) {
 		w.move(0, shardOf("x"), "t~0")
 		w.Kill(0)
 		time.Sleep(9 * time.Second) // before any participant asks
-		b := must(offline.Open(w.Context(), blobcore.New(w.bucket(), blobcore.Options{}), offline.Options{}))
+		b := must(offline.Open(w.Context(), blobstore.New(w.bucket(), blobstore.Options{}), offline.Options{}))
 		require.EqualValues(w, 5, must(b.Find("t~0")).Stable())
 		require.Equal(w, kerr.ProducerFenced, p.end(true))
 		w.ok(p.init(), p.write(3), p.end(true))
@@ -269,7 +269,7 @@ func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
 					})
 				}
 				defer func() { stop.Store(true); w.ok(load.Wait()) }()
-				for round := range testlevel.Pick(4, 16) {
+				for round := range testenv.Pick(4, 16) {
 					before, target := acked.Load()+6, blobtest.NewMem()
 					w.Await("commits", func() bool { return acked.Load() >= before })
 					var lists atomic.Int64 // as with older nodes, each chain's end is found at another moment
@@ -279,11 +279,11 @@ func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
 						}
 						return nil
 					})
-					n, to := w.Node(0).Node(), blobcore.New(target, blobcore.Options{})
+					n, to := w.Node(0).Node(), blobstore.New(target, blobstore.Options{})
 					if round%2 == 0 {
 						require.True(w, must(node.Backup(w.Context(), n, node.BackupConfig{ToStore: to})).OneMoment)
 					} else {
-						from := blobcore.New(w.Node(0).Faults, blobcore.Options{})
+						from := blobstore.New(w.Node(0).Faults, blobstore.Options{})
 						c := backup.Config{Snapshot: n.SaveSnapshot, Pause: n.PauseCommits, Source: from, Target: to, Logger: slog.New(slog.DiscardHandler)}
 						require.False(w, must(backup.Run(w.Context(), c)).OneMoment)
 						require.GreaterOrEqual(w, lists.Load(), int64(3))
@@ -363,7 +363,7 @@ func TestRecoveryCompletesOrAborts(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
 		decided, open, backup := w.producer("decided", 2), w.producer("open", 1), blobtest.NewMem()
 		w.ok(open.write(1), open.end(true), decided.write(2), open.write(3))
-		must(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobcore.New(backup, blobcore.Options{})}))
+		must(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(backup, blobstore.Options{})}))
 		markers := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Skip: 1, Hang: true})
 		w.ok(decided.end(true), markers.Wait(w.Context(), 1))
 		w.Kill(0)

@@ -12,14 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
 // Transactions interleave on a compacted topic, between cleanings and kills. Each key ends with its last
 // committed value.
 func TestCompactedTopicKeepsTheCommittedTable(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(testlevel.Pick(1, 20)) {
+	for seed := range uint64(testenv.Pick(1, 20)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inWorld(t, 3, nil, func(w *world) { w.keepTable(rand.New(rand.NewPCG(seed, 0))) })
 		})

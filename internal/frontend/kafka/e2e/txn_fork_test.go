@@ -13,19 +13,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/logservice"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 func (w *world) firstAdmin() *client.Admin {
@@ -91,7 +91,7 @@ func TestTopicForkSplitsNoTransaction(t *testing.T) {
 				for id := range uint64(4) {
 					writers.Go(func() {
 						rng := rand.New(rand.NewPCG(1, id))
-						for i := range testlevel.Pick(5, 10) {
+						for i := range testenv.Pick(5, 10) {
 							a, value := wpd.Atomic{}, fmt.Sprint(id, "/", i)
 							for _, n := range rng.Perm(3)[:2] {
 								a.Parts = append(a.Parts, wpd.Part{Log: logs[n], Entries: []wpd.Entry{{Data: []byte(value)}}})
@@ -112,7 +112,7 @@ func TestTopicForkSplitsNoTransaction(t *testing.T) {
 				writers.Wait()
 				must(w.forkTopic("s", "all", nil))
 				lowered, between := 0, w.betweenMarkers(logs)
-				for i := range testlevel.Pick(10, 40) { // the markers are written shortly before the acknowledgement
+				for i := range testenv.Pick(10, 40) { // the markers are written shortly before the acknowledgement
 					name, at := fmt.Sprint("then", i), acked[fmt.Sprint(i%4, "/", i/4)]-int64(10+i%5*5)*1000
 					if i%3 == 0 && i/3 < len(between) {
 						at = between[i/3]
@@ -258,7 +258,7 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		for _, key := range bucket.Keys(checkpoint.Prefix) {
 			w.ok(bucket.Delete(ctx, key))
 		}
-		r := must(node.OpenRecovery(ctx, node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: w.TempDir()}))
+		r := must(node.OpenRecovery(ctx, node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir()}))
 		defer r.Close()
 		require.Contains(w, fmt.Sprint(must(r.Run(ctx)).Conflicts), "only 1 of its 3 partitions")
 	})
@@ -283,7 +283,7 @@ func TestTopicForkOfEncryptedTopic(t *testing.T) {
 
 // It gives figures of docs/reference/benchmarks.md, in fake time.
 func TestTopicForkCost(t *testing.T) {
-	testlevel.FullOnly(t, "it has 5,000 logs")
+	testenv.FullOnly(t, "it has 5,000 logs")
 	near := testcluster.Link{Delay: 50 * time.Microsecond}
 	inWorld(t, 3, nil, func(w *world) {
 		w.CreateTopic("wide", 1000)

@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 func TestFencedProducerWritesNoUnmarkedBatch(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // The client asks node 0, node 1 is the coordinator, and node 2 has the logs.

@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
 // consume does with a Fetch response what a consumer at an offset does.
@@ -129,7 +129,7 @@ func TestStateAndLookaheadAgree(t *testing.T) {
 				log := must(w.Node(i).Client().Log(ctx, name))
 				require.Equal(w, strings.Join(want, " "), w.read(log, wpd.Earliest, wpd.Linearizable()), name)
 				require.Equal(w, last, w.read(log, wpd.Last(3)), name)
-				for from := first; from < end; from += testlevel.Pick(17, 1) {
+				for from := first; from < end; from += testenv.Pick(17, 1) {
 					some := h.between(from, end)
 					require.Equal(w, strings.Join(some[:min(2, len(some))], " "), w.read(log, wpd.From(wpd.LSN(from)), wpd.Limit(2)), "%s from %d", name, from)
 				}

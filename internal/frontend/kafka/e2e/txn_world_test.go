@@ -14,18 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/txn"
-	"github.com/wpd-io/wpd/internal/entries/records/recordtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/records/recordtest"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 // inBothVersions runs a test with a producer "x" of each version of KIP-890.
@@ -85,7 +85,7 @@ func (w *world) committed(name string) string {
 func (w *world) bucket() *blobtest.Mem { return w.Store.(*blobtest.Mem) }
 
 func (w *world) offline(bucket *blobtest.Mem, name string, o offline.ReadOptions) string {
-	b := must(offline.Open(w.Context(), blobcore.New(bucket, blobcore.Options{}), offline.Options{}))
+	b := must(offline.Open(w.Context(), blobstore.New(bucket, blobstore.Options{}), offline.Options{}))
 	var all []string
 	for e, err := range b.Read(w.Context(), must(b.Find(name)), o) {
 		if errs.Has[*wpd.DataLossError](err) {
@@ -99,7 +99,7 @@ func (w *world) offline(bucket *blobtest.Mem, name string, o offline.ReadOptions
 // decoded returns the committed entries of each log by the second decoder, which has no keys.
 func decoded(bucket *blobtest.Mem) map[string][]string {
 	all := map[string][]string{}
-	for _, l := range must(second.Read(bucket.Keys(""), func(key string) ([]byte, error) { b, _ := bucket.Object(key); return b, nil })) {
+	for _, l := range must(decoder.Read(bucket.Keys(""), func(key string) ([]byte, error) { b, _ := bucket.Object(key); return b, nil })) {
 		for _, e := range l.Committed() {
 			all[l.Name] = append(all[l.Name], string(e.Data))
 		}
@@ -110,7 +110,7 @@ func decoded(bucket *blobtest.Mem) map[string][]string {
 // recover starts a single node on a bucket.
 func (w *world) recover(bucket *blobtest.Mem) ([]adopt.AbortedTransaction, *wpd.Client) {
 	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node")}
-	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobcore.New(bucket, blobcore.Options{}), DataDir: home.Dir}))
+	r := must(node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir}))
 	report := must(r.Run(w.Context()))
 	require.NoError(w, r.Close())
 	p := must(home.Start(w.Context()))

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // A directory beside the target may be an unrelated volume that hangs. It must hold up neither the backup nor the
@@ -116,7 +116,7 @@ func (r Run) readSibling(ctx context.Context, dir string) *renamedCopy {
 }
 
 func (r Run) readLastRun(ctx context.Context, bucket string) (backup.LastRun, error) {
-	store, err := blobstore.Open(ctx, bucket, blobcore.Options{ReadOnly: true, Logger: r.Logger})
+	store, err := drivers.Open(ctx, bucket, blobstore.Options{ReadOnly: true, Logger: r.Logger})
 	if err != nil {
 		return backup.LastRun{}, err
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
 )
 
 // CopyState returns the metadata as they are now. Later commands do not change the copy.
@@ -18,7 +18,7 @@ func (w *World) CopyState() (copied *fsm.State) {
 
 // CompactAll compacts the chain's cuts. The objects that the packs replace stay in the store.
 func (w *World) CompactAll() {
-	_, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(w.t.Context(), Epoch, true)
+	_, err := compaction.New(compaction.Config{Store: w.Store, Meta: w}).Chain(w.t.Context(), Epoch, true)
 	require.NoError(w.t, err)
 }
 

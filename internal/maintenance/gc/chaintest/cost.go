@@ -6,12 +6,12 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // Meter counts what passes between a store and its users, apart from checkpoints. Each listed key counts with its length.
 type Meter struct {
-	blobcore.Raw
+	blobstore.Raw
 	requests, bytes atomic.Int64
 }
 
@@ -32,7 +32,7 @@ func (m *Meter) add(key string, requests, bytes int) {
 	}
 }
 
-// Create implements blobcore.Raw.
+// Create implements blobstore.Raw.
 func (m *Meter) Create(ctx context.Context, key string, parts [][]byte) error {
 	m.add(key, 1, 0)
 	for _, p := range parts {
@@ -41,14 +41,14 @@ func (m *Meter) Create(ctx context.Context, key string, parts [][]byte) error {
 	return m.Raw.Create(ctx, key, parts)
 }
 
-// ReadRange implements blobcore.Raw.
+// ReadRange implements blobstore.Raw.
 func (m *Meter) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	data, size, err := m.Raw.ReadRange(ctx, key, offset, length)
 	m.add(key, 1, len(data))
 	return data, size, err
 }
 
-// List implements blobcore.Raw.
+// List implements blobstore.Raw.
 func (m *Meter) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		m.add(prefix, 1, 0)

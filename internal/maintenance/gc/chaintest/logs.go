@@ -9,9 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // Log creates a log and attaches it to the chain. Its attachment equals its id.

@@ -13,12 +13,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -31,7 +31,7 @@ const node = "n1-a"
 type World struct {
 	Mem    *blobtest.Mem
 	Faults *blobtest.Faults
-	Store  *blobcore.Bucket
+	Store  *blobstore.Bucket
 	// BeforePropose, if set, sees each command first; its error refuses the command.
 	BeforePropose func(*fsmpb.Command) error
 
@@ -50,7 +50,7 @@ type World struct {
 func New(t testing.TB) *World {
 	w := &World{t: t, Mem: blobtest.NewMem(), state: fsm.New(), changed: make(chan struct{}), batches: make(map[fragment.LogID][]fragment.Batch)}
 	w.Faults = blobtest.NewFaults(w.Mem)
-	w.Store = blobcore.New(w.Faults, blobcore.Options{HedgePercent: -1}) // as the background view of a node
+	w.Store = blobstore.New(w.Faults, blobstore.Options{HedgePercent: -1}) // as the background view of a node
 	w.chain = segment.Chain{Cluster: fragment.ClusterID{1}, Incarnation: 1, Epoch: Epoch, Node: node, Boot: 1, Window: 4}
 	w.Must(fsm.NewInitCluster(w.chain.Cluster, fsm.FeatureLevel))
 	w.Must(fsm.NewRegisterBoot(fsm.Node{Identity: node, Name: "n1", Boot: 1, Feature: fsm.FeatureLevel}))
@@ -106,7 +106,7 @@ func (w *World) Must(c *fsmpb.Command) fsm.Result {
 // outside the gate it is left to the next other command.
 func (w *World) prepare(c *fsmpb.Command) fsm.Result {
 	w.t.Helper()
-	r, err := w.apply(context.Background(), c, testlevel.Scale(false, true))
+	r, err := w.apply(context.Background(), c, testenv.Scale(false, true))
 	require.NoError(w.t, err)
 	return r
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/internal/maintenance/compaction"
+	"github.com/wpd-io/wpd/internal/maintenance/gc"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/repack"
-	"github.com/wpd-io/wpd/internal/maintenance/gc/survey"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -36,7 +36,7 @@ func sweep(t *testing.T, w *chaintest.World, s *fsm.State) (collect.Result, erro
 }
 
 func compactAll(t *testing.T, w *chaintest.World) {
-	_, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(t.Context(), epoch, true)
+	_, err := compaction.New(compaction.Config{Store: w.Store, Meta: w}).Chain(t.Context(), epoch, true)
 	require.NoError(t, err)
 }
 
@@ -158,7 +158,7 @@ func TestUnreadableObjects(t *testing.T) {
 			return op.Key <= fragment.ChainKey(epoch, 40)
 		}})
 		s := state(t, w)
-		plan, err := survey.Survey(t.Context(), survey.SurveySource{Store: w.Store, State: s, Copied: checkpoint.Of(s)}, func(api.Garbage) error { return nil })
+		plan, err := gc.Survey(t.Context(), gc.SurveySource{Store: w.Store, State: s, Copied: checkpoint.Of(s)}, func(api.Garbage) error { return nil })
 		require.NoError(t, err)
 		require.EqualValues(t, 160, plan.Objects)
 		require.Len(t, plan.Skipped, 40)

@@ -14,14 +14,14 @@ import (
 	"path"
 	"strings"
 
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // Reason says why an object is dead.

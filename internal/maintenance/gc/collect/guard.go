@@ -13,9 +13,9 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // Guard makes a Collector read what has replaced a dead object, before it deletes that object. If the

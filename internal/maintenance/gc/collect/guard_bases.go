@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // A base replaces entries on any chain, and their objects may die long after the cleaning. So the directory of

@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // hasLostRows is among the objects that a cut needs if its index has a lost row. It names the opening, which always stays.

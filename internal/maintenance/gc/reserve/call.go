@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // createPatience is how long a collector's create is repeated, for example while access is denied.
@@ -33,7 +33,7 @@ func (s *Store) LendToPacks() (stop func()) {
 }
 
 type failFast struct {
-	*blobcore.Bucket
+	*blobstore.Bucket
 	store *Store
 }
 
@@ -43,7 +43,7 @@ func (f failFast) Create(ctx context.Context, key string, parts ...[]byte) error
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	c := &call{Store: f.store, giveUp: cancel}
-	err := f.Through(func(blobcore.Raw) blobcore.Raw { return c }).Create(ctx, key, parts...)
+	err := f.Through(func(blobstore.Raw) blobstore.Raw { return c }).Create(ctx, key, parts...)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrFull) {
 		return cause
 	}
@@ -57,7 +57,7 @@ type call struct {
 	giveUp   context.CancelCauseFunc
 }
 
-// Create implements blobcore.Raw.
+// Create implements blobstore.Raw.
 func (c *call) Create(ctx context.Context, key string, parts [][]byte) error {
 	err := c.create(ctx, key, parts, c.lendsToPacks.Load())
 	if noSpace(err) && c.refusals.Add(1) >= refusalsMax {

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/base/dirowner"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
 )
 
@@ -36,7 +35,7 @@ func (b *ballast) keep(free int64) {
 	if !b.shared || b.named || free <= b.size {
 		return
 	}
-	file, err := dirowner.GiveFile(os.CreateTemp(b.dir, namePrefix))
+	file, err := localdisk.GiveFile(os.CreateTemp(b.dir, namePrefix))
 	if err != nil {
 		b.log.Debug("cannot create a file for the reserve", "err", err)
 		return

@@ -20,10 +20,10 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/wpd-io/wpd/blobstore/rawlimit"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
 // Config is what a Store works with.
@@ -48,8 +48,8 @@ type Config struct {
 
 // Store is a bucket's store with a reserve. Safe for concurrent use.
 type Store struct {
-	blobcore.Raw
-	bucket  *blobcore.Bucket // the view that Wrap has returned
+	blobstore.Raw
+	bucket  *blobstore.Bucket // the view that Wrap has returned
 	cfg     Config
 	ballast *ballast // nil: the bucket is no directory
 	backlog backlog
@@ -64,7 +64,7 @@ type Store struct {
 
 // Wrap returns a view of b that keeps a reserve, if b is a directory, and notices a full disk in any
 // case. The caller calls Release.
-func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
+func Wrap(b *blobstore.Bucket, c Config) (*blobstore.Bucket, *Store) {
 	s := &Store{cfg: c, refused: make(map[string]refusal)}
 	s.headroom.Store(math.MaxInt64)
 	if dir := dirOf(b.URL()); dir != "" {
@@ -76,7 +76,7 @@ func Wrap(b *blobcore.Bucket, c Config) (*blobcore.Bucket, *Store) {
 			s.ballast.shared = c.Shared
 		}
 	}
-	s.bucket = b.Through(func(raw blobcore.Raw) blobcore.Raw {
+	s.bucket = b.Through(func(raw blobstore.Raw) blobstore.Raw {
 		s.Raw = raw
 		return s
 	})
@@ -95,7 +95,7 @@ func (s *Store) Release() error {
 	return s.ballast.close()
 }
 
-// Create implements blobcore.Raw.
+// Create implements blobstore.Raw.
 func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	err := s.create(ctx, key, parts, false)
 	s.noteCreate(key, err)
@@ -180,7 +180,7 @@ func (s *Store) crowdsDataDir(e fragment.Epoch, bytes int64) bool {
 
 // borrow repeats a create on space of the reserve, if the object may use it. Otherwise it returns refused.
 func (s *Store) borrow(o object, lendToPacks bool, create func() error, refused error) error {
-	if strings.HasPrefix(o.key, rawlimit.ScratchPrefix) {
+	if strings.HasPrefix(o.key, doctor.ScratchPrefix) {
 		return refused
 	}
 	isPack := strings.HasPrefix(o.key, fragment.PacksPrefix())

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
-	"github.com/wpd-io/wpd/internal/storage/metalog"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
 // Each checkpoint has all metadata, however little has changed. So large ones are paced by their size.

@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/time/rate"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -57,7 +57,7 @@ func TestJobPacesCheckpointsByTheirSize(t *testing.T) {
 			}
 			faults := blobtest.NewFaults(blobtest.NewMem())
 			manifests := faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: checkpoint.InterimPrefix + checkpoint.Prefix})
-			saver := &Saver{Store: blobcore.New(faults, blobcore.Options{HedgePercent: -1}), Meta: meta, Logger: slog.New(slog.DiscardHandler)}
+			saver := &Saver{Store: blobstore.New(faults, blobstore.Options{HedgePercent: -1}), Meta: meta, Logger: slog.New(slog.DiscardHandler)}
 			job := saver.Job()
 			look := func() {
 				require.NoError(t, job.Wait(t.Context()))

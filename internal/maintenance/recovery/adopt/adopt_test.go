@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -23,7 +23,7 @@ func TestRecoveryHasNoLimitOfExtents(t *testing.T) {
 		incarnation := state.Cluster().Incarnation + 1
 		name := "n" + chain.Epoch.String()
 		state, report, err = Run(t.Context(), Input{
-			Bucket: blobcore.New(blobtest.NewMem(), blobcore.Options{}), Cluster: fragment.ClusterID{1}, Base: state, Incarnation: incarnation,
+			Bucket: blobstore.New(blobtest.NewMem(), blobstore.Options{}), Cluster: fragment.ClusterID{1}, Base: state, Incarnation: incarnation,
 			Node: fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.FeatureLevel},
 			Found: Found{
 				Chains: []*offline.FoundChain{chain},

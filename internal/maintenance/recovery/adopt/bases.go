@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // deleteUnusedBases deletes the bases that no log uses, and reports those that the bucket lacks.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/testcluster/second"
+	"github.com/wpd-io/wpd/testcluster/decoder"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -59,7 +59,7 @@ func TestForkWithMoreExtentsThanItsRecordLists(t *testing.T) {
 		require.Equal(t, want[:7], read)
 
 		t.Log("by the second decoder")
-		decoded, err := second.Read(w.mem.Keys(""), func(key string) ([]byte, error) {
+		decoded, err := decoder.Read(w.mem.Keys(""), func(key string) ([]byte, error) {
 			b, _ := w.mem.Object(key)
 			return b, nil
 		})

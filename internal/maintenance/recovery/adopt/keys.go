@@ -7,8 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/security/keys"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // keyError is why a key cannot be had. It says nothing of the entries, and must not stop a recovery.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/contract/txn"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/wal/txn"
 )
 
 func stored(all ...positions.Position) []positions.Lister {

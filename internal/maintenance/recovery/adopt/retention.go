@@ -8,10 +8,10 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/service/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // pauseRetention names the logs that have expired entries. If there are any, or on request, it puts a hold on

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/service/streams"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 // outgrowTheBase saves the metadata. Then one log grows, one moves to a new node's chain, and one is created there.

@@ -7,8 +7,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // JournalLogs returns the users' logs that have durability journal. Partition 0 stands for its topic.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/trash"
+	"github.com/wpd-io/wpd/wal/trash"
 )
 
 // restartTrashWindow gives the operator a whole window for the items, however old the metadata are.

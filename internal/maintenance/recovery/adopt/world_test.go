@@ -9,18 +9,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/admission/fairqueue"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/limits/fairqueue"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 var clusterID = fragment.ClusterID{1}
@@ -31,7 +31,7 @@ type world struct {
 	t      *testing.T
 	mem    *blobtest.Mem
 	faults *blobtest.Faults
-	bucket *blobcore.Bucket
+	bucket *blobstore.Bucket
 
 	live    *fsm.State // is lost with the cluster
 	base    *fsm.State // survives; it has only the cluster's id until save
@@ -47,7 +47,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 			writers: make(map[fragment.Epoch]*segment.Writer), written: make(map[fragment.LogID]fragment.LSN),
 		}
 		w.faults = blobtest.NewFaults(w.mem)
-		w.bucket = blobcore.New(w.faults, blobcore.Options{HedgePercent: -1})
+		w.bucket = blobstore.New(w.faults, blobstore.Options{HedgePercent: -1})
 		w.mem.Put(fragment.ClusterKey, fmt.Appendf(nil, `{"version": 1, "cluster": %q}`, clusterID))
 		test(t, w)
 	})

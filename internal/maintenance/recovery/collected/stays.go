@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 

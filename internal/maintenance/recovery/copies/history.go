@@ -6,13 +6,12 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/base/bootnonce"
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/storage/checked"
-	"github.com/wpd-io/wpd/internal/storage/checkpoint"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -150,7 +149,7 @@ func (b *Backup) compareBoot(ctx context.Context, opening *segment.Scanned) (sam
 		return false, err
 	case ours.Nonce == opening.Head.Nonce.String():
 		return true, nil
-	case bootnonce.NoncesOfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
+	case checked.NoncesOfTwoBoots(ours.Nonce, opening.Head.Nonce.String()):
 		return false, otherStart(key)
 	}
 	// The bucket has lost both objects, or that start was a clone's, which names another bucket.

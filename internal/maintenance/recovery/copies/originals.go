@@ -11,9 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // The originals of a base are the input of its cleaning: the earlier base, and the entries after that. The metadata
@@ -114,7 +114,7 @@ func BaseOwner(name string) (fragment.LogID, bool) {
 func (o *Originals) add(s *fsm.State, u user) {
 	o.users = append(o.users, u)
 	ids := u.lineage()
-	if earlier := lost.EarlierBase(u.attributes); earlier != nil {
+	if earlier := visibility.EarlierBase(u.attributes); earlier != nil {
 		ids = append(ids, earlier.Log)
 	}
 	for _, id := range ids {
@@ -166,7 +166,7 @@ func (o *Originals) Find(ctx context.Context, bucket, backup segment.Store) (all
 // best returns the Undo that leaves the fewest LSNs lost; nil if the log should keep its base.
 func (o *Originals) best(ctx context.Context, u user) (best *Undo, _ error) {
 	// The originals of an earlier base may still be there too, so the last choice is none.
-	choices := []*fragment.Base{lost.EarlierBase(u.attributes).Trimmed(u.Start()), o.earlierInRun(u), nil}
+	choices := []*fragment.Base{visibility.EarlierBase(u.attributes).Trimmed(u.Start()), o.earlierInRun(u), nil}
 	for _, earlier := range slices.Compact(choices) {
 		undo, ok := o.plan(u, earlier)
 		if !ok {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // An undo with incomplete originals gives up the damaged base for good, and with it every copy of that base. So it

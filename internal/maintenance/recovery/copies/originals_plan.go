@@ -6,8 +6,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/wal/chainmeta"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 // extents returns the extents in which a log has stored the LSNs [from, to). It reports false if the first has left no trace.
@@ -85,7 +85,7 @@ func (o *Originals) planEarlier(u user, undo *Undo) (whole bool) {
 	undo.need(extents, 1, b.Tail)
 	undo.Earlier = &fsm.Log{
 		ID: b.Log, Name: fsm.BaseName(u.owner, uint64(b.Log)), ConfigVersion: 1, First: 1, Created: b.Time, Extents: ownOf(extents),
-		Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: b.Key, Attributes: lost.WithEarlierBase(u.attributes, nil)},
+		Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: b.Key, Attributes: visibility.WithEarlierBase(u.attributes, nil)},
 	}
 	return whole
 }

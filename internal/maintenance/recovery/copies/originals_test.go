@@ -7,9 +7,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/entries/lost"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 func (w *world) record() *fsm.Log {
@@ -19,7 +19,7 @@ func (w *world) record() *fsm.Log {
 
 // clean replaces the log's entries before an LSN by a base. The base's block and its directory take the next two fragments.
 func (w *world) clean(to fragment.LSN) *fragment.Base {
-	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Attributes: lost.WithEarlierBase("", w.record().Base)}
+	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Attributes: visibility.WithEarlierBase("", w.record().Base)}
 	id := w.Must(fsm.NewCreateInternalLog(fsm.BaseName(w.log, uint64(to)), config, 1)).Log.ID
 	w.Must(fsm.NewAttach(id, epoch, 1, 0, false))
 	w.Fragments(2, 20, id)

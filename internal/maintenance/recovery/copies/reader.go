@@ -7,14 +7,14 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/wpd-io/wpd/blobstore/overlay"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/entries/visibility"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
-	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/visibility"
 )
 
 const (

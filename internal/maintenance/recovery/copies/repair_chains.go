@@ -10,9 +10,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // AddChains reads every object of the chains that the metadata need, and takes from the backup what makes up for

@@ -9,13 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/copies"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -30,13 +30,13 @@ type world struct {
 	log       fragment.LogID
 	batches   []fragment.Batch
 	backupMem *blobtest.Mem
-	backup    *blobcore.Bucket
+	backup    *blobstore.Bucket
 }
 
 func inWorld(t *testing.T, test func(*testing.T, *world)) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &world{World: chaintest.New(t), t: t, backupMem: blobtest.NewMem()}
-		w.backup = blobcore.New(w.backupMem, blobcore.Options{HedgePercent: -1})
+		w.backup = blobstore.New(w.backupMem, blobstore.Options{HedgePercent: -1})
 		w.Mem.Put(fragment.ClusterKey, fmt.Appendf(nil, `{"version":1,"cluster":%q}`, cluster))
 		w.log = w.Log(fsm.LogConfig{Compaction: fragment.Compaction{Enabled: true}})
 		w.Fragments(4, 20, w.log)

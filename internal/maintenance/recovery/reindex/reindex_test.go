@@ -15,20 +15,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/blobstore/overlay"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
-	"github.com/wpd-io/wpd/internal/maintenance/chainmeta"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/reindex"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
-	"github.com/wpd-io/wpd/internal/storage/overlay"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 const epoch = chaintest.Epoch
@@ -117,8 +117,8 @@ func viewOf(c *fsm.Chain) segment.View {
 	return segment.View{Chain: chainmeta.Chain(fragment.ClusterID{1}, c), Cuts: chainmeta.Cuts(c.Cuts), Sealed: chainmeta.Sealed(c)}
 }
 
-func bucketOf(mem *blobtest.Mem) *blobcore.Bucket {
-	return blobcore.New(mem, blobcore.Options{HedgePercent: -1})
+func bucketOf(mem *blobtest.Mem) *blobstore.Bucket {
+	return blobstore.New(mem, blobstore.Options{HedgePercent: -1})
 }
 
 // damage loses or damages up to three objects. An object with a twin usually goes together with it.
@@ -290,7 +290,7 @@ func splitSmallIndexes(t *testing.T) {
 }
 
 func TestRebuildServesEveryIntactEntry(t *testing.T) {
-	for seed := range cmp.Or(*seeds, testlevel.Scale[uint64](20, 50)) {
+	for seed := range cmp.Or(*seeds, testenv.Scale[uint64](20, 50)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if seed%2 == 1 {
 				splitSmallIndexes(t)

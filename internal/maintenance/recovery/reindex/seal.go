@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/storage/indexstore"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // seal ends the chain. If the last cut has no states to start from, the seal's index is left to be rebuilt, and the

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -75,7 +75,7 @@ type keySet struct {
 	wg   sync.WaitGroup
 }
 
-func newKeySet(from *source, logger *slog.Logger, metrics *metricset.Metrics) *keySet {
+func newKeySet(from *source, logger *slog.Logger, metrics *telemetry.Metrics) *keySet {
 	s := &keySet{
 		source: from, logger: logger, wanted: make(chan struct{}, 1), ended: make(chan struct{}), missing: map[[sha256.Size]byte]uint64{},
 		fetches:     metrics.CounterVec("wpd_oidc_key_fetches_total", "Attempts to get the OIDC issuer's keys, by result: ok or failed.", "result"),

@@ -22,7 +22,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/certs"
-	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/internal/telemetry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -82,7 +82,7 @@ func (c Config) Check() error {
 type Verifier struct {
 	cfg           Config
 	keys          *keySet
-	metrics       metricset.Metrics
+	metrics       telemetry.Metrics
 	verifications *prometheus.CounterVec
 }
 

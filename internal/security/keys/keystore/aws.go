@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/kms"
 	"github.com/aws/aws-sdk-go-v2/service/kms/types"
 
-	"github.com/wpd-io/wpd/internal/base/cloudcreds"
+	"github.com/wpd-io/wpd/blobstore/cloudcreds"
 	"github.com/wpd-io/wpd/internal/base/errs"
 )
 

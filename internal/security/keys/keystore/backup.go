@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // ErrTarget: the place for a key store, or for a copy of one, holds something else.
@@ -31,7 +31,7 @@ type BackupReport struct {
 // from the target only erased keys, and wrappings that a rotation has removed. It copies
 // neither of these back. So it also restores a key store from an older copy.
 // It takes no master key away from the key store that the owner uses: a drill may have rotated the copy.
-func (s *Store) Backup(ctx context.Context, to *blobcore.Bucket) (*BackupReport, error) {
+func (s *Store) Backup(ctx context.Context, to *blobstore.Bucket) (*BackupReport, error) {
 	target := objects{to}
 	if err := s.admit(ctx, target); err != nil {
 		return nil, err

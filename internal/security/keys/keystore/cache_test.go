@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -84,7 +84,7 @@ func newCacheWorldKeeping(t *testing.T, logs, keep int) *cacheWorld {
 	w := &cacheWorld{place: newPlace(), meta: &metadata{used: make(map[keys.ID]bool)}}
 	w.Cache = NewCache(w.open(t, master(1)), slog.New(slog.DiscardHandler))
 	w.keep = keep
-	w.other = must(Open(t.Context(), blobcore.New(w.Mem, blobcore.Options{}), master(1))) // without faults
+	w.other = must(Open(t.Context(), blobstore.New(w.Mem, blobstore.Options{}), master(1))) // without faults
 	for i := range logs {
 		w.ids = append(w.ids, create(t, w.other, fmt.Sprint(i)).ID())
 		w.meta.used[w.ids[i]] = true

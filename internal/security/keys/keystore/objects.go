@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 const (
@@ -40,12 +40,12 @@ func operationContext(ctx context.Context) (context.Context, context.CancelFunc)
 var errAbsent = errors.New("no such object")
 
 // objects is a bucket whose failures are all keys.ErrUnreachable.
-type objects struct{ bucket *blobcore.Bucket }
+type objects struct{ bucket *blobstore.Bucket }
 
 // failure does not wrap err, for the reason given at errAbsent.
 func (o objects) failure(ctx context.Context, err error) error {
 	switch {
-	case err == nil, errors.Is(err, blobcore.ErrUnsorted): // waiting does not help with that
+	case err == nil, errors.Is(err, blobstore.ErrUnsorted): // waiting does not help with that
 		return err
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %s: %w", keys.ErrUnreachable, o.bucket.URL(), context.Cause(ctx))

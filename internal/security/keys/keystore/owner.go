@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/base/bucketurl"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/bucketurl"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Owner identifies the cluster that may change a key store. A copy of a cluster has the same UUID
@@ -72,7 +72,7 @@ func (o *Owner) is(me Owner) bool {
 
 // MoveOwner records that the owner's bucket has the URL to, if it has the URL from now. It is for the view of a key
 // store that a dry run writes to, because the node of a dry run has another bucket than the real one.
-func MoveOwner(ctx context.Context, view *blobcore.Bucket, from, to string) error {
+func MoveOwner(ctx context.Context, view *blobstore.Bucket, from, to string) error {
 	o := objects{view}
 	owner, err := o.owner(ctx)
 	if errors.Is(err, keys.ErrUnreachable) {

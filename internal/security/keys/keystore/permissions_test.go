@@ -19,11 +19,11 @@ func TestTheManualHasThePermissionOfEachCloudCall(t *testing.T) {
 	manual := read("docs/operations/providers.md") + read("docs/operations/encryption.md")
 	call := regexp.MustCompile(`\b[sk]\.(?:client|Client|service)\.([\w.]+)\([^)]`)
 	for file, permissions := range map[string]map[string]string{
-		"blobstore/s3.go": {
+		"blobstore/drivers/s3.go": {
 			"PutObject": "s3:PutObject", "GetObject": "s3:GetObject", "HeadObject": "s3:GetObject", "DeleteObject": "s3:DeleteObject",
 			"ListObjectsV2": "s3:ListBucket", "GetBucketVersioning": "s3:GetBucketVersioning",
 		},
-		"blobstore/gcs.go":                       {"Objects.Get": "storage.objects.get", "Objects.List": "storage.objects.list", "Buckets.Get": "storage.buckets.get"},
+		"blobstore/drivers/gcs.go":               {"Objects.Get": "storage.objects.get", "Objects.List": "storage.objects.list", "Buckets.Get": "storage.buckets.get"},
 		"internal/security/keys/keystore/aws.go": {"Encrypt": "kms:Encrypt", "Decrypt": "kms:Decrypt"},
 		"internal/security/keys/services/google.go": {
 			"Encrypt": "cloudkms.cryptoKeyVersions.useToEncrypt", "Decrypt": "cloudkms.cryptoKeyVersions.useToDecrypt",

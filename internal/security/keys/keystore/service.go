@@ -14,7 +14,7 @@ import (
 	"gocloud.dev/gcerrors"
 	"gocloud.dev/secrets"
 
-	"github.com/wpd-io/wpd/internal/base/buildtags"
+	"github.com/wpd-io/wpd/internal/base/release"
 	"github.com/wpd-io/wpd/internal/security/keys"
 )
 
@@ -64,7 +64,7 @@ func parseServiceURL(raw string) (*url.URL, error) {
 	case err != nil && strings.HasPrefix(raw, "awskms://arn:"):
 		return nil, errors.New("master key URL: an ARN needs three slashes, as in awskms:///arn:aws:kms:…")
 	case err == nil && u.Scheme == "awskms" && openers[u.Scheme] == nil: // gocloud's driver will not do: see awsKey
-		return nil, fmt.Errorf("master key URL: %w", buildtags.NoS3.Refuse("awskms://"))
+		return nil, fmt.Errorf("master key URL: %w", release.NoS3.Refuse("awskms://"))
 	case err == nil && slices.Contains(serviceSchemes, u.Scheme) && !known:
 		return nil, fmt.Errorf(`master key URL: the program must import _ "gocloud.dev/secrets/%s"`, u.Scheme)
 	case !known:

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // ErrOtherStore: the cluster keeps its keys in another key store.
@@ -25,7 +25,7 @@ type Start struct {
 }
 
 // Prepare does what needs no metadata. It writes nothing.
-func Prepare(ctx context.Context, bucket, place *blobcore.Bucket, master Master) (*Start, error) {
+func Prepare(ctx context.Context, bucket, place *blobstore.Bucket, master Master) (*Start, error) {
 	s := &Start{bucket: objects{bucket}, place: objects{place}, master: master}
 	if err := s.place.checkNoBucket(ctx); err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func ofBucket(err error) error {
 	if !errors.Is(err, keys.ErrUnreachable) {
 		return err
 	}
-	return fmt.Errorf("%w: bucket%s", blobcore.ErrUnavailable, strings.TrimPrefix(err.Error(), keys.ErrUnreachable.Error()+":"))
+	return fmt.Errorf("%w: bucket%s", blobstore.ErrUnavailable, strings.TrimPrefix(err.Error(), keys.ErrUnreachable.Error()+":"))
 }
 
 // checkBound reports whether the bucket names a key store, and fails if that is another one.

@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // Store is an open key store. Safe for concurrent use.
@@ -33,7 +33,7 @@ func (o objects) empty() error {
 
 // Open unwraps the cluster key of an existing key store. It writes nothing. The caller
 // closes the bucket after the Store's last use, and may close the master key at once.
-func Open(ctx context.Context, bucket *blobcore.Bucket, master Master) (*Store, error) {
+func Open(ctx context.Context, bucket *blobstore.Bucket, master Master) (*Store, error) {
 	o := objects{bucket}
 	id, err := o.clusterKey(ctx)
 	if err != nil {
@@ -51,12 +51,12 @@ func Open(ctx context.Context, bucket *blobcore.Bucket, master Master) (*Store, 
 
 // OpenOrCreate is Open, and first creates the cluster key if the store has none. Of
 // several callers at once, one's key is chosen for all.
-func OpenOrCreate(ctx context.Context, bucket *blobcore.Bucket, master Master) (*Store, error) {
+func OpenOrCreate(ctx context.Context, bucket *blobstore.Bucket, master Master) (*Store, error) {
 	s, _, err := openOrCreate(ctx, bucket, master)
 	return s, err
 }
 
-func openOrCreate(ctx context.Context, bucket *blobcore.Bucket, master Master) (_ *Store, created bool, _ error) {
+func openOrCreate(ctx context.Context, bucket *blobstore.Bucket, master Master) (_ *Store, created bool, _ error) {
 	o := objects{bucket}
 	if err := o.checkNoBucket(ctx); err != nil {
 		return nil, false, err

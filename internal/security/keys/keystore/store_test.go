@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -25,13 +25,13 @@ import (
 type place struct {
 	*blobtest.Mem
 	faults *blobtest.Faults
-	bucket *blobcore.Bucket
+	bucket *blobstore.Bucket
 }
 
 func newPlace() *place {
 	p := &place{Mem: blobtest.NewMem()}
 	p.faults = blobtest.NewFaults(p.Mem)
-	p.bucket = blobcore.New(p.faults, blobcore.Options{})
+	p.bucket = blobstore.New(p.faults, blobstore.Options{})
 	return p
 }
 

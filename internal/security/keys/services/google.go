@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/wpd-io/wpd/internal/base/cloudcreds/renewal"
+	"github.com/wpd-io/wpd/internal/base/renewal"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 

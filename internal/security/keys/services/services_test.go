@@ -35,17 +35,17 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/security/keys/services"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // exercise moves a key store from a key file to a service, between two of its keys, and back.
 // open returns the master key of a name, "one" or "two". refuse makes the service refuse all calls.
 func exercise(t *testing.T, open func(name string) keystore.Master, refuse func()) {
-	ctx, bucket := t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	ctx, bucket := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	file, err := keystore.LocalMaster(bytes.Repeat([]byte{1}, keys.Size))
 	require.NoError(t, err)
 	one, two := open("one"), open("two")
@@ -167,7 +167,7 @@ func TestAWS(t *testing.T) {
 		return openURL(t, "awskms://"+name+"?region=test&context_app="+app+"&endpoint="+server.URL)
 	}
 
-	ctx, bucket := t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	ctx, bucket := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	store, err := keystore.OpenOrCreate(ctx, bucket, open("/"+arn+"one", "wpd"))
 	require.NoError(t, err)
 	requireVersion(t, store, arn+"one")
@@ -235,7 +235,7 @@ func TestGoogle(t *testing.T) {
 	}
 
 	// The mock's primary version stays 1, as Google's may for hours after a rotation.
-	bucket := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	bucket := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	store, err := keystore.OpenOrCreate(t.Context(), bucket, open("one"))
 	require.NoError(t, err)
 	require.NoError(t, store.Rotate(t.Context(), open("one"), false))
@@ -278,7 +278,7 @@ func TestAzure(t *testing.T) {
 		require.NoError(t, err)
 		return keystore.KeeperMaster("azurekeyvault://"+id+"/1", keeper)
 	}
-	store, err := keystore.OpenOrCreate(t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{}), open("one"))
+	store, err := keystore.OpenOrCreate(t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), open("one"))
 	require.NoError(t, err)
 	requireVersion(t, store, "1")
 	exercise(t, open, m.refuse)
@@ -312,7 +312,7 @@ func TestVault(t *testing.T) {
 	require.NoError(t, write("transit/keys/two", nil))
 
 	// A rotation to the same URL moves to the key's newest version.
-	ctx, bucket, two := t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{}), openURL(t, "hashivault://two")
+	ctx, bucket, two := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), openURL(t, "hashivault://two")
 	store, err := keystore.OpenOrCreate(ctx, bucket, two)
 	require.NoError(t, err)
 	require.NoError(t, write("transit/keys/two/rotate", nil))
@@ -335,7 +335,7 @@ func TestVault(t *testing.T) {
 }
 
 // requireVaultErrors takes a key store under Vault's key "two". Vault also has "three", and no "typo".
-func requireVaultErrors(t *testing.T, bucket *blobcore.Bucket, open func(name string) keystore.Master) {
+func requireVaultErrors(t *testing.T, bucket *blobstore.Bucket, open func(name string) keystore.Master) {
 	for _, name := range []string{"three", "typo"} {
 		_, err := keystore.Open(t.Context(), bucket, open(name))
 		require.ErrorIs(t, err, keys.ErrWrongMaster)
@@ -343,7 +343,7 @@ func requireVaultErrors(t *testing.T, bucket *blobcore.Bucket, open func(name st
 	store, err := keystore.Open(t.Context(), bucket, open("two"))
 	require.NoError(t, err)
 	require.ErrorIs(t, store.Rotate(t.Context(), open("typo"), false), keystore.ErrNoSuchMaster)
-	_, err = keystore.OpenOrCreate(t.Context(), blobcore.New(blobtest.NewMem(), blobcore.Options{}), open("typo"))
+	_, err = keystore.OpenOrCreate(t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), open("typo"))
 	require.ErrorIs(t, err, keystore.ErrNoSuchMaster)
 	_, err = keystore.Open(t.Context(), bucket, open("two"))
 	require.NoError(t, err)
@@ -373,7 +373,7 @@ func TestVaultErrors(t *testing.T) {
 	open := func(name string) keystore.Master {
 		return keystore.KeeperMaster("hashivault://"+name, hashivault.OpenKeeper(client, name, nil))
 	}
-	bucket := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	bucket := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	store, err := keystore.OpenOrCreate(t.Context(), bucket, open("two"))
 	require.NoError(t, err)
 	requireVersion(t, store, "1")
@@ -404,7 +404,7 @@ func TestAServerThatIsNotVault(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		mem, master := blobtest.NewMem(), keystore.KeeperMaster(name, hashivault.OpenKeeper(client, name, nil))
-		_, err := keystore.OpenOrCreate(ctx, blobcore.New(mem, blobcore.Options{}), master)
+		_, err := keystore.OpenOrCreate(ctx, blobstore.New(mem, blobstore.Options{}), master)
 		require.ErrorIs(t, err, keys.ErrUnreachable)
 		require.Empty(t, mem.Keys(""))
 		require.NoError(t, master.Close())

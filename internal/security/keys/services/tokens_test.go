@@ -24,11 +24,11 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/internal/security/keys/services"
-	"github.com/wpd-io/wpd/internal/storage/blobcore"
 )
 
 // TestGoogleTokens: after each fault of the credentials, the next try of a locked node succeeds.
@@ -63,7 +63,7 @@ func TestGoogleTokens(t *testing.T) {
 	})
 	master := openURL(t, "gcpkms://"+gcpkms.KeyResourceID("project", "global", "ring", "one"))
 	defer master.Close()
-	bucket := blobcore.New(blobtest.NewMem(), blobcore.Options{})
+	bucket := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	open := func() error {
 		_, err := keystore.OpenOrCreate(t.Context(), bucket, master)
 		return err

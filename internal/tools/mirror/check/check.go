@@ -14,14 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
-	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // Options say what to check.
@@ -119,11 +118,11 @@ func (r *run) checkTopics(ctx context.Context) error {
 		partitions = append(partitions, source.PartitionsOf(t)...)
 	}
 	r.report.Topics, r.report.Partitions = len(names), len(partitions)
-	settings, err := topicconfig.DescribeConfigs(ctx, r.source, names)
+	settings, err := source.DescribeConfigs(ctx, r.source, names)
 	if err != nil {
 		return err
 	}
-	uncopied, err := topicconfig.Uncopied(ctx, r.source, selected, settings)
+	uncopied, err := source.Uncopied(ctx, r.source, selected, settings)
 	if err != nil {
 		return err
 	}
@@ -198,7 +197,7 @@ func checkPartitions(s subject, partitions []source.Partition, bounds map[source
 }
 
 // checkSettings returns the configuration that a copy would get.
-func checkSettings(s subject, described topicconfig.DescribedConfig) (config topics.Config) {
+func checkSettings(s subject, described source.DescribedConfig) (config topics.Config) {
 	if described.Err != nil {
 		s.block("%v", described.Err)
 		return config

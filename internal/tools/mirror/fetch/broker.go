@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 )
 
 const (
@@ -191,7 +190,7 @@ func (b *broker) deliverOne(s *subscription, p *kmsg.FetchResponseTopicPartition
 		b.fail(s, err)
 		return false
 	}
-	split, err := batches.SplitBatches(p, s.offset)
+	split, err := SplitBatches(p, s.offset)
 	if err != nil {
 		b.fail(s, err)
 		return false

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/wpd-io/wpd/internal/tools/mirror/batches"
 )
 
 // Never is the end of a Request that goes on for ever.
@@ -33,7 +31,7 @@ type Request struct {
 
 // Answer is what a broker has said of a partition. The batches are valid until the handler returns.
 type Answer struct {
-	Batches    []batches.Batch
+	Batches    []Batch
 	Start, End int64     // the first offset, and the high watermark
 	Asked      time.Time // the partition had no more than End then, as far as that broker knew
 }

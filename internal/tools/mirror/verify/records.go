@@ -15,10 +15,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/contract/readopts"
-	"github.com/wpd-io/wpd/internal/entries/records"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
 	"github.com/wpd-io/wpd/internal/tools/topicio"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/records"
 )
 
 // partitionsAtOnce bounds the memory, because each open reader buffers several MiB.
@@ -364,7 +364,7 @@ func (c *copyReader) peek(ctx context.Context) (*records.Record, error) {
 func (c *copyReader) read(ctx context.Context) (wpd.Entry, error) {
 	if c.reader == nil {
 		// A Kafka consumer gets a large value as its chunks and its final entry.
-		reader, err := c.log.Reader(ctx, wpd.From(wpd.LSN(c.next+1)), wpd.To(wpd.LSN(c.end+1)), readopts.AsStored, wpd.AllowIncomplete())
+		reader, err := c.log.Reader(ctx, wpd.From(wpd.LSN(c.next+1)), wpd.To(wpd.LSN(c.end+1)), api.AsStored, wpd.AllowIncomplete())
 		if err != nil {
 			return wpd.Entry{}, err
 		}

@@ -22,13 +22,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/contract/importing"
-	"github.com/wpd-io/wpd/internal/contract/topics"
 	"github.com/wpd-io/wpd/internal/tools/mirror"
 	"github.com/wpd-io/wpd/internal/tools/mirror/source"
-	"github.com/wpd-io/wpd/internal/tools/mirror/topicconfig"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/topics"
 )
 
 // Options say what to compare.
@@ -296,7 +295,7 @@ func (r *run) compareSettings(ctx context.Context) error {
 	for _, t := range r.topics {
 		names = append(names, t.Name)
 	}
-	described, err := topicconfig.DescribeConfigs(ctx, r.source, names)
+	described, err := source.DescribeConfigs(ctx, r.source, names)
 	if err != nil {
 		return err
 	}

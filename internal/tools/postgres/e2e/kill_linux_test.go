@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/dev/testlevel"
+	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/tools/postgres"
 )
 
@@ -29,7 +29,7 @@ END;
 // kills the receiver, the node that writes the log, both or neither, and waits until commits go on.
 func TestKills(t *testing.T) {
 	w := newWorld(t).startNodes(3)
-	rounds := testlevel.Cases(1, testlevel.Pick(4, 20)) // four rounds have each combination of kills
+	rounds := testenv.Cases(1, testenv.Pick(4, 20)) // four rounds have each combination of kills
 	s := w.initdb(16)
 	w.run("pgbench", "-h", s.socket, "-i", "-q")
 	s.sql("CREATE EXTENSION amcheck")

@@ -1,0 +1,77 @@
+// MERGED Package lograte finds the logs of a node that have steady traffic. The leader balances by
+// them: a move takes effect too late to help with a burst.
+
+package cluster
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+const (
+	// RateEvery is the time between two samples.
+	RateEvery = 10 * time.Second
+	// BusiestLogsMax bounds the logs that Sample returns.
+	BusiestLogsMax = 32
+
+	// A log is steady if, between its last samples, it never took less than 1/spread of its most.
+	samples = 5
+	spread  = 4
+	// busyMin is the rate, in bytes per second, below which a log counts as idle.
+	busyMin = 1 << 10
+)
+
+// TrackedRate is the steady traffic of a log.
+type TrackedRate struct {
+	Log         fragment.LogID
+	BytesPerSec uint64
+}
+
+// RateTracker remembers the recent samples. The zero value is ready. Not safe for concurrent use.
+type RateTracker struct {
+	logs map[fragment.LogID][]uint64 // the oldest first
+}
+
+// Sample takes the byte counters of the logs that had appends lately, and forgets all others.
+// It returns the busiest steady logs in descending order, and the sum of all steady logs.
+func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []TrackedRate, sum uint64) {
+	next := make(map[fragment.LogID][]uint64)
+	for log, bytes := range counters {
+		seen := t.logs[log]
+		if len(seen) > 0 && bytes < seen[len(seen)-1] {
+			seen = nil // the log was elsewhere, and its counter began anew
+		}
+		if len(seen) == samples {
+			seen = slices.Delete(seen, 0, 1)
+		}
+		seen = append(seen, bytes)
+		next[log] = seen
+		if rate := steady(seen); rate >= busyMin {
+			busiest, sum = append(busiest, TrackedRate{log, rate}), sum+rate
+		}
+	}
+	t.logs = next
+	slices.SortFunc(busiest, func(a, b TrackedRate) int {
+		return cmp.Or(cmp.Compare(b.BytesPerSec, a.BytesPerSec), cmp.Compare(a.Log, b.Log))
+	})
+	return busiest[:min(len(busiest), BusiestLogsMax)], sum
+}
+
+// steady returns the mean rate between the samples, or 0 if it is not steady.
+func steady(seen []uint64) uint64 {
+	if len(seen) < samples {
+		return 0
+	}
+	var steps [samples - 1]uint64
+	for i := range steps {
+		steps[i] = seen[i+1] - seen[i]
+	}
+	if slices.Min(steps[:]) < slices.Max(steps[:])/spread {
+		return 0
+	}
+	return (seen[samples-1] - seen[0]) / uint64((samples-1)*RateEvery/time.Second)
+}

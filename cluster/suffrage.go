@@ -1,0 +1,164 @@
+// MERGED Package membership checks the settings that say how a cluster is created, and decides which members
+// of the Raft group vote: as many as are configured, alive, and spread over the zones.
+
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// ReplaceVoterAfter is how long a voter must be silent until a spare takes its vote. A spare must
+// have been healthy for as long, so that a flapping node causes no stream of changes.
+const ReplaceVoterAfter = time.Minute
+
+// VoteMember is a member of the Raft group, as the leader sees it.
+type VoteMember struct {
+	ID      string
+	Zone    string // members without one count as one zone
+	Voter   bool
+	Leader  bool
+	Healthy bool
+	// For is how long it has been healthy, or else silent.
+	For time.Duration
+}
+
+// VotePolicy is what the group should look like.
+type VotePolicy struct {
+	Voters int
+	// Stable is how long a member must have been healthy to get a vacant vote.
+	Stable time.Duration
+	// Staying reports whether a member holds a lease and is not draining. It is called
+	// only when a change is due.
+	Staying func(id string) bool
+}
+
+// VoteChange is the next step. A demotion comes before the promotions.
+type VoteChange struct {
+	Demote  string // empty: none
+	Promote []string
+}
+
+// Next returns the next step towards the policy. No step lowers the number of further voters
+// that may fail:
+//
+//   - A dead voter is demoted before its replacement is promoted. The other order would raise
+//     the majority, and stop the group if the spare died in between.
+//   - A healthy voter is demoted after its replacement was promoted, in a later step.
+func (p VotePolicy) Next(members []VoteMember) VoteChange {
+	g := newGroup(members)
+	if dead := g.dead(); dead != nil && len(g.voters)%2 == 1 {
+		g.zones[dead.Zone]--
+		if spare := g.spare(p, ReplaceVoterAfter, len(g.voters)); spare != nil {
+			return VoteChange{Demote: dead.ID, Promote: []string{spare.ID}}
+		}
+		g.zones[dead.Zone]++
+	}
+	switch voters := len(g.voters); {
+	case voters < p.Voters:
+		return VoteChange{Promote: g.fill(p)}
+	case voters%2 == 0:
+		// An odd surplus stays: the other nodes may be configured for more voters.
+		return VoteChange{Demote: g.surplus(p)}
+	case slices.ContainsFunc(g.voters, func(m VoteMember) bool { return !m.Healthy }):
+		return VoteChange{}
+	}
+	// A vote moves only to a zone that then has no more voters than the fullest is left with.
+	fullest := 0
+	for _, n := range g.zones {
+		fullest = max(fullest, n)
+	}
+	if spare := g.spare(p, ReplaceVoterAfter, fullest-2); spare != nil {
+		return VoteChange{Promote: []string{spare.ID}}
+	}
+	return VoteChange{}
+}
+
+type group struct {
+	voters, spares []VoteMember   // by ID
+	zones          map[string]int // voters in each
+}
+
+func newGroup(members []VoteMember) *group {
+	g := &group{zones: make(map[string]int)}
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b VoteMember) int { return cmp.Compare(a.ID, b.ID) }) {
+		if m.Voter {
+			g.voters = append(g.voters, m)
+			g.zones[m.Zone]++
+		} else {
+			g.spares = append(g.spares, m)
+		}
+	}
+	return g
+}
+
+func (g *group) dead() *VoteMember {
+	for _, m := range g.voters {
+		if !m.Healthy && !m.Leader && m.For >= ReplaceVoterAfter {
+			return &m
+		}
+	}
+	return nil
+}
+
+// spare returns the best member that has been healthy for long enough, in a zone with at most
+// zoneMax voters; nil if there is none.
+func (g *group) spare(p VotePolicy, healthy time.Duration, zoneMax int) *VoteMember {
+	spares := slices.Clone(g.spares)
+	slices.SortStableFunc(spares, func(a, b VoteMember) int {
+		return cmp.Or(cmp.Compare(g.zones[a.Zone], g.zones[b.Zone]), first(a.For >= p.Stable, b.For >= p.Stable))
+	})
+	for _, m := range spares {
+		if m.Healthy && m.For >= healthy && g.zones[m.Zone] <= zoneMax && p.Staying(m.ID) {
+			return &m
+		}
+	}
+	return nil
+}
+
+// fill gives out the vacant votes. While the number of voters is even, a member need not be
+// stable: one more voter leaves the majority as large as it is, so it can only help.
+func (g *group) fill(p VotePolicy) (promote []string) {
+	for voters := len(g.voters); voters < p.Voters; voters++ {
+		m := g.spare(p, p.Stable*time.Duration(voters%2), voters)
+		if m == nil {
+			break
+		}
+		promote = append(promote, m.ID)
+		g.zones[m.Zone]++
+		g.spares = slices.DeleteFunc(g.spares, func(x VoteMember) bool { return x.ID == m.ID })
+	}
+	return promote
+}
+
+// surplus returns the voter that is needed least. It is never the leader.
+func (g *group) surplus(p VotePolicy) string {
+	others := slices.DeleteFunc(slices.Clone(g.voters), func(m VoteMember) bool { return m.Leader })
+	return slices.MinFunc(others, func(a, b VoteMember) int {
+		return cmp.Or(first(!a.Healthy, !b.Healthy), cmp.Compare(g.zones[b.Zone], g.zones[a.Zone]), first(!p.Staying(a.ID), !p.Staying(b.ID)))
+	}).ID
+}
+
+// first orders true before false.
+func first(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+// MajorityZone returns the zone that holds a majority of the voters, given the zone of each.
+// It is empty if there is none. Voters without a zone are in none.
+func MajorityZone(zones []string) string {
+	voters := make(map[string]int)
+	for _, zone := range zones {
+		if voters[zone]++; voters[zone] > len(zones)/2 {
+			return zone
+		}
+	}
+	return ""
+}

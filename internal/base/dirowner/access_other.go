@@ -1,5 +1,0 @@
-//go:build !linux
-
-package dirowner
-
-func keepsAccess() bool { return true }

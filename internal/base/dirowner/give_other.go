@@ -1,7 +1,0 @@
-//go:build !unix
-
-package dirowner
-
-func give(string) error { return nil }
-
-func sharedByGroup(string) bool { return false }

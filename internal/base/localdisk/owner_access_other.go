@@ -1,0 +1,5 @@
+//go:build !linux
+
+package localdisk
+
+func keepsAccess() bool { return true }

@@ -1,0 +1,61 @@
+package appendcmd
+
+import (
+	"bytes"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/entryformat"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// KeySource says how the entries of an input get keys. The zero value gives them none.
+type KeySource struct {
+	Key       string
+	Fixed     bool                  // every entry gets that key
+	Separator entryformat.Separator // unless empty, a line is a key, this and the data
+	Tombstone bool                  // delete the fixed key, or else the key on each line
+}
+
+// Given reports whether the entries get keys.
+func (k *KeySource) Given() bool { return k.Fixed || k.Separator != "" || k.Tombstone }
+
+// NeedsNoInput reports whether k describes the only entry.
+func (k *KeySource) NeedsNoInput() bool { return k.Fixed && k.Tombstone }
+
+// skips reports whether a line is blank where each line must have a key. With --tombstone, a blank
+// first line is an error instead, because an unset shell variable gives that.
+func (k *KeySource) skips(line []byte, number uint64) bool {
+	switch {
+	case k.Separator != "":
+		return len(bytes.TrimSpace(line)) == 0 && !bytes.Contains(line, []byte(k.Separator))
+	case k.Tombstone:
+		return len(line) == 0 && number > 1
+	}
+	return false
+}
+
+// apply gives an entry of the input its key. The headers of the result do not share the input's bytes.
+func (k *KeySource) apply(e wpd.Entry) (wpd.Entry, error) {
+	switch {
+	case k.NeedsNoInput():
+		return wpd.Tombstone([]byte(k.Key)), nil
+	case k.Fixed:
+		return wpd.Keyed([]byte(k.Key), e.Data, e.Headers...), nil
+	case k.Tombstone && len(e.Data) == 0:
+		return e, malformed("it is empty; want the key to delete")
+	case k.Tombstone && bytes.HasSuffix(e.Data, []byte("\r")): // the key without it would stay
+		return e, malformed("the key %s ends with a carriage return; remove that, or use --format json", excerpt(e.Data))
+	case k.Tombstone:
+		return wpd.Tombstone(bytes.Clone(e.Data)), nil
+	case k.Separator == "":
+		return e, nil
+	}
+	key, data, ok := bytes.Cut(e.Data, []byte(k.Separator))
+	if ok && len(key) == 0 { // as wpd read prints an entry without a key
+		return e, exit.Advise(malformed("%s has an empty key", excerpt(e.Data)), "--format json tells an empty key from none")
+	} else if !ok { // as wpd read prints a tombstone
+		return e, exit.Advise(malformed("%s has no %q after a key; want a key, the separator and the data", excerpt(e.Data), string(k.Separator)),
+			"--format json also takes tombstones, empty keys and entries without a key")
+	}
+	return wpd.Keyed(bytes.Clone(key), data, e.Headers...), nil
+}

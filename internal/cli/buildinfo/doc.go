@@ -1,2 +1,0 @@
-// Package buildinfo reports the version and commit of the running executable.
-package buildinfo

@@ -1,0 +1,116 @@
+// MERGED Package traceexport exports spans as the standard OTEL_* variables ask. It is the only package
+// that uses the OpenTelemetry SDK and its exporters, and only cmd/wpd links it.
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/go-logr/logr"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/exporters/stdout/stdouttrace"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/wpd-io/wpd/internal/base/release"
+)
+
+const (
+	// flushTimeout is the most that a collector can delay the exit.
+	flushTimeout = 2 * time.Second
+	// warnEvery limits the warnings about a collector that stays down.
+	warnEvery = time.Minute
+)
+
+// TraceProvider exports spans in the background. When its queue is full it drops them, so an
+// append never waits for the collector.
+type TraceProvider struct {
+	*sdktrace.TracerProvider
+	settings settings
+
+	mu     sync.Mutex
+	warn   func(error)
+	warned time.Time
+}
+
+// StartTraceExport returns nil if the environment asks for no traces. Its errors name a wrong variable.
+// Warnings, and the spans of the console exporter, go to stderr. It connects to nothing yet.
+func StartTraceExport(ctx context.Context, stderr io.Writer) (*TraceProvider, error) {
+	s, err := readSettings(os.Getenv)
+	if err != nil || s.exporter == exporterNone {
+		return nil, err
+	}
+	// The SDK reports to these process-wide hooks. Its log would quote headers, and what it
+	// would say of the variables, readSettings has checked.
+	otel.SetLogger(logr.Discard())
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(error) {}))
+	// No process attributes: the command line may hold secrets.
+	res, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(),
+		resource.WithAttributes(attribute.String("service.name", "wpd"), attribute.String("service.version", release.ReadBuild().Version)),
+		resource.WithFromEnv())
+	if err != nil {
+		return nil, fmt.Errorf("describe this process for traces: %w", err)
+	}
+	exporter, err := s.open(ctx, stderr)
+	if err != nil {
+		return nil, fmt.Errorf("set up the export of traces: %w", err)
+	}
+	p := &TraceProvider{
+		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res), sdktrace.WithSampler(s.sampler)),
+		settings:       s,
+		warn:           func(err error) { fmt.Fprintf(stderr, "warning: spans were not exported to %s: %v\n", s.target(), err) },
+	}
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(p.failed))
+	return p, nil
+}
+
+// open makes the exporter, which reads headers, certificates and timeouts from the environment itself.
+func (s settings) open(ctx context.Context, stderr io.Writer) (sdktrace.SpanExporter, error) {
+	switch {
+	case s.exporter == exporterConsole:
+		return stdouttrace.New(stdouttrace.WithWriter(stderr))
+	case s.protocol == protocolGRPC:
+		return otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(s.endpoint))
+	case s.protocol == protocolJSON:
+		return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(s.endpoint), otlptracehttp.WithEncoding(otlptracehttp.EncodingJSON))
+	}
+	return otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(s.endpoint))
+}
+
+// LogTo sends later warnings to a server's log, and says there where the spans go.
+func (p *TraceProvider) LogTo(log *slog.Logger) {
+	log.Info("exporting traces", "to", p.settings.target(), "sampler", p.settings.samplerName)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.warn = func(err error) { log.Warn("spans were not exported", "to", p.settings.target(), "err", err) }
+}
+
+func (p *TraceProvider) failed(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.warn != nil && time.Since(p.warned) >= warnEvery {
+		p.warned = time.Now()
+		p.warn(err)
+	}
+}
+
+// Close exports the remaining spans, for at most flushTimeout. A failure is only a warning.
+func (p *TraceProvider) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	if err := p.Shutdown(ctx); err != nil {
+		p.failed(fmt.Errorf("gave up after %v: %w", flushTimeout, err))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.warn = nil // an export may still be running, and the command's error must be the last line
+}

@@ -1,2 +1,0 @@
-// Package groupcmd implements wpd group, for Kafka's consumer groups.
-package groupcmd

@@ -1,2 +1,0 @@
-// Package inspectcmd implements wpd inspect, which prints the stored objects.
-package inspectcmd

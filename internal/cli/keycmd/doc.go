@@ -1,2 +1,0 @@
-// Package keycmd implements wpd key, for the key store and its master keys.
-package keycmd

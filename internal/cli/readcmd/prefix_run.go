@@ -1,0 +1,283 @@
+package readcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/internal/cli/entryformat"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/retries"
+)
+
+// idlePositionEvery limits the position lines of a follower while only other logs move its position.
+const idlePositionEvery = 20 * time.Second
+
+// ReadFromPrefix writes the entries of all logs whose names begin with s.Name. from is a wpd.PrefixOptions.From.
+// At the end it calls disconnect, whose error must not hide that entries were written.
+func ReadFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error, from string, s *RunOptions) (err error) {
+	p := &nodePrefix{out: newPrefixOutput(s), client: client}
+	defer func() {
+		closeErr := disconnect()
+		if err == nil {
+			closeErr = p.out.partlyThen(p.resume(), closeErr)
+		}
+		err = errors.Join(err, closeErr)
+	}()
+	if s.Follow {
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		defer watchReaderOf(s.Streams.Out, cancel)()
+	}
+	// No position lies just behind a value. So a read that resumes must get past a broken one, or it would stop there for ever.
+	p.out.values.skipsLost = from != wpd.PrefixEarliest && from != wpd.PrefixTail
+	p.out.values.skipsTrimmed = true
+	if p.reader, err = client.ReadPrefix(ctx, s.Name, wpd.PrefixOptions{From: from, Follow: s.Follow, AllowStale: s.AllowStale, AllowIncomplete: !s.Strict}); err != nil {
+		return causeIfDone(ctx, err)
+	}
+	defer p.reader.Close() //nolint:errcheck // nothing was written
+	defer p.out.progress.Clear()
+	p.out.position = p.reader.Position()
+	return p.out.run(ctx, p)
+}
+
+func newPrefixOutput(s *RunOptions) *readOutput {
+	o := newReadOutput(s)
+	o.subject = fmt.Sprintf("prefix %q", s.Name)
+	o.entries = entryformat.NewWriter(o.w, s.Format, false) // lines that begin with a name never restore an input file
+	o.entries.Separator = s.Separator
+	o.entries.Source = &jsonlines.Source{}
+	return o
+}
+
+// nodePrefix is the source of all logs under a prefix. Only the end of a page has a position, so out.position moves
+// once a page is written whole.
+type nodePrefix struct {
+	out    *readOutput
+	client *wpd.Client
+	reader *wpd.PrefixReader
+
+	caughtUp bool
+	passed   uint64 // entries that were written or counted before out.position
+
+	printed     jsonlines.PrefixPosition // the last position on stdout
+	printedTime time.Time
+
+	missedDeletions []string // since then
+}
+
+func (p *nodePrefix) read(ctx context.Context, take func(page) error) error {
+	return causeIfDone(ctx, p.readPages(ctx, take))
+}
+
+// readPages outlasts a server that goes away only if the read follows.
+func (p *nodePrefix) readPages(ctx context.Context, take func(page) error) error {
+	out := p.out
+	for !out.limited() {
+		next, err := p.reader.Next(ctx)
+		loss, lost := errors.AsType[*wpd.PrefixLossError](err)
+		switch {
+		case err == nil:
+			out.away = false
+			err = p.passPage(ctx, next, take)
+		case lost:
+			err = take(page{loss: fmt.Errorf("log %s: %w", loss.Name, loss.Loss)})
+			out.position = loss.Position
+		case errors.Is(err, io.EOF):
+			return nil
+		case out.options.Follow && retries.Outage.Retries(err) && ctx.Err() == nil:
+			err = out.unavailable(ctx, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// passPage writes the entries of a page, up to the limit, and then its position.
+func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take func(page) error) error {
+	out, s := p.out, p.out.options
+	for _, log := range next.MissedDeletions {
+		out.progress.Clear()
+		fmt.Fprintf(out.streams.Err, "warning: the read may have missed deletions in log %s, whose tombstones have expired; "+
+			"build its table anew from the earliest entry\n", log)
+	}
+	p.missedDeletions = append(p.missedDeletions, next.MissedDeletions...)
+	for _, e := range next.Entries {
+		if out.limited() {
+			return nil
+		}
+		if err := p.passEntry(ctx, e, take); err != nil {
+			return err
+		}
+	}
+	out.position = next.Position
+	p.passed = p.delivered()
+	p.caughtUp = p.caughtUp || next.CaughtUp
+	if s.Filter != nil {
+		out.warnings = s.Filter.Warnings()
+	}
+	if hasNews := len(next.Entries) > 0 || len(next.MissedDeletions) > 0 || next.CaughtUp; hasNews || time.Since(p.printedTime) >= idlePositionEvery {
+		if err := p.printPosition(); err != nil {
+			return err
+		}
+	}
+	if err := take(page{caughtUp: s.Follow && p.caughtUp, mayWait: s.Follow}); err != nil {
+		return err
+	}
+	if next.CaughtUp && s.Follow && !p.printsPositions() {
+		out.progress.Clear()
+		fmt.Fprintf(out.streams.Err, "%s: caught up; waiting for new entries\n", out.streams.Command)
+	}
+	return nil
+}
+
+// delivered returns how many entries were written or counted.
+func (p *nodePrefix) delivered() uint64 {
+	if p.out.options.CountOnly {
+		return p.out.counts.Matched
+	}
+	return p.out.count
+}
+
+// passEntry filters an entry, which the node does not do in a read of a prefix, and writes it.
+func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, take func(page) error) error {
+	out, s := p.out, p.out.options
+	if s.Filter != nil {
+		m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
+		matched, err := s.Filter.Match(m)
+		if err != nil {
+			return fmt.Errorf("log %s: %w", e.Log, err)
+		}
+		out.counts = s.Filter.Counts()
+		if !matched || s.CountOnly {
+			out.sayProgress()
+			return ctx.Err()
+		}
+	}
+	*out.entries.Source = jsonlines.Source{Log: e.Log, LogID: e.LogID}
+	write := func() error { return take(page{entries: []wpd.Entry{e.Entry}}) }
+	if _, large := e.LargeValue(); large {
+		return p.passValue(ctx, e, write)
+	}
+	return write()
+}
+
+// passValue calls write once the output can fetch the large value that e stands for.
+func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, write func() error) error {
+	out := p.out
+	out.values.log = e.Log
+	out.values.begun = false
+	var log *wpd.Log
+	err := out.outlastOutage(ctx, func() (err error) {
+		log, err = p.client.Log(ctx, e.Log)
+		return err
+	})
+	if err == nil && log.ID() != e.LogID { // the name belongs to a newer log
+		err = wpd.ErrDeleted
+	}
+	if err == nil {
+		out.takeValuesFrom(ctx, log)
+		err = write()
+	}
+	if errors.Is(err, wpd.ErrNotFound) && !out.values.begun {
+		out.values.failed = 0
+		out.progress.Clear()
+		_, err = fmt.Fprintf(out.streams.Err, "warning: %s is left out, because that log is deleted\n", out.values.describe(e.LSN))
+	}
+	return err
+}
+
+// printsPositions reports whether stdout has the positions between the entries.
+func (p *nodePrefix) printsPositions() bool {
+	s := p.out.options
+	return !s.CountOnly && (s.Format == "json" || s.Format == "yaml")
+}
+
+// printPosition writes the position through the buffer of the entries, so it cannot reach stdout before them.
+func (p *nodePrefix) printPosition() error {
+	position := jsonlines.PrefixPosition{Position: p.out.position, CaughtUp: p.caughtUp, MissedDeletions: p.missedDeletions}
+	p.missedDeletions = nil
+	unchanged := position.Position == p.printed.Position && position.CaughtUp == p.printed.CaughtUp && position.MissedDeletions == nil
+	if !p.printsPositions() || unchanged {
+		return nil
+	}
+	p.printed = position
+	p.printedTime = time.Now()
+	return output.Streams{Out: p.out.w, Format: p.out.options.Format}.Object(position)
+}
+
+// flushPosition ends stdout with the position. A large value that has broken off stays the last thing there.
+func (p *nodePrefix) flushPosition() error {
+	if p.endsInsideValue() {
+		return nil
+	}
+	if err := p.printPosition(); err != nil {
+		return err
+	}
+	return p.out.w.Flush()
+}
+
+func (p *nodePrefix) endsInsideValue() bool { return p.out.values.failed != 0 && p.out.values.begun }
+
+func (p *nodePrefix) resume() string { return "--from " + p.out.position }
+
+// repeats returns how many of the entries that were delivered lie after the position.
+func (p *nodePrefix) repeats() uint64 { return p.delivered() - p.passed }
+
+// sayPosition tells on stderr how far the read got.
+func (p *nodePrefix) sayPosition() {
+	out := p.out
+	said := out.done()
+	if p.caughtUp {
+		said += " and caught up"
+	}
+	said += "; to go on: " + p.resume()
+	if n := p.repeats(); n > 0 {
+		said += fmt.Sprintf(" (%s will come again)", out.noun(n))
+	}
+	out.progress.Clear()
+	fmt.Fprintln(out.streams.Err, said)
+}
+
+func (p *nodePrefix) checkEnd(context.Context) error {
+	if filter := p.out.options.Filter; filter != nil {
+		p.out.warnings = filter.Warnings()
+	}
+	if err := p.flushPosition(); err != nil {
+		return err
+	}
+	if !p.printsPositions() || p.repeats() > 0 {
+		p.sayPosition()
+	}
+	return nil
+}
+
+func (p *nodePrefix) stopped(err error) error {
+	out := p.out
+	if flushErr := p.flushPosition(); flushErr != nil {
+		return errors.Join(err, flushErr)
+	}
+	p.sayPosition()
+	if !p.endsInsideValue() {
+		return out.partlyThen(p.resume(), err)
+	}
+	err = fmt.Errorf("the output ends inside %s: %w", out.values.describe(out.values.failed), err)
+	if code, _ := exit.Classify(err); code == exit.Unavailable {
+		err = exit.WithCode(exit.Unknown, err) // a script must not think that nothing was printed
+	}
+	if errs.Has[*wpd.DataLossError](err) || errs.Has[*wpd.TrimmedError](err) {
+		return exit.Advise(err, p.resume()+" goes on, and leaves the value out")
+	}
+	return exit.Advise(err, p.resume()+" goes on before the value")
+}

@@ -1,0 +1,11 @@
+// MERGED Package readrun is the engine of wpd read and wpd tail, for logs and for topics. It writes the
+// entries, and says how to go on after an error.
+//
+// Every read passes the pages of a source to a readOutput (source.go). There are four sources: a log
+// at a node (log.go), a topic at a node (topic.go), the logs under a prefix (prefix.go), and partitions in
+// a bucket, where a log is a topic with one partition (bucket.go). A cursor adds a commit step to the first (cursor.go).
+//
+// A read also checks whether its result is complete: for an end in the cleaned part (bound.go), for
+// expired tombstones (strict.go, and deletions.go for a bucket), and for open transactions (strict.go).
+
+package readcmd

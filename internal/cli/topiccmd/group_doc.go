@@ -1,0 +1,3 @@
+// MERGED Package groupcmd implements wpd group, for Kafka's consumer groups.
+
+package topiccmd

@@ -1,0 +1,3 @@
+// MERGED Package inspectcmd implements wpd inspect, which prints the stored objects.
+
+package verifycmd

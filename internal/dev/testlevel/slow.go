@@ -1,5 +1,0 @@
-//go:build slow
-
-package testlevel
-
-const slow = true

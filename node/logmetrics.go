@@ -1,0 +1,92 @@
+// MERGED Package logmetrics exports metrics for single logs: for the busiest of those that a node writes.
+// The series are made at each scrape, so a log that was deleted or has moved leaves none behind.
+
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal"
+)
+
+// LogMetricsMax bounds the limit of a LogCollector.
+const LogMetricsMax = 10_000
+
+// halfLife is how fast past appends lose their weight in the ranking. It is much longer than a
+// scrape interval, so that bursts do not make series come and go.
+const halfLife = 10 * time.Minute
+
+var (
+	tailDesc = prometheus.NewDesc("wpd_log_tail_lsn",
+		"LSN that follows the log's last acknowledged entry. With TLS or tokens, log is @ and the log's id.", []string{"log"}, nil)
+	entriesDesc = prometheus.NewDesc("wpd_log_appended_entries_total", "Entries that this node has accepted for the log.", []string{"log"}, nil)
+	bytesDesc   = prometheus.NewDesc("wpd_log_appended_bytes_total", "Bytes of the batches that this node has accepted for the log, as they are stored.", []string{"log"}, nil)
+	omittedDesc = prometheus.NewDesc("wpd_log_omitted", "Logs that this node writes and that have no series, because of the limit log_metrics.", nil, nil)
+)
+
+// LogCollector is a prometheus.Collector. Its exported fields must be set before its first use.
+type LogCollector struct {
+	// Logs yields the logs that the node writes. No two may have the same name.
+	Logs iter.Seq[wal.Owned]
+	// Limit is how many logs get series.
+	Limit int
+	// HideNames labels a log with its id.
+	HideNames bool
+
+	mu      sync.Mutex
+	scraped time.Time
+	ranked  map[fragment.LogID]ranked // as of then
+}
+
+type ranked struct {
+	wal.Owned
+	weight float64 // bytes appended, halved every halfLife
+}
+
+// Describe implements prometheus.Collector.
+func (c *LogCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{tailDesc, entriesDesc, bytesDesc, omittedDesc} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c *LogCollector) Collect(out chan<- prometheus.Metric) {
+	logs := c.rank()
+	shown := min(len(logs), c.Limit)
+	for _, l := range logs[:shown] {
+		label := l.Name
+		if c.HideNames {
+			label = fmt.Sprintf("@%d", uint64(l.Log))
+		}
+		out <- prometheus.MustNewConstMetric(tailDesc, prometheus.GaugeValue, float64(l.Tail), label)
+		out <- prometheus.MustNewConstMetric(entriesDesc, prometheus.CounterValue, float64(l.Entries), label)
+		out <- prometheus.MustNewConstMetric(bytesDesc, prometheus.CounterValue, float64(l.Bytes), label)
+	}
+	out <- prometheus.MustNewConstMetric(omittedDesc, prometheus.GaugeValue, float64(len(logs)-shown))
+}
+
+// rank returns the logs, the busiest first.
+func (c *LogCollector) rank() (logs []ranked) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, before := time.Now(), c.ranked
+	decay := math.Exp2(-float64(now.Sub(c.scraped)) / float64(halfLife))
+	c.scraped, c.ranked = now, make(map[fragment.LogID]ranked, len(before))
+	for l := range c.Logs {
+		old := before[l.Log]
+		r := ranked{l, old.weight*decay + float64(l.Bytes-min(old.Bytes, l.Bytes))}
+		c.ranked[l.Log], logs = r, append(logs, r)
+	}
+	slices.SortFunc(logs, func(a, b ranked) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.Log, b.Log)) })
+	return logs
+}

@@ -1,0 +1,32 @@
+package rpc
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/mem"
+)
+
+// counted counts what is left to the pool of all other sizes.
+type counted struct {
+	mem.BufferPool
+	gets, puts int
+}
+
+func (c *counted) Get(n int) *[]byte { c.gets++; return c.BufferPool.Get(n) }
+func (c *counted) Put(b *[]byte)     { c.puts++; c.BufferPool.Put(b) }
+
+// TestFrames: every size comes as it was asked for, whatever came back before it.
+func TestFrames(t *testing.T) {
+	others := &counted{BufferPool: mem.NopBufferPool{}}
+	f := &FramePool{BufferPool: others}
+	for range 3 {
+		for _, n := range []int{1, FrameBytes / 4, FrameBytes/4 + 1, FrameBytes - 1, FrameBytes, FrameBytes + 1, 1 << 20} {
+			b := f.Get(n)
+			require.Len(t, *b, n)
+			*b = (*b)[:n/2] // as gRPC does without the padding
+			f.Put(b)
+		}
+	}
+	require.Equal(t, []int{3 * 4, 3 * 4}, []int{others.gets, others.puts})
+}

@@ -1,0 +1,154 @@
+// MERGED Package appendstream is a node's side of a streaming append. It does for a client in any language what a
+// wpd.Writer does for itself: it pipelines one producer's batches, and sends them again after a take-over.
+//
+// The node keeps nothing between streams. The client numbers its entries, and holds the producer's identity as an
+// opaque value, with which a later stream resumes under the same epoch and generation. The log's producer table
+// then makes it harmless that two streams send the same batch.
+//
+// That no longer holds once the client sends other entries under the sequences of refused ones. So if a copy of
+// those may still be on its way, the node raises the producer's epoch before it reports the refusal.
+
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/limits/inflight"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/retries"
+)
+
+// patience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
+const patience = 30 * time.Second
+
+// StreamSetConfig is what the streams of a node share.
+type StreamSetConfig struct {
+	Logs    logservice.Router
+	Cluster string // its id
+	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
+	// Logs that have few may exceed NodeBytes by an eighth, and journal logs by another.
+	StreamBytes, NodeBytes int
+}
+
+// StreamSet opens the streams of one node. Safe for concurrent use.
+type StreamSet struct {
+	cfg     StreamSetConfig
+	budget  *inflight.Budget // of NodeBytes; its holders are logs
+	watcher watcher
+}
+
+// NewStreamSet returns StreamSet that need no closing.
+func NewStreamSet(c StreamSetConfig) *StreamSet {
+	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
+	return &StreamSet{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
+}
+
+// StreamOpened says what is stored when a stream begins.
+type StreamOpened struct {
+	Log        fragment.LogID
+	Last       uint64 // the producer's last stored sequence
+	LastLSN    fragment.LSN
+	Tail       fragment.LSN
+	Generation fragment.Generation
+	Resume     string
+}
+
+var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
+
+// Open opens a named producer, which fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
+func (x *StreamSet) Open(ctx context.Context, r api.OpenRequest) (*AppendStream, error) {
+	if r.Name == "" {
+		return nil, errNoName
+	}
+	o, err := x.openProducer(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	s := StreamSession{
+		Claim:       logservice.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
+		incarnation: x.cfg.Logs.Incarnation(),
+		first:       o.Last + 1,
+	}
+	return x.newStream(s, StreamOpened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
+}
+
+// Resume continues a session, and changes nothing in the log.
+// Errors: *api.FencedError, api.ErrUnknownProducer, api.ErrDeleted, api.ErrUnavailable.
+func (x *StreamSet) Resume(ctx context.Context, s StreamSession, producer string) (*AppendStream, error) {
+	if producer == "" {
+		return nil, errNoName
+	}
+	var o StreamOpened
+	err := persist(ctx, func(ctx context.Context) (err error) {
+		o, err = x.check(ctx, s, producer)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return x.newStream(s, o, true), nil
+}
+
+// check returns what is stored, if the session may still append.
+func (x *StreamSet) check(ctx context.Context, s StreamSession, producer string) (StreamOpened, error) {
+	p, lookup := x.cfg.Logs.Producer(ctx, s.Log, producer)
+	if lookup != nil && !errors.Is(lookup, api.ErrNotFound) {
+		return StreamOpened{}, lookup
+	}
+	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
+	if now := x.cfg.Logs.Incarnation(); now != s.incarnation {
+		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
+		return StreamOpened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
+	}
+	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
+	switch {
+	case err != nil:
+		return StreamOpened{}, err
+	case lookup != nil || p.ID != s.Producer:
+		return StreamOpened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
+	}
+	if err := x.checkGeneration(ctx, s); err != nil {
+		return StreamOpened{}, err
+	}
+	if p.Epoch != s.Epoch {
+		return StreamOpened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
+	}
+	return StreamOpened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
+}
+
+// checkGeneration needs no confirmation of its own, because it follows a linearizable call.
+func (x *StreamSet) checkGeneration(ctx context.Context, s StreamSession) error {
+	result, err := x.cfg.Logs.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
+	if err != nil {
+		return err
+	}
+	return result.Errors[0]
+}
+
+func (x *StreamSet) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
+	err = persist(ctx, func(ctx context.Context) (err error) {
+		o, err = x.cfg.Logs.OpenProducer(ctx, r)
+		return err
+	})
+	return o, err
+}
+
+// persist repeats a call through a take-over.
+func persist(ctx context.Context, call func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return retries.OpenStream.Do(func(int) error { return call(limited) }, func(n int, err error) error {
+		switch {
+		case retries.OpenStream.Sleep(limited, n) == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		return fmt.Errorf("%w for %v: %v", api.ErrUnavailable, patience, err)
+	})
+}

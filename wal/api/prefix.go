@@ -1,0 +1,105 @@
+// MERGED Package prefixread has the contract of a read of all logs under a prefix, which the node, its front ends and the
+// client share. docs/internals/architecture/reading.md says how a node serves it.
+
+package api
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// The values of PrefixRequest.From that are no position.
+const (
+	PrefixEarliest = "earliest" // the first entry left of each log; the empty string means the same
+	PrefixTail     = "tail"     // the entries that come after the start of the call
+)
+
+// PrefixLossIsNext is the What of the *BusyError with which a node ends a gRPC call, so that the next call reports a loss.
+// The Go client recognizes it, so it must not change.
+const PrefixLossIsNext = "lost entries come next; call again from the last position to learn which"
+
+// PrefixRequest opens a PrefixStream.
+type PrefixRequest struct {
+	Prefix string // empty: all logs that are not internal
+	From   string // Earliest, PrefixTail, or the position of a PrefixPage
+	Follow bool   // go on after the page that has CaughtUp
+	// AllowStale ends a read before the open transactions. Otherwise it waits for them as the default level does.
+	AllowStale bool
+	// AllowIncomplete sets PrefixPage.MissedDeletions where the read would fail with a *MissedDeletionsError.
+	AllowIncomplete bool
+}
+
+// PrefixReader opens streams.
+type PrefixReader interface {
+	// ReadPrefix checks no permission. Errors: ErrInvalid for a prefix that no name can have, and for a position that
+	// is malformed or belongs to another prefix, cluster or incarnation; ErrUnavailable, ErrReadOnly,
+	// ErrClosed.
+	ReadPrefix(ctx context.Context, r PrefixRequest) (PrefixStream, error)
+}
+
+// PrefixStream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
+// in a stream that began at a position. Not safe for concurrent use.
+type PrefixStream interface {
+	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *PrefixLossError (the
+	// next call goes on behind the lost entries); ErrUnavailable (the next call tries again); ErrClosed; the
+	// context's, after which the stream stays usable; any other of Stream.Next, such as that of a missing key.
+	Next(ctx context.Context) (PrefixPage, error)
+	// Position is that of the last page or *PrefixLossError. Before the first, it is where the stream starts.
+	Position() string
+	// Release frees what the stream has fetched ahead. Next fetches it again.
+	Release()
+	// Close frees the stream; idempotent.
+	Close() error
+}
+
+// PrefixPage has about 128 KiB of entries at most, or a single larger one. A page without entries still moves the position.
+type PrefixPage struct {
+	Runs     []PrefixRun // in order; a log may have several
+	Position string
+	// CaughtUp is set in one page of a stream. The reader then has all entries that were acknowledged when the stream
+	// was opened, except for those from the start of a transaction that is still open.
+	CaughtUp bool
+	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
+	MissedDeletions []string
+}
+
+// PrefixRun is consecutive entries of one log.
+type PrefixRun struct {
+	Name string
+	Log  fragment.LogID
+	// Entries has at least one. Their bytes are shared and must not be changed; they may be kept. Of a large value there
+	// is only the final entry: see largevalue.Of.
+	Entries []Match
+}
+
+// PrefixLossError says that entries of one of the logs are lost.
+type PrefixLossError struct {
+	Name     string // of the log
+	Position string // behind the lost entries
+	Loss     *DataLossError
+}
+
+func (e *PrefixLossError) Error() string {
+	return fmt.Sprintf("read log %q: %v; to go on behind these entries, read from the position %s", e.Name, e.Loss, e.Position)
+}
+
+func (e *PrefixLossError) Unwrap() error { return e.Loss }
+
+// A program that only dials must not link package fsm, which defines names. A test compares these with it.
+const nameBytesMax = 255
+
+var prefixPattern = regexp.MustCompile(`^([A-Za-z0-9._-]+/)*([A-Za-z0-9._-]+(~(0|[1-9][0-9]{0,3})?)?)?$`)
+
+// CheckPrefix returns ErrInvalid unless the name of a log can begin with prefix.
+func CheckPrefix(prefix string) error {
+	hasDotPart := strings.Contains("/"+prefix, "/./") || strings.Contains("/"+prefix, "/../")
+	if len(prefix) <= nameBytesMax && prefixPattern.MatchString(prefix) && !hasDotPart {
+		return nil
+	}
+	return fmt.Errorf("%w: no log's name begins with %.300q; give the first characters of the names, such as account/, without a wildcard",
+		ErrInvalid, prefix)
+}

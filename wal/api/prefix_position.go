@@ -1,0 +1,240 @@
+package api
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// PrefixPoint divides the objects of all chains into those before it and the rest. The zero PrefixPoint lies before all objects.
+// Its size grows with the unsealed chains, and not with the logs.
+type PrefixPoint struct {
+	// Epoch is the highest chain that it knows. Those up to it lie wholly before the point, unless Open lists them.
+	Epoch fragment.Epoch
+	Open  []ChainEnd // by epoch
+	// Log is the highest log that it knows. The entries that a later log shares as a fork lie after the point.
+	Log fragment.LogID
+	// Base says that a base with this id or a lower one has only entries from before the point.
+	Base fragment.LogID
+}
+
+// ChainEnd says that the objects of a chain below N lie before a PrefixPoint.
+type ChainEnd struct {
+	Epoch fragment.Epoch
+	N     uint64
+}
+
+// Next returns the first object of a chain that does not lie before the point, or false if all of them do.
+func (p PrefixPoint) Next(e fragment.Epoch) (n uint64, ok bool) {
+	if e > p.Epoch {
+		return 1, true
+	}
+	i := slices.IndexFunc(p.Open, func(c ChainEnd) bool { return c.Epoch == e })
+	if i < 0 {
+		return 0, false
+	}
+	return p.Open[i].N, true
+}
+
+// PrefixPosition says which entries a reader has. A read goes in rounds from one PrefixPoint to the next, and each round returns
+// the logs in the order of their ids.
+type PrefixPosition struct {
+	From PrefixPoint // the reader has the entries before it
+	// Inside a round, the reader also has the entries before To of the logs below Log, and those of Log below LSN.
+	// Between rounds, these fields are zero.
+	To  PrefixPoint
+	Log fragment.LogID
+	LSN fragment.LSN
+	// NeededFrom is that of Deletions for Log, so that a rebuild in pages is not warned of old tombstones.
+	NeededFrom fragment.LSN
+
+	// Passed has, for at most PrefixPassedMax logs that are compacted by key, an LSN up to which the reader needs no
+	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelPrefixPassed.
+	Passed map[fragment.LogID]fragment.LSN
+}
+
+const (
+	// PrefixPassedMax keeps a position below about 1 kB.
+	PrefixPassedMax = 128
+	// LevelPrefixPassed is the feature level from which all nodes decode PrefixPosition.Passed.
+	LevelPrefixPassed = 9
+)
+
+// PrefixScope is what a position belongs to.
+type PrefixScope struct {
+	Cluster     fragment.ClusterID
+	Incarnation uint64
+	Prefix      string
+}
+
+const (
+	positionVersion = 1
+	// passedVersion has PrefixPosition.Passed after the scope.
+	passedVersion = 2
+	// positionCharsMax is far above what the largest cluster needs.
+	positionCharsMax = 64 << 10
+	checksumBytes    = 4
+)
+
+// ids returns the short forms in which a position names its scope.
+func (s PrefixScope) ids() (cluster, prefix uint64) {
+	digest := sha256.Sum256([]byte(s.Prefix))
+	return uint64(fragment.Checksum(s.Cluster[:])), binary.BigEndian.Uint64(digest[:]) >> 8
+}
+
+// Encode returns a position as text. Users store that, so every later release must decode it.
+func (s PrefixScope) Encode(p PrefixPosition) string {
+	cluster, prefix := s.ids()
+	b := make([]byte, 0, 64)
+	if len(p.Passed) == 0 {
+		b = appendNumbers(b, positionVersion, cluster, s.Incarnation, prefix)
+	} else {
+		b = appendNumbers(b, passedVersion, cluster, s.Incarnation, prefix)
+		b = appendPassed(b, p.Passed)
+	}
+	b = appendPoint(b, p.From)
+	if p.Log != 0 {
+		b = appendPoint(b, p.To)
+		b = appendNumbers(b, uint64(p.Log), uint64(p.LSN), uint64(p.NeededFrom))
+	}
+	b = binary.LittleEndian.AppendUint32(b, fragment.Checksum(b))
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+func appendPassed(b []byte, passed map[fragment.LogID]fragment.LSN) []byte {
+	b = appendNumbers(b, uint64(len(passed)))
+	var previous fragment.LogID
+	for _, log := range slices.Sorted(maps.Keys(passed)) {
+		b = appendNumbers(b, uint64(log-previous), uint64(passed[log]))
+		previous = log
+	}
+	return b
+}
+
+func appendPoint(b []byte, p PrefixPoint) []byte {
+	b = appendNumbers(b, uint64(p.Epoch), uint64(p.Log), uint64(p.Base), uint64(len(p.Open)))
+	var previous fragment.Epoch
+	for _, c := range p.Open {
+		b = appendNumbers(b, uint64(c.Epoch-previous), c.N)
+		previous = c.Epoch
+	}
+	return b
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// Decode is the inverse of Encode. Errors: ErrInvalid, also for a position of another scope.
+func (s PrefixScope) Decode(text string) (PrefixPosition, error) {
+	d := newDecoder(text)
+	version := d.number()
+	if !d.failed && version != positionVersion && version != passedVersion {
+		return PrefixPosition{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", ErrInvalid, version)
+	}
+	cluster := d.number()
+	incarnation := d.number()
+	prefix := d.number()
+	p := d.position(version)
+	ownCluster, ownPrefix := s.ids()
+	switch {
+	case d.failed:
+		return PrefixPosition{}, fmt.Errorf("%w: %.80q is not a position; give %s, %s, or the whole position that a read of this prefix has returned",
+			ErrInvalid, text, PrefixEarliest, PrefixTail)
+	case cluster != ownCluster:
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from another cluster; connect to that one, or start over from %s", ErrInvalid, PrefixEarliest)
+	case prefix != ownPrefix:
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from a read of another prefix than %q; give that prefix, or start over from %s",
+			ErrInvalid, s.Prefix, PrefixEarliest)
+	case incarnation != s.Incarnation:
+		return PrefixPosition{}, fmt.Errorf("%w: the position is from another incarnation of the cluster: a recovery may have taken entries from the logs "+
+			"and given their LSNs out again; drop what you have built from the entries, and start over from %s", ErrInvalid, PrefixEarliest)
+	}
+	return p, nil
+}
+
+// decoder reads zeros once it has failed.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+// newDecoder returns one that has failed already unless the text has its checksum.
+func newDecoder(text string) *decoder {
+	if len(text) > positionCharsMax {
+		return &decoder{failed: true}
+	}
+	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	end := len(b) - checksumBytes
+	if err != nil || end < 0 || binary.LittleEndian.Uint32(b[end:]) != fragment.Checksum(b[:end]) {
+		return &decoder{failed: true}
+	}
+	return &decoder{rest: b[:end]}
+}
+
+func (d *decoder) require(ok bool) {
+	if !ok {
+		d.failed = true
+		d.rest = nil
+	}
+}
+
+func (d *decoder) number() uint64 {
+	n, length := binary.Uvarint(d.rest)
+	d.require(length > 0)
+	if d.failed {
+		return 0
+	}
+	d.rest = d.rest[length:]
+	return n
+}
+
+func (d *decoder) position(version uint64) (p PrefixPosition) {
+	if version == passedVersion {
+		p.Passed = d.passed()
+	}
+	p.From = d.point()
+	if len(d.rest) > 0 {
+		p.To = d.point()
+		p.Log = fragment.LogID(d.number())
+		p.LSN = fragment.LSN(d.number())
+		p.NeededFrom = fragment.LSN(d.number())
+		d.require(p.Log != 0 && len(d.rest) == 0)
+	}
+	return p
+}
+
+func (d *decoder) passed() map[fragment.LogID]fragment.LSN {
+	passed := make(map[fragment.LogID]fragment.LSN)
+	var previous fragment.LogID
+	for left := d.number(); left > 0 && !d.failed; left-- {
+		log := previous + fragment.LogID(d.number())
+		passed[log] = fragment.LSN(d.number())
+		d.require(previous < log)
+		previous = log
+	}
+	return passed
+}
+
+func (d *decoder) point() (p PrefixPoint) {
+	p.Epoch = fragment.Epoch(d.number())
+	p.Log = fragment.LogID(d.number())
+	p.Base = fragment.LogID(d.number())
+	var previous fragment.Epoch
+	for left := d.number(); left > 0 && !d.failed; left-- {
+		c := ChainEnd{Epoch: previous + fragment.Epoch(d.number())}
+		c.N = d.number()
+		d.require(previous < c.Epoch && c.Epoch <= p.Epoch && c.N > 0)
+		p.Open = append(p.Open, c)
+		previous = c.Epoch
+	}
+	return p
+}

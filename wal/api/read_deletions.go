@@ -1,0 +1,65 @@
+package api
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// HoldsNothing is the NeededFrom of a reader that has no entry yet.
+const HoldsNothing fragment.LSN = math.MaxUint64
+
+// LevelFirstPass is the feature level from which a cursor and the HTTP header Log-Life keep a NeededFrom.
+const LevelFirstPass = 9
+
+// Deletions follows one read of a log, and notices tombstones that expire before it gets to them.
+// The zero value is for a reader that resumes, and so may hold any earlier value.
+//
+// A cleaned part has one entry for each key. A reader that has all its values from there therefore
+// needs none of the tombstones before that part's end, whenever they expire.
+type Deletions struct {
+	// NeededFrom is the lowest LSN of a tombstone that can delete a value which the reader holds.
+	NeededFrom fragment.LSN
+	// Missed is the highest LSN of a tombstone that the reader may have missed; 0: none.
+	Missed fragment.LSN
+}
+
+// Start takes the kind of position at which the read starts.
+func (d *Deletions) Start(from From) {
+	if from == FromEarliest || from == FromLast {
+		d.NeededFrom = HoldsNothing
+	}
+}
+
+// ToResume returns the NeededFrom for a read that resumes at an LSN, or 0 if the LSN says enough.
+func (d *Deletions) ToResume(at fragment.LSN) fragment.LSN {
+	if d.NeededFrom <= at || at <= 1 {
+		return 0
+	}
+	return d.NeededFrom
+}
+
+// Ending returns ToResume as the ending of an LSN or offset in a text, such as t500. It is empty for a reader
+// without entries, which can repeat its start.
+func (d *Deletions) Ending(at fragment.LSN) string {
+	needed := d.ToResume(at)
+	if needed == 0 || needed == HoldsNothing {
+		return ""
+	}
+	return fmt.Sprintf("t%d", needed)
+}
+
+// Observe takes the origin of the entries from an LSN on, and reports whether Missed has risen.
+func (d *Deletions) Observe(at fragment.LSN, part CleanedPart) bool {
+	// A reader at the first LSN that a trim has left may hold the trimmed values.
+	if at <= 1 {
+		d.Start(FromEarliest)
+	}
+	risen := part.DroppedTombstone >= max(at, d.NeededFrom, d.Missed+1)
+	if risen {
+		d.Missed = part.DroppedTombstone
+	}
+	d.NeededFrom = min(d.NeededFrom, part.To)
+	return risen
+}

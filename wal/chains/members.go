@@ -1,0 +1,133 @@
+// MERGED Package members chooses the nodes that keep a chain's journals, and remembers which
+// nodes' journals have failed lately.
+
+package chains
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/wpd-io/wpd/cluster/health"
+	"github.com/wpd-io/wpd/segment/journal"
+)
+
+// Keeper is a node of the cluster, or a journal bucket.
+type Keeper struct {
+	Identity string
+	Boot     uint64
+	Zone     string
+	URL      string // of a journal bucket; empty for a node
+	Up       bool   // it renews its lease and, as far as the caller knows, takes records
+	Slow     bool   // the leader has found it sick in a way that delays a journal
+}
+
+func (n Keeper) String() string {
+	if n.URL != "" {
+		return "journal bucket " + n.URL
+	}
+	return "node " + n.Identity
+}
+
+// SlowsJournals reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
+// neither the bucket nor the cache, and such a node may be the only one in its zone.
+func SlowsJournals(cause health.Cause) bool {
+	return cause != health.Bucket && cause != health.CacheDisk
+}
+
+// ChooseKeepers returns the members of a new chain, the writer first. nodes must be in a fixed order
+// and include the writer. It prefers nodes that are up, then those that are not slow, then further
+// zones, then those that follow the writer in nodes, which spreads the journals evenly. A node that
+// is down is chosen only if there is no other, and catches up when it returns.
+func ChooseKeepers(nodes []Keeper, writer string, copies int) ([]Keeper, error) {
+	at := slices.IndexFunc(nodes, func(n Keeper) bool { return n.Identity == writer })
+	if at < 0 || len(nodes) < copies {
+		return nil, fmt.Errorf("journals need %d nodes, the cluster has %d; a single node needs journal_copies 1", copies, len(nodes))
+	}
+	chosen, rest := []Keeper{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
+	for len(chosen) < copies {
+		best := 0
+		for i := range rest {
+			if BetterKeepers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
+				best = i
+			}
+		}
+		chosen = append(chosen, rest[best])
+		rest = slices.Delete(rest, best, best+1)
+	}
+	if up := scoreOf(chosen).up; up < journal.Quorum(copies) {
+		return nil, fmt.Errorf("%d of %d journals must work, and %s", journal.Quorum(copies), copies, soManyDo(up))
+	}
+	return chosen, nil
+}
+
+func soManyDo(n int) string {
+	if n == 1 {
+		return "1 does"
+	}
+	return fmt.Sprintf("%d do", n)
+}
+
+// BetterKeepers reports whether a has more nodes that are up than b. If they have as many, it compares how
+// many of those are not slow, and then in how many zones these are.
+func BetterKeepers(a, b []Keeper) bool {
+	x, y := scoreOf(a), scoreOf(b)
+	return cmp.Or(x.up-y.up, x.quick-y.quick, x.zones-y.zones) > 0
+}
+
+type score struct{ up, quick, zones int }
+
+func scoreOf(nodes []Keeper) (s score) {
+	var seen []string
+	for _, n := range nodes {
+		if !n.Up {
+			continue
+		}
+		s.up++
+		if n.Slow {
+			continue
+		}
+		s.quick++
+		if !slices.Contains(seen, n.Zone) {
+			seen = append(seen, n.Zone)
+		}
+	}
+	s.zones = len(seen)
+	return s
+}
+
+// KeeperFailures remembers the nodes whose journals have failed. A restart of a node clears its
+// record. The zero value is ready. Safe for concurrent use.
+type KeeperFailures struct {
+	mu    sync.Mutex
+	nodes map[string]failure
+}
+
+type failure struct {
+	boot uint64
+	journal.Avoidance
+}
+
+// Add records that a node's journal has failed.
+func (f *KeeperFailures) Add(n Keeper) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.nodes == nil {
+		f.nodes = make(map[string]failure)
+	}
+	next := f.nodes[n.Identity]
+	if next.boot != n.Boot {
+		next = failure{boot: n.Boot}
+	}
+	next.Add()
+	f.nodes[n.Identity] = next
+}
+
+// Recent reports whether a node is to be avoided now.
+func (f *KeeperFailures) Recent(n Keeper) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old, ok := f.nodes[n.Identity]
+	return ok && old.boot == n.Boot && old.Active()
+}

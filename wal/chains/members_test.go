@@ -1,0 +1,58 @@
+package chains
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+func TestChoose(t *testing.T) {
+	// A node is its name and zone, in capitals if it is down, and with a ~ if it is slow.
+	for _, c := range []struct{ nodes, writer, want string }{
+		{"a1 b1 c1 d1", "c", "cda"},
+		{"a1 b1 c2 d2 e3", "a", "ace"},
+		{"a1 b1 c2 d2 E3", "a", "acb"},
+		{"a1 B2 c3", "a", "acb"},
+		{"a1 b2~ c3 d3", "a", "acd"},
+		{"a1 b2~ C3 d1", "a", "adb"},
+		{"a1 b2~ C3", "a", "abc"},
+		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 does"},
+		{"a1 b2", "a", "journals need 3 nodes, the cluster has 2; a single node needs journal_copies 1"},
+	} {
+		var nodes []Keeper
+		for word := range strings.FieldsSeq(c.nodes) {
+			word, slow := strings.CutSuffix(word, "~")
+			nodes = append(nodes, Keeper{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word), Slow: slow})
+		}
+		chosen, err := ChooseKeepers(nodes, c.writer, 3)
+		got := ""
+		for _, n := range chosen {
+			got += n.Identity
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		require.Equal(t, c.want, got, c.nodes)
+	}
+}
+
+func TestFailuresBackOff(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var f KeeperFailures
+		n := Keeper{Identity: "a", Boot: 1}
+		for _, pause := range []time.Duration{journal.AvoidMin, 2 * journal.AvoidMin, 4 * journal.AvoidMin} {
+			f.Add(n)
+			f.Add(n)
+			time.Sleep(pause - time.Second)
+			require.True(t, f.Recent(n))
+			require.False(t, f.Recent(Keeper{Identity: "a", Boot: 2}))
+			time.Sleep(time.Second)
+			require.False(t, f.Recent(n))
+		}
+	})
+}
