@@ -103,9 +103,9 @@ type promoter struct {
 // autopilot demotes a dead one before it promotes, as suffrage requires.
 func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) (changes autopilot.RaftChanges) {
 	m := p.m
-	var members []VoteMember
+	var members []voteMember
 	for _, server := range m.group.servers() {
-		x := VoteMember{ID: string(server.ID), Voter: server.Suffrage == raft.Voter, Leader: string(server.ID) == m.me.Identity}
+		x := voteMember{ID: string(server.ID), Voter: server.Suffrage == raft.Voter, Leader: string(server.ID) == m.me.Identity}
 		known := s.Servers[server.ID]
 		if known == nil || known.HasVotingRights() != x.Voter {
 			return changes // autopilot has not seen the last change yet
@@ -118,7 +118,7 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 		}
 		members = append(members, x)
 	}
-	next := VotePolicy{Voters: m.config.Autopilot.Voters, Stable: s.ServerStabilizationTime(c), Staying: m.staying}.Next(members)
+	next := votePolicy{Voters: m.config.Autopilot.Voters, Stable: s.ServerStabilizationTime(c), Staying: m.staying}.Next(members)
 	if next.Demote != "" {
 		changes.Demotions = []raft.ServerID{raft.ServerID(next.Demote)}
 	}

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// ReplaceVoterAfter is how long a voter must be silent until a spare takes its vote. A spare must
+// replaceVoterAfter is how long a voter must be silent until a spare takes its vote. A spare must
 // have been healthy for as long, so that a flapping node causes no stream of changes.
-const ReplaceVoterAfter = time.Minute
+const replaceVoterAfter = time.Minute
 
-// VoteMember is a member of the Raft group, as the leader sees it.
-type VoteMember struct {
+// voteMember is a member of the Raft group, as the leader sees it.
+type voteMember struct {
 	ID      string
 	Zone    string // members without one count as one zone
 	Voter   bool
@@ -24,8 +24,8 @@ type VoteMember struct {
 	For time.Duration
 }
 
-// VotePolicy is what the group should look like.
-type VotePolicy struct {
+// votePolicy is what the group should look like.
+type votePolicy struct {
 	Voters int
 	// Stable is how long a member must have been healthy to get a vacant vote.
 	Stable time.Duration
@@ -34,8 +34,8 @@ type VotePolicy struct {
 	Staying func(id string) bool
 }
 
-// VoteChange is the next step. A demotion comes before the promotions.
-type VoteChange struct {
+// voteChange is the next step. A demotion comes before the promotions.
+type voteChange struct {
 	Demote  string // empty: none
 	Promote []string
 }
@@ -46,43 +46,43 @@ type VoteChange struct {
 //   - A dead voter is demoted before its replacement is promoted. The other order would raise
 //     the majority, and stop the group if the spare died in between.
 //   - A healthy voter is demoted after its replacement was promoted, in a later step.
-func (p VotePolicy) Next(members []VoteMember) VoteChange {
+func (p votePolicy) Next(members []voteMember) voteChange {
 	g := newGroup(members)
 	if dead := g.dead(); dead != nil && len(g.voters)%2 == 1 {
 		g.zones[dead.Zone]--
-		if spare := g.spare(p, ReplaceVoterAfter, len(g.voters)); spare != nil {
-			return VoteChange{Demote: dead.ID, Promote: []string{spare.ID}}
+		if spare := g.spare(p, replaceVoterAfter, len(g.voters)); spare != nil {
+			return voteChange{Demote: dead.ID, Promote: []string{spare.ID}}
 		}
 		g.zones[dead.Zone]++
 	}
 	switch voters := len(g.voters); {
 	case voters < p.Voters:
-		return VoteChange{Promote: g.fill(p)}
+		return voteChange{Promote: g.fill(p)}
 	case voters%2 == 0:
 		// An odd surplus stays: the other nodes may be configured for more voters.
-		return VoteChange{Demote: g.surplus(p)}
-	case slices.ContainsFunc(g.voters, func(m VoteMember) bool { return !m.Healthy }):
-		return VoteChange{}
+		return voteChange{Demote: g.surplus(p)}
+	case slices.ContainsFunc(g.voters, func(m voteMember) bool { return !m.Healthy }):
+		return voteChange{}
 	}
 	// A vote moves only to a zone that then has no more voters than the fullest is left with.
 	fullest := 0
 	for _, n := range g.zones {
 		fullest = max(fullest, n)
 	}
-	if spare := g.spare(p, ReplaceVoterAfter, fullest-2); spare != nil {
-		return VoteChange{Promote: []string{spare.ID}}
+	if spare := g.spare(p, replaceVoterAfter, fullest-2); spare != nil {
+		return voteChange{Promote: []string{spare.ID}}
 	}
-	return VoteChange{}
+	return voteChange{}
 }
 
 type group struct {
-	voters, spares []VoteMember   // by ID
+	voters, spares []voteMember   // by ID
 	zones          map[string]int // voters in each
 }
 
-func newGroup(members []VoteMember) *group {
+func newGroup(members []voteMember) *group {
 	g := &group{zones: make(map[string]int)}
-	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b VoteMember) int { return cmp.Compare(a.ID, b.ID) }) {
+	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b voteMember) int { return cmp.Compare(a.ID, b.ID) }) {
 		if m.Voter {
 			g.voters = append(g.voters, m)
 			g.zones[m.Zone]++
@@ -93,9 +93,9 @@ func newGroup(members []VoteMember) *group {
 	return g
 }
 
-func (g *group) dead() *VoteMember {
+func (g *group) dead() *voteMember {
 	for _, m := range g.voters {
-		if !m.Healthy && !m.Leader && m.For >= ReplaceVoterAfter {
+		if !m.Healthy && !m.Leader && m.For >= replaceVoterAfter {
 			return &m
 		}
 	}
@@ -104,9 +104,9 @@ func (g *group) dead() *VoteMember {
 
 // spare returns the best member that has been healthy for long enough, in a zone with at most
 // zoneMax voters; nil if there is none.
-func (g *group) spare(p VotePolicy, healthy time.Duration, zoneMax int) *VoteMember {
+func (g *group) spare(p votePolicy, healthy time.Duration, zoneMax int) *voteMember {
 	spares := slices.Clone(g.spares)
-	slices.SortStableFunc(spares, func(a, b VoteMember) int {
+	slices.SortStableFunc(spares, func(a, b voteMember) int {
 		return cmp.Or(cmp.Compare(g.zones[a.Zone], g.zones[b.Zone]), first(a.For >= p.Stable, b.For >= p.Stable))
 	})
 	for _, m := range spares {
@@ -119,7 +119,7 @@ func (g *group) spare(p VotePolicy, healthy time.Duration, zoneMax int) *VoteMem
 
 // fill gives out the vacant votes. While the number of voters is even, a member need not be
 // stable: one more voter leaves the majority as large as it is, so it can only help.
-func (g *group) fill(p VotePolicy) (promote []string) {
+func (g *group) fill(p votePolicy) (promote []string) {
 	for voters := len(g.voters); voters < p.Voters; voters++ {
 		m := g.spare(p, p.Stable*time.Duration(voters%2), voters)
 		if m == nil {
@@ -127,15 +127,15 @@ func (g *group) fill(p VotePolicy) (promote []string) {
 		}
 		promote = append(promote, m.ID)
 		g.zones[m.Zone]++
-		g.spares = slices.DeleteFunc(g.spares, func(x VoteMember) bool { return x.ID == m.ID })
+		g.spares = slices.DeleteFunc(g.spares, func(x voteMember) bool { return x.ID == m.ID })
 	}
 	return promote
 }
 
 // surplus returns the voter that is needed least. It is never the leader.
-func (g *group) surplus(p VotePolicy) string {
-	others := slices.DeleteFunc(slices.Clone(g.voters), func(m VoteMember) bool { return m.Leader })
-	return slices.MinFunc(others, func(a, b VoteMember) int {
+func (g *group) surplus(p votePolicy) string {
+	others := slices.DeleteFunc(slices.Clone(g.voters), func(m voteMember) bool { return m.Leader })
+	return slices.MinFunc(others, func(a, b voteMember) int {
 		return cmp.Or(first(!a.Healthy, !b.Healthy), cmp.Compare(g.zones[b.Zone], g.zones[a.Zone]), first(!p.Staying(a.ID), !p.Staying(b.ID)))
 	}).ID
 }

@@ -13,10 +13,10 @@ import (
 
 // members reads names such as "A1 b2- c3+": the letter is the zone (x: none), a capital one votes,
 // and the first member leads. "-" is dead, "?" silent for a moment, "+" healthy for a moment.
-func members(text string) (all []VoteMember) {
+func members(text string) (all []voteMember) {
 	for i, s := range strings.Fields(text) {
 		id := strings.ToLower(s[:2])
-		m := VoteMember{ID: id, Zone: strings.Trim(id[:1], "x"), Voter: id != s[:2], Leader: i == 0, Healthy: !strings.ContainsAny(s, "-?"), For: time.Hour}
+		m := voteMember{ID: id, Zone: strings.Trim(id[:1], "x"), Voter: id != s[:2], Leader: i == 0, Healthy: !strings.ContainsAny(s, "-?"), For: time.Hour}
 		if strings.ContainsAny(s, "?+") {
 			m.For = time.Second
 		}
@@ -25,8 +25,8 @@ func members(text string) (all []VoteMember) {
 	return all
 }
 
-func policy(voters int) VotePolicy {
-	return VotePolicy{Voters: voters, Stable: 10 * time.Second, Staying: func(id string) bool { return id[1] != '9' }}
+func policy(voters int) votePolicy {
+	return votePolicy{Voters: voters, Stable: 10 * time.Second, Staying: func(id string) bool { return id[1] != '9' }}
 }
 
 func TestNext(t *testing.T) {
@@ -66,7 +66,7 @@ func TestNext(t *testing.T) {
 func TestAnyHistory(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		p := VotePolicy{Voters: 3 + 2*rnd.IntN(2), Staying: func(string) bool { return true }}
+		p := votePolicy{Voters: 3 + 2*rnd.IntN(2), Staying: func(string) bool { return true }}
 		all := members("A1")
 		tolerance := func() int {
 			voters, healthy := 0, 0
@@ -82,13 +82,13 @@ func TestAnyHistory(t *testing.T) {
 		}
 		vote := func(id string, votes bool) {
 			before := tolerance()
-			all[slices.IndexFunc(all, func(m VoteMember) bool { return m.ID == id })].Voter = votes
+			all[slices.IndexFunc(all, func(m voteMember) bool { return m.ID == id })].Voter = votes
 			require.GreaterOrEqual(t, tolerance(), before, "seed %d", seed)
 		}
 		for event := range 40 {
 			switch i := rnd.IntN(len(all)); {
 			case i == 0 || tolerance() < 1 || rnd.IntN(2) == 0:
-				all = append(all, VoteMember{ID: fmt.Sprint("n", event), Zone: string(rune('a' + rnd.IntN(3))), Healthy: true, For: time.Hour})
+				all = append(all, voteMember{ID: fmt.Sprint("n", event), Zone: string(rune('a' + rnd.IntN(3))), Healthy: true, For: time.Hour})
 			case rnd.IntN(2) == 0:
 				all = slices.Delete(all, i, i+1)
 			default:

@@ -85,12 +85,12 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("GET /readyz", n.serveReady)
 	mux.HandleFunc("GET /loglevel", n.serveLevel)
 	mux.HandleFunc("PUT /loglevel", n.serveSetLevel)
-	mux.HandleFunc("GET /debug/pprof/", ServeNamedProfile)
-	mux.HandleFunc("GET /debug/pprof/cmdline", ServeCommandLine)
-	mux.HandleFunc("GET /debug/pprof/profile", ServeCPUProfile)
-	mux.HandleFunc("GET /debug/pprof/symbol", ServeSymbols)
-	mux.HandleFunc("POST /debug/pprof/symbol", ServeSymbols) // from go tool pprof
-	mux.HandleFunc("GET /debug/pprof/trace", ServeTrace)
+	mux.HandleFunc("GET /debug/pprof/", serveNamedProfile)
+	mux.HandleFunc("GET /debug/pprof/cmdline", serveCommandLine)
+	mux.HandleFunc("GET /debug/pprof/profile", serveCPUProfile)
+	mux.HandleFunc("GET /debug/pprof/symbol", serveSymbols)
+	mux.HandleFunc("POST /debug/pprof/symbol", serveSymbols) // from go tool pprof
+	mux.HandleFunc("GET /debug/pprof/trace", serveTrace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		name := n.router.Starting()
 		if n.router.Local() != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/wal"
 )
 
-// LogMetricsMax bounds the limit of a LogCollector.
+// LogMetricsMax bounds the limit of a logCollector.
 const LogMetricsMax = 10_000
 
 // halfLife is how fast past appends lose their weight in the ranking. It is much longer than a
@@ -33,8 +33,8 @@ var (
 	omittedDesc = prometheus.NewDesc("wpd_log_omitted", "Logs that this node writes and that have no series, because of the limit log_metrics.", nil, nil)
 )
 
-// LogCollector is a prometheus.Collector. Its exported fields must be set before its first use.
-type LogCollector struct {
+// logCollector is a prometheus.Collector. Its exported fields must be set before its first use.
+type logCollector struct {
 	// Logs yields the logs that the node writes. No two may have the same name.
 	Logs iter.Seq[wal.Owned]
 	// Limit is how many logs get series.
@@ -53,14 +53,14 @@ type ranked struct {
 }
 
 // Describe implements prometheus.Collector.
-func (c *LogCollector) Describe(out chan<- *prometheus.Desc) {
+func (c *logCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{tailDesc, entriesDesc, bytesDesc, omittedDesc} {
 		out <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (c *LogCollector) Collect(out chan<- prometheus.Metric) {
+func (c *logCollector) Collect(out chan<- prometheus.Metric) {
 	logs := c.rank()
 	shown := min(len(logs), c.Limit)
 	for _, l := range logs[:shown] {
@@ -76,7 +76,7 @@ func (c *LogCollector) Collect(out chan<- prometheus.Metric) {
 }
 
 // rank returns the logs, the busiest first.
-func (c *LogCollector) rank() (logs []ranked) {
+func (c *logCollector) rank() (logs []ranked) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, before := time.Now(), c.ranked

@@ -38,10 +38,10 @@ const (
 	plainText, binary = "text/plain; charset=utf-8", "application/octet-stream"
 )
 
-// ServeNamedProfile serves the runtime's profile that the path names, for example heap, or a list of all.
+// serveNamedProfile serves the runtime's profile that the path names, for example heap, or a list of all.
 // With debug=N it is text, with gc=1 a collection runs first, and with seconds=N it holds
 // only what changes in that time.
-func ServeNamedProfile(w http.ResponseWriter, r *http.Request) {
+func serveNamedProfile(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, prefix)
 	if name == "" {
 		index(w)
@@ -123,13 +123,13 @@ func difference(w http.ResponseWriter, r *http.Request, p *pprof.Profile, d time
 	_ = gained.Write(w) // the caller has left
 }
 
-// ServeCPUProfile records a ServeCPUProfile profile for seconds=N, by default 30.
-func ServeCPUProfile(w http.ResponseWriter, r *http.Request) {
+// serveCPUProfile records a serveCPUProfile profile for seconds=N, by default 30.
+func serveCPUProfile(w http.ResponseWriter, r *http.Request) {
 	record(w, r, "profile", 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
 }
 
-// ServeTrace records an execution trace for seconds=N, by default 1.
-func ServeTrace(w http.ResponseWriter, r *http.Request) {
+// serveTrace records an execution trace for seconds=N, by default 1.
+func serveTrace(w http.ResponseWriter, r *http.Request) {
 	record(w, r, "trace", time.Second, trace.Start, trace.Stop)
 }
 
@@ -147,15 +147,15 @@ func record(w http.ResponseWriter, r *http.Request, name string, usual time.Dura
 	_ = retry.Sleep(r.Context(), d) // the caller has left
 }
 
-// ServeCommandLine serves the arguments of the process, separated by zero bytes.
-func ServeCommandLine(w http.ResponseWriter, _ *http.Request) {
+// serveCommandLine serves the arguments of the process, separated by zero bytes.
+func serveCommandLine(w http.ResponseWriter, _ *http.Request) {
 	setType(w, plainText)
 	_, _ = io.WriteString(w, strings.Join(os.Args, "\x00")) // the caller has left
 }
 
-// ServeSymbols names the functions at addresses, which are separated by + in the body of a POST or
+// serveSymbols names the functions at addresses, which are separated by + in the body of a POST or
 // in the query. Unknown addresses get no line.
-func ServeSymbols(w http.ResponseWriter, r *http.Request) {
+func serveSymbols(w http.ResponseWriter, r *http.Request) {
 	addresses := r.URL.RawQuery
 	if r.Method == http.MethodPost {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, addressBytesMax))

@@ -26,42 +26,42 @@ func get(h http.HandlerFunc, path string) *httptest.ResponseRecorder {
 }
 
 func TestResponses(t *testing.T) {
-	pc := reflect.ValueOf(ServeNamedProfile).Pointer()
+	pc := reflect.ValueOf(serveNamedProfile).Pointer()
 	for _, c := range []struct {
 		handler http.HandlerFunc
 		path    string
 		code    int
 		text    string
 	}{
-		{ServeNamedProfile, "", 200, `href="mutex?debug=1"`},
-		{ServeNamedProfile, "heap?debug=1&gc=1", 200, "heap profile"},
-		{ServeNamedProfile, "goroutine?debug=2", 200, "TestResponses"},
-		{ServeNamedProfile, "hea", 404, `no profile "hea"`},
-		{ServeNamedProfile, "heap?debug=yes", 400, `debug is "yes"`},
-		{ServeNamedProfile, "heap?debug=1&seconds=1", 400, "no text form"},
-		{ServeNamedProfile, "heap?seconds=0", 400, `seconds is "0"`},
-		{ServeCPUProfile, "profile?seconds=NaN", 400, `seconds is "NaN"`},
-		{ServeTrace, "trace?seconds=0.01", 200, " trace\x00"},
-		{ServeCommandLine, "cmdline", 200, "profiles.test"},
-		{ServeSymbols, fmt.Sprintf("symbol?0x1+%#x", pc), 200, fmt.Sprintf("num_symbols: 1\n%#x github.com/wpd-io/wpd/node.Named\n", pc)},
+		{serveNamedProfile, "", 200, `href="mutex?debug=1"`},
+		{serveNamedProfile, "heap?debug=1&gc=1", 200, "heap profile"},
+		{serveNamedProfile, "goroutine?debug=2", 200, "TestResponses"},
+		{serveNamedProfile, "hea", 404, `no profile "hea"`},
+		{serveNamedProfile, "heap?debug=yes", 400, `debug is "yes"`},
+		{serveNamedProfile, "heap?debug=1&seconds=1", 400, "no text form"},
+		{serveNamedProfile, "heap?seconds=0", 400, `seconds is "0"`},
+		{serveCPUProfile, "profile?seconds=NaN", 400, `seconds is "NaN"`},
+		{serveTrace, "trace?seconds=0.01", 200, " trace\x00"},
+		{serveCommandLine, "cmdline", 200, "profiles.test"},
+		{serveSymbols, fmt.Sprintf("symbol?0x1+%#x", pc), 200, fmt.Sprintf("num_symbols: 1\n%#x github.com/wpd-io/wpd/node.Named\n", pc)},
 	} {
 		w := get(c.handler, c.path)
 		require.Equal(t, c.code, w.Code, c.path)
 		require.Contains(t, w.Body.String(), c.text, c.path)
 	}
 	w := httptest.NewRecorder()
-	ServeSymbols(w, httptest.NewRequest(http.MethodPost, prefix+"symbol", strings.NewReader(fmt.Sprintf("%#x", pc))))
+	serveSymbols(w, httptest.NewRequest(http.MethodPost, prefix+"symbol", strings.NewReader(fmt.Sprintf("%#x", pc))))
 	require.Contains(t, w.Body.String(), "profiles.Named")
 }
 
 func TestCPU(t *testing.T) {
-	p, err := profile.Parse(get(ServeCPUProfile, "profile?seconds=0.01").Body)
+	p, err := profile.Parse(get(serveCPUProfile, "profile?seconds=0.01").Body)
 	require.NoError(t, err)
 	require.Equal(t, "cpu", p.PeriodType.Type)
 
 	require.NoError(t, pprof.StartCPUProfile(io.Discard))
 	defer pprof.StopCPUProfile()
-	w := get(ServeCPUProfile, "profile")
+	w := get(serveCPUProfile, "profile")
 	require.Equal(t, http.StatusInternalServerError, w.Code)
 	require.Contains(t, w.Body.String(), "already in use")
 }
@@ -77,7 +77,7 @@ func TestDifference(t *testing.T) {
 			}
 		}
 		count := func(path string) (n int64) {
-			p, err := profile.Parse(get(ServeNamedProfile, path).Body)
+			p, err := profile.Parse(get(serveNamedProfile, path).Body)
 			require.NoError(t, err)
 			for _, s := range p.Sample {
 				n += s.Value[0]

@@ -12,7 +12,7 @@ import (
 // object that is still needed.
 func (c *Cluster) checkDeletes() blobstore.Raw {
 	var needed atomic.Int64
-	return NewDeleteCheck(keepOpen{c.Store}, DeleteCheckConfig{
+	return newDeleteCheck(keepOpen{c.Store}, deleteCheckConfig{
 		States: c.states,
 		Needed: func(err error) {
 			if needed.Add(1) <= violationsMax {

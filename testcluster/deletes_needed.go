@@ -57,7 +57,7 @@ func describe(key string, body []byte, deletedBefore bool) object {
 }
 
 // needsRecord says why a record of the metadata is needed, if it is.
-func (s *DeleteCheck) needsRecord(o object) string {
+func (s *deleteCheck) needsRecord(o object) string {
 	switch {
 	case o.permanent:
 		return "it is a fence"
@@ -131,7 +131,7 @@ func (v *view) addTrashed(l fsm.TrashedLog, o object) {
 }
 
 // neededIn returns why a view needs an object, or "".
-func (s *DeleteCheck) neededIn(ctx context.Context, v view, o object) (string, error) {
+func (s *deleteCheck) neededIn(ctx context.Context, v view, o object) (string, error) {
 	c := v.chain
 	if c == nil {
 		return "its chain is unknown", nil
@@ -164,7 +164,7 @@ func (s *DeleteCheck) neededIn(ctx context.Context, v view, o object) (string, e
 }
 
 // listedBy returns which root of cuts has a part, or "".
-func (s *DeleteCheck) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (string, error) {
+func (s *deleteCheck) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (string, error) {
 	for _, c := range cuts {
 		if c.Index.Key == "" {
 			continue
@@ -181,7 +181,7 @@ func (s *DeleteCheck) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (s
 }
 
 // neededBy returns why the indexes of cuts need an object that holds live, or "".
-func (s *DeleteCheck) neededBy(ctx context.Context, cuts []fsm.Cut, live []span, o object) (string, error) {
+func (s *deleteCheck) neededBy(ctx context.Context, cuts []fsm.Cut, live []span, o object) (string, error) {
 	live = slices.Clone(live)
 	for _, c := range cuts {
 		if !c.Compacted() && len(live) == 0 {
@@ -215,7 +215,7 @@ type index struct {
 	spans   map[fragment.LogID][]span // in order; adjacent ones are joined
 }
 
-func (s *DeleteCheck) index(ctx context.Context, ref fsm.Ref, e fragment.Epoch) (*index, error) {
+func (s *deleteCheck) index(ctx context.Context, ref fsm.Ref, e fragment.Epoch) (*index, error) {
 	if x := s.indexes[ref]; x != nil {
 		return x, nil
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
 
-// DeleteCheckConfig connects a DeleteCheck to a test.
-type DeleteCheckConfig struct {
+// deleteCheckConfig connects a deleteCheck to a test.
+type deleteCheckConfig struct {
 	// States calls f with the metadata of each running node.
 	States func(f func(*fsm.State))
 	// Needed reports a delete of an object that is needed. The delete goes ahead.
@@ -31,10 +31,10 @@ type DeleteCheckConfig struct {
 	Unchecked func(err error)
 }
 
-// DeleteCheck is a store that checks its deletes. Use [NewDeleteCheck].
-type DeleteCheck struct {
+// deleteCheck is a store that checks its deletes. Use [newDeleteCheck].
+type deleteCheck struct {
 	blobstore.Raw
-	cfg     DeleteCheckConfig
+	cfg     deleteCheckConfig
 	written atomic.Bool // a checkpoint was created since the last listing
 
 	// turn guards what follows. It is a channel because the store may sleep in fake time.
@@ -45,15 +45,15 @@ type DeleteCheck struct {
 	deleted     map[string]bool // keys under chains/ and metadata/
 }
 
-// NewDeleteCheck wraps a store.
-func NewDeleteCheck(raw blobstore.Raw, c DeleteCheckConfig) *DeleteCheck {
-	s := &DeleteCheck{Raw: raw, cfg: c, turn: make(chan struct{}, 1), deleted: make(map[string]bool)}
+// newDeleteCheck wraps a store.
+func newDeleteCheck(raw blobstore.Raw, c deleteCheckConfig) *deleteCheck {
+	s := &deleteCheck{Raw: raw, cfg: c, turn: make(chan struct{}, 1), deleted: make(map[string]bool)}
 	s.written.Store(true)
 	return s
 }
 
 // Create implements [blobstore.Raw].
-func (s *DeleteCheck) Create(ctx context.Context, key string, parts [][]byte) error {
+func (s *deleteCheck) Create(ctx context.Context, key string, parts [][]byte) error {
 	if strings.HasPrefix(key, checkpoint.Prefix) {
 		defer s.written.Store(true)
 	}
@@ -61,7 +61,7 @@ func (s *DeleteCheck) Create(ctx context.Context, key string, parts [][]byte) er
 }
 
 // Delete implements [blobstore.Raw].
-func (s *DeleteCheck) Delete(ctx context.Context, key string) error {
+func (s *deleteCheck) Delete(ctx context.Context, key string) error {
 	if !temporary(key) {
 		select {
 		case s.turn <- struct{}{}:
@@ -87,7 +87,7 @@ func temporary(key string) bool {
 }
 
 // check returns why an object is needed, or "".
-func (s *DeleteCheck) check(ctx context.Context, key string) (why string, err error) {
+func (s *deleteCheck) check(ctx context.Context, key string) (why string, err error) {
 	body, err := s.read(ctx, key)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -100,7 +100,7 @@ func (s *DeleteCheck) check(ctx context.Context, key string) (why string, err er
 		s.deleted[key] = true
 	}
 	// A listing for every delete would take quadratic time. An old listing is not enough to
-	// object, though: a recovery writes its checkpoint past this DeleteCheck.
+	// object, though: a recovery writes its checkpoint past this deleteCheck.
 	if !s.written.Swap(false) {
 		if why, err := s.needs(ctx, o); why == "" && err == nil {
 			return "", nil
@@ -114,7 +114,7 @@ func (s *DeleteCheck) check(ctx context.Context, key string) (why string, err er
 }
 
 // list finds the two newest checkpoints, and drops what was cached for earlier ones.
-func (s *DeleteCheck) list(ctx context.Context) error {
+func (s *deleteCheck) list(ctx context.Context) error {
 	all, err := checkpoint.List(ctx, s.bucket())
 	s.checkpoints = all[max(len(all)-2, 0):]
 	s.states, s.indexes = make(map[checkpoint.ID]*fsm.State), make(map[fsm.Ref]*index)
@@ -122,7 +122,7 @@ func (s *DeleteCheck) list(ctx context.Context) error {
 }
 
 // needsInterim says why an interim checkpoint is needed, if it is.
-func (s *DeleteCheck) needsInterim(ctx context.Context, id checkpoint.ID) (why string, err error) {
+func (s *deleteCheck) needsInterim(ctx context.Context, id checkpoint.ID) (why string, err error) {
 	all, err := checkpoint.List(ctx, checkpoint.Interim(s.bucket()))
 	if err != nil {
 		return "", err
@@ -136,7 +136,7 @@ func (s *DeleteCheck) needsInterim(ctx context.Context, id checkpoint.ID) (why s
 }
 
 // needs asks the two newest checkpoints and the current metadata.
-func (s *DeleteCheck) needs(ctx context.Context, o object) (why string, err error) {
+func (s *deleteCheck) needs(ctx context.Context, o object) (why string, err error) {
 	if id, ok := checkpoint.ParseKey(o.key); ok {
 		if strings.HasPrefix(o.key, checkpoint.InterimPrefix) {
 			return s.needsInterim(ctx, id)
@@ -187,9 +187,9 @@ func (s *DeleteCheck) needs(ctx context.Context, o object) (why string, err erro
 	return "", errors.Join(errs...)
 }
 
-func (s *DeleteCheck) read(ctx context.Context, key string) ([]byte, error) {
+func (s *deleteCheck) read(ctx context.Context, key string) ([]byte, error) {
 	b, _, err := s.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
 	return b, err
 }
 
-func (s *DeleteCheck) bucket() *blobstore.Bucket { return blobstore.New(s.Raw, blobstore.Options{}) }
+func (s *deleteCheck) bucket() *blobstore.Bucket { return blobstore.New(s.Raw, blobstore.Options{}) }

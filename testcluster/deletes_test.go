@@ -45,7 +45,7 @@ func TestDeleteCheck(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, mem, _ := collected(t)
 		objection := func(bucket *blobtest.Mem, key string) (why string) {
-			require.NoError(t, NewDeleteCheck(bucket, DeleteCheckConfig{
+			require.NoError(t, newDeleteCheck(bucket, deleteCheckConfig{
 				States:    c.states,
 				Needed:    func(err error) { why = err.Error() },
 				Unchecked: func(err error) { t.Error(err) },

@@ -30,7 +30,7 @@ type Service struct {
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
-	values   ValueSpans
+	values   valueSpans
 	saving   snapshots.Unfinished
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.meta.Abandoned = s.chains.Abandoned()
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
-	s.values = ValueSpans{Meta: s.meta, Logs: s, Pending: SelectPending()}
+	s.values = valueSpans{Meta: s.meta, Logs: s, Pending: SelectPending()}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,

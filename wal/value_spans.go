@@ -18,16 +18,16 @@ import (
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
-// ValueLogs are the calls of logservice.Logs that this package needs.
-type ValueLogs interface {
+// valueLogs are the calls of logservice.Logs that this package needs.
+type valueLogs interface {
 	largevalue.Logs
 	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 }
 
-// ValueSpans is safe for concurrent use.
-type ValueSpans struct {
+// valueSpans is safe for concurrent use.
+type valueSpans struct {
 	Meta *metadata.Client
-	Logs ValueLogs
+	Logs valueLogs
 	// Pending is the result of SelectPending, kept from call to call.
 	Pending *fsm.Selection
 }
@@ -40,7 +40,7 @@ func SelectPending() *fsm.Selection {
 }
 
 // SetValueSpan implements logservice.Appends. The caller vouches that the log has reached x.Last.
-func (s ValueSpans) SetValueSpan(ctx context.Context, x largevalue.Span) error {
+func (s valueSpans) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	command := fsm.NewCloseValueSpan(x.Log, x.Value, x.First, x.Last)
 	if x.Open {
 		command = fsm.NewOpenValueSpan(x.Log, x.Value, x.First, fragment.Micros(time.Now().UnixMicro()))
@@ -51,7 +51,7 @@ func (s ValueSpans) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 
 // TrimPoint returns the LSN to propose for a trim before an LSN. The metadata apply the spans. A trim past a
 // hold is refused even if it would end earlier, so that the answer does not depend on the entries.
-func (s ValueSpans) TrimPoint(ctx context.Context, log fragment.LogID, before fragment.LSN) (fragment.LSN, error) {
+func (s valueSpans) TrimPoint(ctx context.Context, log fragment.LogID, before fragment.LSN) (fragment.LSN, error) {
 	start, err := s.Start(ctx, log, before)
 	if err != nil || start == before {
 		return start, err
@@ -68,7 +68,7 @@ func (s ValueSpans) TrimPoint(ctx context.Context, log fragment.LogID, before fr
 }
 
 // Start is largevalue.Start, but reads nothing if no value can lie before lsn. It first searches for unknown values.
-func (s ValueSpans) Start(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
+func (s valueSpans) Start(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
 	m, err := s.Meta.Log(log)
 	if err != nil || lsn <= m.Start() || fsm.Internal(m.Name) {
 		return lsn, err
@@ -80,7 +80,7 @@ func (s ValueSpans) Start(ctx context.Context, log fragment.LogID, lsn fragment.
 }
 
 // OpenSpans returns the spans of a log's unfinished values, as this node knows them.
-func (s ValueSpans) OpenSpans(log fragment.LogID) []fsm.ValueSpan {
+func (s valueSpans) OpenSpans(log fragment.LogID) []fsm.ValueSpan {
 	m, err := s.Meta.Log(log)
 	if err != nil {
 		return nil
@@ -91,7 +91,7 @@ func (s ValueSpans) OpenSpans(log fragment.LogID) []fsm.ValueSpan {
 func unfinished(x fsm.ValueSpan) bool { return x.Open() && x.Value != fsm.UnknownValues }
 
 // Close closes the open spans of programs that append no more. Each may have stored its final entry before tail.
-func (s ValueSpans) Close(ctx context.Context, log fragment.LogID, open []fsm.ValueSpan, tail fragment.LSN) error {
+func (s valueSpans) Close(ctx context.Context, log fragment.LogID, open []fsm.ValueSpan, tail fragment.LSN) error {
 	for _, x := range open {
 		closed := largevalue.Span{Log: log, Value: x.Value, First: x.First}
 		if x.First < tail {
@@ -106,7 +106,7 @@ func (s ValueSpans) Close(ctx context.Context, log fragment.LogID, open []fsm.Va
 
 // Expire closes the spans that were not renewed for largevalue.IdleMax. A program that still appends
 // its value opens the span again, and gets an error if a trim has cut the value meanwhile.
-func (s ValueSpans) Expire(ctx context.Context) error {
+func (s valueSpans) Expire(ctx context.Context) error {
 	cutoff := fragment.Micros(time.Now().Add(-largevalue.IdleMax).UnixMicro())
 	idle := map[fragment.LogID][]fsm.ValueSpan{}
 	s.Meta.View(func(st *fsm.State) {

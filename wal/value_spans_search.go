@@ -21,7 +21,7 @@ const (
 )
 
 // SearchAll goes on with the search of each log that has the span of fsm.UnknownValues.
-func (s ValueSpans) SearchAll(ctx context.Context) error {
+func (s valueSpans) SearchAll(ctx context.Context) error {
 	var logs []*fsm.Log
 	s.Meta.View(func(st *fsm.State) {
 		for l := range s.Pending.Logs(st) {
@@ -50,7 +50,7 @@ func (s ValueSpans) SearchAll(ctx context.Context) error {
 
 // search records the spans of a log's unknown values. It begins no step after until, unless that is zero.
 // Several nodes may search at once, which only repeats work.
-func (s ValueSpans) search(ctx context.Context, log fragment.LogID, until time.Time) error {
+func (s valueSpans) search(ctx context.Context, log fragment.LogID, until time.Time) error {
 	for until.IsZero() || time.Now().Before(until) {
 		m, err := s.Meta.Log(log)
 		if err != nil || m.UnknownValuesFrom() == 0 {
@@ -63,7 +63,7 @@ func (s ValueSpans) search(ctx context.Context, log fragment.LogID, until time.T
 	return nil
 }
 
-func (s ValueSpans) searchStep(ctx context.Context, m *fsm.Log) error {
+func (s valueSpans) searchStep(ctx context.Context, m *fsm.Log) error {
 	tail, _, err := s.Logs.Tail(ctx, m.ID, api.Level{Linearizable: true})
 	if err != nil {
 		return err

@@ -31,9 +31,9 @@ const (
 	warnEvery = time.Minute
 )
 
-// TraceProvider exports spans in the background. When its queue is full it drops them, so an
+// traceProvider exports spans in the background. When its queue is full it drops them, so an
 // append never waits for the collector.
-type TraceProvider struct {
+type traceProvider struct {
 	*sdktrace.TracerProvider
 	settings settings
 
@@ -42,9 +42,9 @@ type TraceProvider struct {
 	warned time.Time
 }
 
-// StartTraceExport returns nil if the environment asks for no traces. Its errors name a wrong variable.
+// startTraceExport returns nil if the environment asks for no traces. Its errors name a wrong variable.
 // Warnings, and the spans of the console exporter, go to stderr. It connects to nothing yet.
-func StartTraceExport(ctx context.Context, stderr io.Writer) (*TraceProvider, error) {
+func startTraceExport(ctx context.Context, stderr io.Writer) (*traceProvider, error) {
 	s, err := readSettings(os.Getenv)
 	if err != nil || s.exporter == exporterNone {
 		return nil, err
@@ -64,7 +64,7 @@ func StartTraceExport(ctx context.Context, stderr io.Writer) (*TraceProvider, er
 	if err != nil {
 		return nil, fmt.Errorf("set up the export of traces: %w", err)
 	}
-	p := &TraceProvider{
+	p := &traceProvider{
 		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res), sdktrace.WithSampler(s.sampler)),
 		settings:       s,
 		warn:           func(err error) { fmt.Fprintf(stderr, "warning: spans were not exported to %s: %v\n", s.target(), err) },
@@ -87,14 +87,14 @@ func (s settings) open(ctx context.Context, stderr io.Writer) (sdktrace.SpanExpo
 }
 
 // LogTo sends later warnings to a server's log, and says there where the spans go.
-func (p *TraceProvider) LogTo(log *slog.Logger) {
+func (p *traceProvider) LogTo(log *slog.Logger) {
 	log.Info("exporting traces", "to", p.settings.target(), "sampler", p.settings.samplerName)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.warn = func(err error) { log.Warn("spans were not exported", "to", p.settings.target(), "err", err) }
 }
 
-func (p *TraceProvider) failed(err error) {
+func (p *traceProvider) failed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.warn != nil && time.Since(p.warned) >= warnEvery {
@@ -104,7 +104,7 @@ func (p *TraceProvider) failed(err error) {
 }
 
 // Close exports the remaining spans, for at most flushTimeout. A failure is only a warning.
-func (p *TraceProvider) Close() {
+func (p *traceProvider) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	if err := p.Shutdown(ctx); err != nil {

@@ -64,7 +64,7 @@ Exit codes:
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if asked, _ := cmd.Flags().GetBool("version"); asked {
-				return PrintVersion(cmd)
+				return printVersion(cmd)
 			}
 			return cmd.Help()
 		},
@@ -121,7 +121,7 @@ Exit codes:
 		verifycmd.NewInspectCommand(),
 	)
 	root.AddCommand(
-		NewVersionCommand(),
+		newVersionCommand(),
 		newManCommand(),
 		newReferenceCommand(),
 		demo.NewIngestCommand(),

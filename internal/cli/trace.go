@@ -16,7 +16,7 @@ func traced(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	cmd.Long += "\n\nOTEL_EXPORTER_OTLP_ENDPOINT turns on OpenTelemetry traces; see docs/operations/tracing.md."
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		provider, err := StartTraceExport(cmd.Context(), cmd.ErrOrStderr())
+		provider, err := startTraceExport(cmd.Context(), cmd.ErrOrStderr())
 		if err != nil {
 			// The variables may be meant for other programs, so they must not stop a command.
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: traces are off: %v\n", err)

@@ -28,8 +28,8 @@ type serverVersion struct {
 	Commit  string `json:"commit,omitempty"`
 }
 
-// NewVersionCommand returns wpd version.
-func NewVersionCommand() *cobra.Command {
+// newVersionCommand returns wpd version.
+func newVersionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
@@ -39,7 +39,7 @@ func NewVersionCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if !connect.Named(cmd) {
-				return PrintVersion(cmd)
+				return printVersion(cmd)
 			}
 			v := version{Build: release.ReadBuild()}
 			ctx, a, done, err := connect.Admin(cmd)
@@ -61,7 +61,7 @@ func NewVersionCommand() *cobra.Command {
 	return cmd
 }
 
-func PrintVersion(cmd *cobra.Command) error {
+func printVersion(cmd *cobra.Command) error {
 	v := version{Build: release.ReadBuild()}
 	return output.Result(cmd, v, v.print)
 }

@@ -26,8 +26,8 @@ import (
 // patience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
 const patience = 30 * time.Second
 
-// StreamSetConfig is what the streams of a node share.
-type StreamSetConfig struct {
+// streamSetConfig is what the streams of a node share.
+type streamSetConfig struct {
 	Logs    logservice.Router
 	Cluster string // its id
 	// StreamBytes bounds the unanswered batches of one stream, and NodeBytes those of all that are not durable yet.
@@ -35,21 +35,21 @@ type StreamSetConfig struct {
 	StreamBytes, NodeBytes int
 }
 
-// StreamSet opens the streams of one node. Safe for concurrent use.
-type StreamSet struct {
-	cfg     StreamSetConfig
+// streamSet opens the streams of one node. Safe for concurrent use.
+type streamSet struct {
+	cfg     streamSetConfig
 	budget  *inflight.Budget // of NodeBytes; its holders are logs
 	watcher watcher
 }
 
-// NewStreamSet returns StreamSet that need no closing.
-func NewStreamSet(c StreamSetConfig) *StreamSet {
+// newStreamSet returns streamSet that need no closing.
+func newStreamSet(c streamSetConfig) *streamSet {
 	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
-	return &StreamSet{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
+	return &streamSet{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
 }
 
-// StreamOpened says what is stored when a stream begins.
-type StreamOpened struct {
+// streamOpened says what is stored when a stream begins.
+type streamOpened struct {
 	Log        fragment.LogID
 	Last       uint64 // the producer's last stored sequence
 	LastLSN    fragment.LSN
@@ -61,7 +61,7 @@ type StreamOpened struct {
 var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
 
 // Open opens a named producer, which fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
-func (x *StreamSet) Open(ctx context.Context, r api.OpenRequest) (*AppendStream, error) {
+func (x *streamSet) Open(ctx context.Context, r api.OpenRequest) (*appendStream, error) {
 	if r.Name == "" {
 		return nil, errNoName
 	}
@@ -69,21 +69,21 @@ func (x *StreamSet) Open(ctx context.Context, r api.OpenRequest) (*AppendStream,
 	if err != nil {
 		return nil, err
 	}
-	s := StreamSession{
+	s := streamSession{
 		Claim:       logservice.Claim{Log: r.Log, Generation: o.Generation, Producer: o.ID, Epoch: o.Epoch},
 		incarnation: x.cfg.Logs.Incarnation(),
 		first:       o.Last + 1,
 	}
-	return x.newStream(s, StreamOpened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
+	return x.newStream(s, streamOpened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
 }
 
 // Resume continues a session, and changes nothing in the log.
 // Errors: *api.FencedError, api.ErrUnknownProducer, api.ErrDeleted, api.ErrUnavailable.
-func (x *StreamSet) Resume(ctx context.Context, s StreamSession, producer string) (*AppendStream, error) {
+func (x *streamSet) Resume(ctx context.Context, s streamSession, producer string) (*appendStream, error) {
 	if producer == "" {
 		return nil, errNoName
 	}
-	var o StreamOpened
+	var o streamOpened
 	err := persist(ctx, func(ctx context.Context) (err error) {
 		o, err = x.check(ctx, s, producer)
 		return err
@@ -95,34 +95,34 @@ func (x *StreamSet) Resume(ctx context.Context, s StreamSession, producer string
 }
 
 // check returns what is stored, if the session may still append.
-func (x *StreamSet) check(ctx context.Context, s StreamSession, producer string) (StreamOpened, error) {
+func (x *streamSet) check(ctx context.Context, s streamSession, producer string) (streamOpened, error) {
 	p, lookup := x.cfg.Logs.Producer(ctx, s.Log, producer)
 	if lookup != nil && !errors.Is(lookup, api.ErrNotFound) {
-		return StreamOpened{}, lookup
+		return streamOpened{}, lookup
 	}
 	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
 	if now := x.cfg.Logs.Incarnation(); now != s.incarnation {
 		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
-		return StreamOpened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
+		return streamOpened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
 	}
 	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
 	switch {
 	case err != nil:
-		return StreamOpened{}, err
+		return streamOpened{}, err
 	case lookup != nil || p.ID != s.Producer:
-		return StreamOpened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
+		return streamOpened{}, fmt.Errorf("producer %.255q was deleted, has expired, or is not that of resume: %w", producer, api.ErrUnknownProducer)
 	}
 	if err := x.checkGeneration(ctx, s); err != nil {
-		return StreamOpened{}, err
+		return streamOpened{}, err
 	}
 	if p.Epoch != s.Epoch {
-		return StreamOpened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
+		return streamOpened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
 	}
-	return StreamOpened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
+	return streamOpened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
 }
 
 // checkGeneration needs no confirmation of its own, because it follows a linearizable call.
-func (x *StreamSet) checkGeneration(ctx context.Context, s StreamSession) error {
+func (x *streamSet) checkGeneration(ctx context.Context, s streamSession) error {
 	result, err := x.cfg.Logs.CheckFences(ctx, []logservice.Claim{{Log: s.Log, Generation: s.Generation}}, false)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (x *StreamSet) checkGeneration(ctx context.Context, s StreamSession) error 
 	return result.Errors[0]
 }
 
-func (x *StreamSet) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
+func (x *streamSet) openProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
 	err = persist(ctx, func(ctx context.Context) (err error) {
 		o, err = x.cfg.Logs.OpenProducer(ctx, r)
 		return err

@@ -18,14 +18,14 @@ func TestOpenAndResumeSayWhatIsStored(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func(s *state) { s.producer.Last, s.producer.LastLSN = 10, 90 })
 		opened := w.open().Opened
-		require.Equal(t, StreamOpened{Log: testLog, Last: 10, LastLSN: 90, Tail: 100, Generation: 2, Resume: opened.Resume}, opened)
+		require.Equal(t, streamOpened{Log: testLog, Last: 10, LastLSN: 90, Tail: 100, Generation: 2, Resume: opened.Resume}, opened)
 
 		w.change(func(s *state) {
 			s.producer.Last, s.producer.LastLSN = 12, 104
 			s.tail = 110
 		})
 		resumed := w.resume(opened.Resume).Opened
-		require.Equal(t, StreamOpened{Log: testLog, Last: 12, LastLSN: 104, Tail: 110, Generation: 2, Resume: opened.Resume}, resumed)
+		require.Equal(t, streamOpened{Log: testLog, Last: 12, LastLSN: 104, Tail: 110, Generation: 2, Resume: opened.Resume}, resumed)
 		require.EqualValues(t, 1, w.now().producer.Epoch, "a resume fences no stream")
 	})
 }
@@ -124,8 +124,8 @@ func TestResumeSaysWhatIsGone(t *testing.T) {
 
 // Clients carry a session's text between releases, so the bytes here must never change.
 func TestSessionText(t *testing.T) {
-	east := NewStreamSet(StreamSetConfig{Cluster: "east"})
-	session := StreamSession{Claim: logservice.Claim{Log: 7, Generation: 2, Producer: 3, Epoch: 4}, incarnation: 5, first: 300, raisedAt: 6}
+	east := newStreamSet(streamSetConfig{Cluster: "east"})
+	session := streamSession{Claim: logservice.Claim{Log: 7, Generation: 2, Producer: 3, Epoch: 4}, incarnation: 5, first: 300, raisedAt: 6}
 	stored := []byte{1, 0xaa, 0xcc, 0xcf, 0xbe, 0x3, 7, 2, 3, 4, 5, 0xac, 0x02, 6}
 	text := base64.RawURLEncoding.EncodeToString
 	require.Equal(t, text(stored), east.encode(session))
@@ -140,8 +140,8 @@ func TestSessionText(t *testing.T) {
 	bad := []string{
 		text(stored) + "!",
 		text(slices.Concat([]byte{sessionVersion + 1}, stored[1:])),
-		NewStreamSet(StreamSetConfig{Cluster: "west"}).encode(session),
-		east.encode(StreamSession{Claim: session.Claim}),
+		newStreamSet(streamSetConfig{Cluster: "west"}).encode(session),
+		east.encode(streamSession{Claim: session.Claim}),
 	}
 	for length := range stored {
 		bad = append(bad, text(stored[:length]))

@@ -11,9 +11,9 @@ import (
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
-// StreamSession is what one open has given a client, for all streams that resume it. A client can forge one, and gains
+// streamSession is what one open has given a client, for all streams that resume it. A client can forge one, and gains
 // nothing that LogService.Append does not allow it.
-type StreamSession struct {
+type streamSession struct {
 	logservice.Claim
 	incarnation uint64
 	first       uint64 // the sequence at which it began
@@ -21,7 +21,7 @@ type StreamSession struct {
 }
 
 // epochOf returns the epoch for a batch. The log recognises a repeat only under the epoch that it was stored with.
-func (s StreamSession) epochOf(sequence uint64) fragment.ProducerEpoch {
+func (s streamSession) epochOf(sequence uint64) fragment.ProducerEpoch {
 	if sequence <= s.raisedAt {
 		return s.Epoch - 1
 	}
@@ -33,9 +33,9 @@ func (s StreamSession) epochOf(sequence uint64) fragment.ProducerEpoch {
 // releases, so a later release may only add fields at the end.
 const sessionVersion = 1
 
-func (x *StreamSet) clusterSum() uint64 { return uint64(crc32.ChecksumIEEE([]byte(x.cfg.Cluster))) }
+func (x *streamSet) clusterSum() uint64 { return uint64(crc32.ChecksumIEEE([]byte(x.cfg.Cluster))) }
 
-func (x *StreamSet) encode(s StreamSession) string {
+func (x *streamSet) encode(s streamSession) string {
 	fields := []uint64{
 		sessionVersion, x.clusterSum(),
 		uint64(s.Log), uint64(s.Generation), uint64(s.Producer), uint64(s.Epoch), s.incarnation, s.first, s.raisedAt,
@@ -49,8 +49,8 @@ func (x *StreamSet) encode(s StreamSession) string {
 
 var errBadResume = fmt.Errorf("%w: resume is not a value that this cluster has given out; pass it unchanged", api.ErrInvalid)
 
-// Decode returns the session of an StreamOpened.Resume. The caller must check the permission on its log.
-func (x *StreamSet) Decode(resume string) (StreamSession, error) {
+// Decode returns the session of an streamOpened.Resume. The caller must check the permission on its log.
+func (x *streamSet) Decode(resume string) (streamSession, error) {
 	b, err := base64.RawURLEncoding.DecodeString(resume)
 	whole := err == nil
 	next := func() uint64 {
@@ -61,7 +61,7 @@ func (x *StreamSet) Decode(resume string) (StreamSession, error) {
 	}
 	version := next()
 	cluster := next()
-	var s StreamSession
+	var s streamSession
 	s.Log = fragment.LogID(next())
 	s.Generation = fragment.Generation(next())
 	s.Producer = fragment.ProducerID(next())
@@ -70,7 +70,7 @@ func (x *StreamSet) Decode(resume string) (StreamSession, error) {
 	s.first = next()
 	s.raisedAt = next()
 	if !whole || version != sessionVersion || cluster != x.clusterSum() || s.first == 0 {
-		return StreamSession{}, errBadResume
+		return streamSession{}, errBadResume
 	}
 	return s, nil
 }

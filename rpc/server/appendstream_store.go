@@ -16,7 +16,7 @@ import (
 
 // store passes the batches to the log, and returns the outcome of the stream. Unless ctx has ended, every attempt has
 // its answer by then.
-func (s *AppendStream) store(ctx, leave, taking context.Context, c AppendClient) error {
+func (s *appendStream) store(ctx, leave, taking context.Context, c appendClient) error {
 	for {
 		s.mu.Lock()
 		failed := s.failed
@@ -49,7 +49,7 @@ func (s *AppendStream) store(ctx, leave, taking context.Context, c AppendClient)
 }
 
 // endIdle returns the outcome of a stream that has stopped receiving, and has stored all that it took.
-func (s *AppendStream) endIdle(ctx context.Context, cause error) error {
+func (s *appendStream) endIdle(ctx context.Context, cause error) error {
 	if bad, ok := errors.AsType[*badBatchError](cause); ok {
 		return s.endAt(ctx, bad.sequence, bad.error)
 	}
@@ -59,7 +59,7 @@ func (s *AppendStream) endIdle(ctx context.Context, cause error) error {
 	return cause
 }
 
-func (s *AppendStream) add(b *batch, c AppendClient) {
+func (s *appendStream) add(b *batch, c appendClient) {
 	b.span = c.Trace()
 	b.span.Describe(s.session.Log, b.data.Count(), b.data.Len())
 	s.mu.Lock()
@@ -71,7 +71,7 @@ func (s *AppendStream) add(b *batch, c AppendClient) {
 }
 
 // attempt sends a batch once. It waits while the log's writer has no room.
-func (s *AppendStream) attempt(ctx context.Context, b *batch) {
+func (s *appendStream) attempt(ctx context.Context, b *batch) {
 	if b.sent {
 		b.data = b.data.Unstamped() // the service owns the bytes of the earlier attempt
 	}
@@ -87,7 +87,7 @@ func (s *AppendStream) attempt(ctx context.Context, b *batch) {
 }
 
 // settle records the answer to an attempt, which the service has taken or not. It does not block.
-func (s *AppendStream) settle(b *batch, ack api.Ack, err error, taken bool) {
+func (s *appendStream) settle(b *batch, ack api.Ack, err error, taken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.outstanding--
@@ -109,7 +109,7 @@ func (s *AppendStream) settle(b *batch, ack api.Ack, err error, taken bool) {
 }
 
 // answerStoredLocked moves the stored batches at the front of flight to the answers.
-func (s *AppendStream) answerStoredLocked() {
+func (s *appendStream) answerStoredLocked() {
 	for len(s.flight) > 0 && s.flight[0].stored {
 		b := s.flight[0]
 		s.flight[0] = nil
@@ -117,7 +117,7 @@ func (s *AppendStream) answerStoredLocked() {
 		s.acked = b.last
 		s.lastStored = max(s.lastStored, b.last)
 		s.progress = time.Now()
-		s.answers = append(s.answers, StreamAnswer{Sequence: b.first, Ack: b.ack, cost: b.cost})
+		s.answers = append(s.answers, streamAnswer{Sequence: b.first, Ack: b.ack, cost: b.cost})
 		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		b.span.Answer(b.ack, nil)
 		wake(s.answered)
@@ -129,7 +129,7 @@ func (s *AppendStream) answerStoredLocked() {
 }
 
 // dropFlight gives up the batches that have no answer.
-func (s *AppendStream) dropFlight() {
+func (s *appendStream) dropFlight() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stall.Stop()
@@ -147,7 +147,7 @@ func (s *AppendStream) dropFlight() {
 // resend goes on after a failed attempt, or returns the outcome of the stream. Only the error of the oldest batch
 // counts, because the later ones fail for the gap that it leaves. That batch is sent alone until it is stored, so an
 // outage does not cost a copy of all others at each try.
-func (s *AppendStream) resend(ctx, leave context.Context) error {
+func (s *appendStream) resend(ctx, leave context.Context) error {
 	open, err := s.awaitAttempts(ctx)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (s *AppendStream) resend(ctx, leave context.Context) error {
 
 // awaitAttempts waits until every attempt has its answer, and returns a copy of flight. Until the next attempt, the
 // caller may read the batches without the lock.
-func (s *AppendStream) awaitAttempts(ctx context.Context) ([]*batch, error) {
+func (s *appendStream) awaitAttempts(ctx context.Context) ([]*batch, error) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		if s.outstanding == 0 {
@@ -191,7 +191,7 @@ func (s *AppendStream) awaitAttempts(ctx context.Context) ([]*batch, error) {
 }
 
 // endAt returns the outcome of a stream that has stored all before a sequence, and cannot store that one.
-func (s *AppendStream) endAt(ctx context.Context, sequence uint64, cause error) error {
+func (s *appendStream) endAt(ctx context.Context, sequence uint64, cause error) error {
 	if !isRefusal(cause) {
 		return s.unlessInDoubt(cause)
 	}
@@ -221,7 +221,7 @@ func (s *AppendStream) endAt(ctx context.Context, sequence uint64, cause error) 
 }
 
 // inDoubt reports whether this stream may have stored a batch that it has not answered, or may still.
-func (s *AppendStream) inDoubt() bool {
+func (s *appendStream) inDoubt() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.doubtful > s.acked
@@ -229,7 +229,7 @@ func (s *AppendStream) inDoubt() bool {
 
 // unlessInDoubt returns an error that says that nothing was stored only if that is certain. A client that resumes
 // learns a lasting cause then.
-func (s *AppendStream) unlessInDoubt(cause error) error {
+func (s *appendStream) unlessInDoubt(cause error) error {
 	if !s.inDoubt() || isGenerationFence(cause) {
 		return cause
 	}

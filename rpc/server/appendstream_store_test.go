@@ -162,14 +162,14 @@ func TestBadBatchIsRefusedBeforeTheLogSeesIt(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
 		c.send(1)
-		c.batches <- StreamBatch{Sequence: 2, Refusal: undecodable}
+		c.batches <- streamBatch{Sequence: 2, Refusal: undecodable}
 		w.take(1)[0].store()
 		c.read(1)
 		require.ErrorIs(t, c.end(), undecodable)
 		require.Equal(t, c.stream.Opened.Resume, resumeOf(c.end()))
 
 		c = w.run(w.open())
-		c.batches <- StreamBatch{Sequence: 1, Entries: entries(1, fragment.EntryBytesMax+1)}
+		c.batches <- streamBatch{Sequence: 1, Entries: entries(1, fragment.EntryBytesMax+1)}
 		require.ErrorAs(t, c.end(), new(*fragment.LimitError))
 		w.take()
 	})
@@ -179,8 +179,8 @@ func TestBatchAboveALoweredLimitCountsOnlyAsARepeat(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func(s *state) { s.limits.EntryBytesMax = 100 })
 		c := w.run(w.open())
-		c.batches <- StreamBatch{Sequence: 1, Entries: entries(1, 200)}
-		c.batches <- StreamBatch{Sequence: 2, Entries: entries(1, 200)}
+		c.batches <- streamBatch{Sequence: 1, Entries: entries(1, 200)}
+		c.batches <- streamBatch{Sequence: 2, Entries: entries(1, 200)}
 		sent := w.take(1, 2)
 		require.Equal(t, logcall.NoTail, sent[0].IfTail)
 		sent[0].store()

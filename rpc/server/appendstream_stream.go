@@ -18,42 +18,42 @@ import (
 // costMin is what a batch counts for at least, so that the limits on bytes bound the number of batches too.
 const costMin = 4 << 10
 
-// AppendClient is the front end's side of a stream.
-type AppendClient interface {
+// appendClient is the front end's side of a stream.
+type appendClient interface {
 	// Receive returns the next batch, or io.EOF after the last. It may block until Run has returned.
-	Receive(ctx context.Context) (StreamBatch, error)
+	Receive(ctx context.Context) (streamBatch, error)
 	// Charge waits until the client's quota has the bytes.
 	Charge(ctx context.Context, bytes int) error
 	// Trace starts the span of a batch. It may return nil.
 	Trace() *tracing.Span
 	// Send sends an answer.
-	Send(StreamAnswer) error
+	Send(streamAnswer) error
 	// Go calls f in a new goroutine.
 	Go(f func())
 }
 
-// StreamBatch is a batch as the client sends it.
-type StreamBatch struct {
+// streamBatch is a batch as the client sends it.
+type streamBatch struct {
 	Sequence uint64 // of its first entry
 	Entries  []fragment.Entry
 	IfTail   fragment.LSN
 	Refusal  error // why the front end could not decode the entries
 }
 
-// StreamAnswer says that a batch is durable. Ack is zero if the log has forgotten its LSNs.
-type StreamAnswer struct {
+// streamAnswer says that a batch is durable. Ack is zero if the log has forgotten its LSNs.
+type streamAnswer struct {
 	Sequence uint64
 	Ack      api.Ack
 	cost     int
 }
 
-// AppendStream is one opened stream. Three goroutines serve it: receive, store, and that of Run, which sends the answers.
+// appendStream is one opened stream. Three goroutines serve it: receive, store, and that of Run, which sends the answers.
 // So a client that does not read its answers holds up only itself.
-type AppendStream struct {
-	Opened StreamOpened
+type appendStream struct {
+	Opened streamOpened
 
-	streams *StreamSet
-	session StreamSession
+	streams *streamSet
+	session streamSession
 	resumed bool
 	window  *inflight.Budget // of the batches that were received and are not answered
 
@@ -71,7 +71,7 @@ type AppendStream struct {
 	lastStored  uint64   // the producer's last sequence that is known to be stored
 	doubtful    uint64   // the last sequence of any attempt whose outcome is unknown
 	progress    time.Time
-	answers     []StreamAnswer // to be sent
+	answers     []streamAnswer // to be sent
 }
 
 // batch is a batch between its arrival and its answer.
@@ -86,17 +86,17 @@ type batch struct {
 	data fragment.Batch
 	sent bool
 
-	// AppendStream.mu guards these.
+	// appendStream.mu guards these.
 	stored bool
 	ack    api.Ack
 	err    error // of the last attempt
 }
 
-func (x *StreamSet) newStream(s StreamSession, o StreamOpened, resumed bool) *AppendStream {
+func (x *streamSet) newStream(s streamSession, o streamOpened, resumed bool) *appendStream {
 	o.Log = s.Log
 	o.Generation = s.Generation
 	o.Resume = x.encode(s)
-	return &AppendStream{
+	return &appendStream{
 		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes, 0),
 		incoming: make(chan *batch), attempts: make(chan struct{}, 1), answered: make(chan struct{}, 1), progress: time.Now(),
 		lastStored: o.Last,
@@ -110,7 +110,7 @@ var (
 
 // Run serves the stream until it ends, and returns nil if the client has ended it and got all answers. ctx ends it at
 // once. leave must end with ctx or before: the stream then answers what is in flight, and returns leave's cause.
-func (s *AppendStream) Run(ctx, leave context.Context, c AppendClient) error {
+func (s *appendStream) Run(ctx, leave context.Context, c appendClient) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	taking, stop := context.WithCancelCause(leave)
@@ -146,7 +146,7 @@ func (s *AppendStream) Run(ctx, leave context.Context, c AppendClient) error {
 
 // WithLastStored adds the last stored sequence to an error of Run. Some gRPC libraries drop the answers that their
 // program has not read when an error arrives, so the client cannot tell that sequence from its answers.
-func (s *AppendStream) WithLastStored(err error) error {
+func (s *appendStream) WithLastStored(err error) error {
 	if errs.Has[*api.SequenceError](err) { // the client and the log disagree on which entries a sequence stands for
 		return err
 	}
@@ -166,7 +166,7 @@ func (e *lastStoredError) Unwrap() error { return e.error }
 // LastSequence is for rpc.ToError.
 func (e *lastStoredError) LastSequence() uint64 { return e.sequence }
 
-func (s *AppendStream) sendAnswers(c AppendClient) error {
+func (s *appendStream) sendAnswers(c appendClient) error {
 	s.mu.Lock()
 	answers := s.answers
 	s.answers = nil
@@ -187,7 +187,7 @@ type badBatchError struct {
 }
 
 // receive passes batches to store, and returns why there are no more.
-func (s *AppendStream) receive(ctx context.Context, c AppendClient) error {
+func (s *appendStream) receive(ctx context.Context, c appendClient) error {
 	var next uint64 // 0: the first batch of a resumed stream tells
 	if !s.resumed {
 		next = s.session.first
@@ -213,7 +213,7 @@ func (s *AppendStream) receive(ctx context.Context, c AppendClient) error {
 
 // checkSequence keeps a client that has miscounted from being told that its new entries are stored already. The log
 // cannot compare them with batches that it has forgotten.
-func (s *AppendStream) checkSequence(have, next uint64) error {
+func (s *appendStream) checkSequence(have, next uint64) error {
 	switch {
 	case next != 0 && have != next:
 		return &api.SequenceError{Have: have, Last: next - 1}
@@ -224,7 +224,7 @@ func (s *AppendStream) checkSequence(have, next uint64) error {
 }
 
 // encode does not compress: the log recognises a repeat by its bytes, which another node must be able to make again.
-func (s *AppendStream) encode(in StreamBatch) (*batch, error) {
+func (s *appendStream) encode(in streamBatch) (*batch, error) {
 	if in.Refusal != nil {
 		return nil, in.Refusal
 	}
@@ -245,7 +245,7 @@ func (s *AppendStream) encode(in StreamBatch) (*batch, error) {
 }
 
 // admit waits until store takes a batch. The memory that all streams share comes last.
-func (s *AppendStream) admit(ctx context.Context, c AppendClient, b *batch) error {
+func (s *appendStream) admit(ctx context.Context, c appendClient, b *batch) error {
 	if err := c.Charge(ctx, b.data.Len()); err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (s *AppendStream) admit(ctx context.Context, c AppendClient, b *batch) erro
 }
 
 // acquire waits for the memory that all streams share. It looks at the log's settings only if it would have to wait.
-func (x *StreamSet) acquire(ctx context.Context, log fragment.LogID, bytes int) error {
+func (x *streamSet) acquire(ctx context.Context, log fragment.LogID, bytes int) error {
 	if x.budget.TryAcquire(uint64(log), bytes) {
 		return nil
 	}

@@ -17,7 +17,7 @@ func TestBatchesArePipelinedAndAnsweredInOrder(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func(s *state) { s.producer.Last = 10 })
 		c := w.run(w.open())
-		c.batches <- StreamBatch{Sequence: 11, Entries: entries(3, 1), IfTail: 111}
+		c.batches <- streamBatch{Sequence: 11, Entries: entries(3, 1), IfTail: 111}
 		c.send(14, 15)
 		close(c.batches)
 
@@ -119,7 +119,7 @@ func TestBatchAboveTheLimitsGoesAlone(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
 		c.send(1)
-		c.batches <- StreamBatch{Sequence: 2, Entries: entries(1, 2*nodeBatches*costMin)}
+		c.batches <- streamBatch{Sequence: 2, Entries: entries(1, 2*nodeBatches*costMin)}
 		c.send(3)
 		for sequence := uint64(1); sequence <= 3; sequence++ {
 			w.take(sequence)[0].store()

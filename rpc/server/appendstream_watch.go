@@ -26,12 +26,12 @@ type watcher struct {
 	fences logservice.FenceChecker
 
 	mu      sync.Mutex
-	streams map[*AppendStream]struct{}
+	streams map[*appendStream]struct{}
 	end     func() // ends the goroutine, and waits for it
 }
 
 // add watches a stream until remove is called.
-func (w *watcher) add(s *AppendStream) (remove func()) {
+func (w *watcher) add(s *appendStream) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.streams) == 0 {
@@ -45,14 +45,14 @@ func (w *watcher) startLocked() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { w.run(ctx) })
-	w.streams = map[*AppendStream]struct{}{}
+	w.streams = map[*appendStream]struct{}{}
 	w.end = func() {
 		cancel()
 		running.Wait()
 	}
 }
 
-func (w *watcher) remove(s *AppendStream) {
+func (w *watcher) remove(s *appendStream) {
 	w.mu.Lock()
 	delete(w.streams, s)
 	last := len(w.streams) == 0
@@ -88,7 +88,7 @@ func (w *watcher) run(ctx context.Context) {
 }
 
 // check stops the streams whose claims have failed for good. An error says that this node cannot check any.
-func (w *watcher) check(ctx context.Context, all []*AppendStream) error {
+func (w *watcher) check(ctx context.Context, all []*appendStream) error {
 	for streams := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(streams))
 		for i, s := range streams {
@@ -107,7 +107,7 @@ func (w *watcher) check(ctx context.Context, all []*AppendStream) error {
 	return nil
 }
 
-func (s *AppendStream) sinceProgress() time.Duration {
+func (s *appendStream) sinceProgress() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.progress)

@@ -62,7 +62,7 @@ type state struct {
 type world struct {
 	logservice.Router
 	t        *testing.T
-	streams  *StreamSet
+	streams  *streamSet
 	attempts chan attempt
 	checks   atomic.Int64 // calls of CheckFences
 
@@ -75,14 +75,14 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	bubble.Test(t, func(t *testing.T) {
 		w := &world{t: t, attempts: make(chan attempt, queueMax)}
 		w.state = state{producer: api.ProducerInfo{ID: 3}, generation: 2, tail: 100, incarnation: 1, faults: make(map[streamCall]error)}
-		w.streams = NewStreamSet(w.config())
+		w.streams = newStreamSet(w.config())
 		t.Cleanup(func() { require.Zero(t, w.streams.budget.Taken(), "bytes that ended streams still hold") })
 		test(t, w)
 	})
 }
 
-func (w *world) config() StreamSetConfig {
-	return StreamSetConfig{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
+func (w *world) config() streamSetConfig {
+	return streamSetConfig{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
 }
 
 func (w *world) Incarnation() uint64 { return w.now().incarnation }
@@ -200,36 +200,36 @@ func (w *world) awaitResend(sequence uint64) attempt {
 	return a
 }
 
-// client is the AppendClient of a running stream. It reads answers only when the test asks for them.
+// client is the appendClient of a running stream. It reads answers only when the test asks for them.
 type client struct {
 	w            *world
-	stream       *AppendStream
+	stream       *appendStream
 	abort, leave context.CancelCauseFunc
 	hangUp       func()
 	charged      atomic.Int64
 
-	batches chan StreamBatch
-	answers chan StreamAnswer
+	batches chan streamBatch
+	answers chan streamAnswer
 	hungUp  chan struct{}
 	ended   chan struct{}
 	outcome error // of Run, once ended is closed
 }
 
-func (w *world) open() *AppendStream {
+func (w *world) open() *appendStream {
 	w.t.Helper()
 	s, err := w.streams.Open(w.t.Context(), api.OpenRequest{Log: testLog, Name: testProducer})
 	require.NoError(w.t, err)
 	return s
 }
 
-func (w *world) tryResume(resume string) (*AppendStream, error) {
+func (w *world) tryResume(resume string) (*appendStream, error) {
 	w.t.Helper()
 	session, err := w.streams.Decode(resume)
 	require.NoError(w.t, err)
 	return w.streams.Resume(w.t.Context(), session, testProducer)
 }
 
-func (w *world) resume(resume string) *AppendStream {
+func (w *world) resume(resume string) *appendStream {
 	w.t.Helper()
 	s, err := w.tryResume(resume)
 	require.NoError(w.t, err)
@@ -237,12 +237,12 @@ func (w *world) resume(resume string) *AppendStream {
 }
 
 // run serves a stream until it ends, or the test does.
-func (w *world) run(s *AppendStream) *client {
+func (w *world) run(s *appendStream) *client {
 	ctx, abort := context.WithCancelCause(w.t.Context())
 	leaving, leave := context.WithCancelCause(ctx)
 	c := &client{
 		w: w, stream: s, abort: abort, leave: leave,
-		batches: make(chan StreamBatch, queueMax), answers: make(chan StreamAnswer), hungUp: make(chan struct{}), ended: make(chan struct{}),
+		batches: make(chan streamBatch, queueMax), answers: make(chan streamAnswer), hungUp: make(chan struct{}), ended: make(chan struct{}),
 	}
 	c.hangUp = sync.OnceFunc(func() { close(c.hungUp) })
 	go func() {
@@ -257,15 +257,15 @@ func (w *world) run(s *AppendStream) *client {
 	return c
 }
 
-func (c *client) Receive(ctx context.Context) (StreamBatch, error) {
+func (c *client) Receive(ctx context.Context) (streamBatch, error) {
 	select {
 	case b, ok := <-c.batches:
 		if !ok {
-			return StreamBatch{}, io.EOF
+			return streamBatch{}, io.EOF
 		}
 		return b, nil
 	case <-ctx.Done():
-		return StreamBatch{}, ctx.Err()
+		return streamBatch{}, ctx.Err()
 	}
 }
 
@@ -276,7 +276,7 @@ func (c *client) Charge(_ context.Context, bytes int) error {
 
 func (c *client) Trace() *tracing.Span { return nil }
 
-func (c *client) Send(a StreamAnswer) error {
+func (c *client) Send(a streamAnswer) error {
 	select {
 	case c.answers <- a:
 		return nil
@@ -295,12 +295,12 @@ func entries(count, bytes int) []fragment.Entry {
 // send sends a batch of one small entry for each sequence.
 func (c *client) send(sequences ...uint64) {
 	for _, sequence := range sequences {
-		c.batches <- StreamBatch{Sequence: sequence, Entries: entries(1, 1)}
+		c.batches <- streamBatch{Sequence: sequence, Entries: entries(1, 1)}
 	}
 }
 
 // read returns the new answers, which must be for exactly these sequences. No time passes.
-func (c *client) read(sequences ...uint64) (all []StreamAnswer) {
+func (c *client) read(sequences ...uint64) (all []streamAnswer) {
 	c.w.t.Helper()
 	var got []uint64
 	for {

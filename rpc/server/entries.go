@@ -20,7 +20,7 @@ type entryService struct {
 	logv1.UnimplementedEntryServiceServer
 	s       *Server
 	waiting *waitingAppends
-	streams *StreamSet
+	streams *streamSet
 }
 
 var errTooManyEntries = &api.BusyError{What: "too many bytes of AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}

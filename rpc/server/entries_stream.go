@@ -19,9 +19,9 @@ import (
 
 // newAppendStreams lets a stream have about as much in flight as a wpd.Writer, and all streams as much as a
 // wpd.Client. The batches are those in the buffer of the log's writer, not copies.
-func newAppendStreams(s *Server) *StreamSet {
+func newAppendStreams(s *Server) *streamSet {
 	receive := int(s.cfg.Limits.ReceiveBytes)
-	return NewStreamSet(StreamSetConfig{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
+	return newStreamSet(streamSetConfig{Logs: s.logs, Cluster: s.cfg.ClusterID, StreamBytes: 3 * receive, NodeBytes: 4 * receive})
 }
 
 func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer) error {
@@ -56,7 +56,7 @@ func (x *entryService) AppendStream(stream logv1.EntryService_AppendStreamServer
 	return opened.WithLastStored(err)
 }
 
-func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*AppendStream, error) {
+func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*appendStream, error) {
 	if m.GetLog() != "" {
 		if err := auth.From(ctx).Allow(auth.Append, m.GetLog()); err != nil {
 			return nil, err
@@ -76,7 +76,7 @@ func (x *entryService) openStream(ctx context.Context, m *logv1.StreamOpen) (*Ap
 }
 
 // resumeStream looks at the session's log first, so that a deleted one is reported as that, whatever has its name now.
-func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*AppendStream, error) {
+func (x *entryService) resumeStream(ctx context.Context, m *logv1.StreamOpen) (*appendStream, error) {
 	if x.s.cfg.ReadOnly { // to resume changes nothing, so the logs would not refuse it
 		return nil, api.ErrReadOnly
 	}
@@ -108,7 +108,7 @@ func (s *Server) mayAppendEntries(ctx context.Context, log fragment.LogID) error
 	return s.visibleForEntries(ctx, log)
 }
 
-// streamClient implements AppendClient.
+// streamClient implements appendClient.
 type streamClient struct {
 	s      *Server
 	stream logv1.EntryService_AppendStreamServer
@@ -147,27 +147,27 @@ func (c *streamClient) malformed(text string) error {
 	return err
 }
 
-func (c *streamClient) sendOpened(o StreamOpened) error {
+func (c *streamClient) sendOpened(o streamOpened) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Opened{Opened: &logv1.StreamOpened{
 		LogId: uint64(o.Log), LastSequence: o.Last, LastLsn: uint64(o.LastLSN), TailLsn: uint64(o.Tail),
 		Generation: uint64(o.Generation), Resume: o.Resume,
 	}}})
 }
 
-func (c *streamClient) Receive(ctx context.Context) (StreamBatch, error) {
+func (c *streamClient) Receive(ctx context.Context) (streamBatch, error) {
 	m, err := c.stream.Recv()
 	if err != nil {
-		return StreamBatch{}, err
+		return streamBatch{}, err
 	}
 	b := m.GetBatch()
 	if b == nil {
-		return StreamBatch{}, c.malformed("each message after the first must be a batch")
+		return streamBatch{}, c.malformed("each message after the first must be a batch")
 	}
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.log); err != nil {
-		return StreamBatch{}, err
+		return streamBatch{}, err
 	}
 	entries, refusal := entriesFrom(b.GetEntries())
-	return StreamBatch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
+	return streamBatch{Sequence: b.GetSequence(), Entries: entries, IfTail: fragment.LSN(b.GetIfTail()), Refusal: refusal}, nil
 }
 
 func (c *streamClient) Charge(ctx context.Context, bytes int) error {
@@ -178,7 +178,7 @@ func (c *streamClient) Trace() *tracing.Span {
 	return c.s.traceCall(c.stream.Context(), "EntryService")
 }
 
-func (c *streamClient) Send(a StreamAnswer) error {
+func (c *streamClient) Send(a streamAnswer) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Appended{Appended: &logv1.StreamAppended{
 		Sequence: a.Sequence, FromLsn: uint64(a.Ack.From), ToLsn: uint64(a.Ack.To), TimeMicros: int64(a.Ack.Time),
 		Durability: logv1.Durability(a.Ack.Durability),

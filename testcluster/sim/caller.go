@@ -215,14 +215,14 @@ func (c *caller) delete(ctx context.Context) error {
 
 // deleteErased deletes the erased logs that a recovery has brought back without their keys, as
 // an operator must.
-func (c *caller) deleteErased(ctx context.Context, r *RecoveredCluster) error {
+func (c *caller) deleteErased(ctx context.Context, r *recoveredCluster) error {
 	for _, x := range c.own {
 		if !x.encrypted || !x.doomed {
 			continue
 		}
 		log, err := r.Client().Log(ctx, x.name)
 		if err == nil {
-			err = ResumeRecovered(ctx, log)
+			err = resumeRecovered(ctx, log)
 		}
 		if err == nil {
 			err = r.Client().Delete(ctx, x.name)

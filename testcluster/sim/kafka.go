@@ -91,7 +91,7 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 }
 
 // checkTransactions checks a recovered cluster. Only missing journals may tear a transaction.
-func (w *world) checkTransactions(ctx context.Context, r *RecoveredCluster) error {
+func (w *world) checkTransactions(ctx context.Context, r *recoveredCluster) error {
 	incomplete := r.Backup != nil && len(r.Backup.Incomplete) > 0
 	if incomplete || len(r.Report.Lost) > 0 {
 		return nil

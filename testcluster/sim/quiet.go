@@ -216,7 +216,7 @@ func (q *quiet) holdAndStop(ctx context.Context) error {
 	}
 	q.closing.Wait()
 	q.stopAll()
-	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *RecoveredCluster) error {
+	q.copier.copyCluster(q.rnd, func(ctx context.Context, r *recoveredCluster) error {
 		recovered, err := r.Client().Log(ctx, log.Name())
 		if err != nil {
 			return fmt.Errorf("the log that was held before the stop: %w", err)

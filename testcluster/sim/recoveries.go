@@ -1,6 +1,6 @@
 // MERGED Package recoveries checks what the random tests recover.
 //
-// A [CopyBucket] of a cluster is recovered, started, and compared with the original's history. A [RecoveryStore]
+// A [copyBucket] of a cluster is recovered, started, and compared with the original's history. A [recoveryStore]
 // knows which logs depend on journals, and which chains were sealed from them. It watches what is
 // created in the bucket, because collection may delete the evidence later.
 
@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// RecoveryStore is a store that notes the objects of chains. Safe for concurrent use.
-type RecoveryStore struct {
+// recoveryStore is a store that notes the objects of chains. Safe for concurrent use.
+type recoveryStore struct {
 	blobstore.Raw
 
 	mu       sync.Mutex
@@ -34,8 +34,8 @@ type object struct {
 }
 
 // RecoveryWatch wraps a store that has no chains yet.
-func RecoveryWatch(raw blobstore.Raw) *RecoveryStore {
-	return &RecoveryStore{
+func RecoveryWatch(raw blobstore.Raw) *recoveryStore {
+	return &recoveryStore{
 		Raw: raw, writers: make(map[fragment.Epoch]fragment.Opening),
 		journals: make(map[fragment.Epoch]bool), memory: make(map[fragment.Epoch]bool),
 		chains: make(map[fragment.Epoch]map[uint64]object),
@@ -43,7 +43,7 @@ func RecoveryWatch(raw blobstore.Raw) *RecoveryStore {
 }
 
 // Create implements blobstore.Raw.
-func (s *RecoveryStore) Create(ctx context.Context, key string, parts [][]byte) error {
+func (s *recoveryStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	if err := s.Raw.Create(ctx, key, parts); err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (s *RecoveryStore) Create(ctx context.Context, key string, parts [][]byte) 
 	return nil
 }
 
-func (s *RecoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
+func (s *recoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o, err := fragment.Decode(bytes.Join(parts, nil))
@@ -81,7 +81,7 @@ func (s *RecoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) err
 
 // Exposed returns the logs that may have entries only in journals, each with its chain: the last
 // attach record of such a log is on a journal chain without a seal.
-func (s *RecoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
+func (s *recoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[fragment.LogID]fragment.Attachment)
@@ -110,7 +110,7 @@ func (s *RecoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
 }
 
 // HasHole reports whether the upload of a chain's object has overtaken that of an earlier one.
-func (s *RecoveryStore) HasHole(epoch fragment.Epoch) bool {
+func (s *recoveryStore) HasHole(epoch fragment.Epoch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n := range s.chains[epoch] {
@@ -123,7 +123,7 @@ func (s *RecoveryStore) HasHole(epoch fragment.Epoch) bool {
 
 // Chains returns how many chains got entries from their journals at a seal, and how many from
 // the memory of a writer that sealed its own chain.
-func (s *RecoveryStore) Chains() (fromJournals, fromMemory int) {
+func (s *recoveryStore) Chains() (fromJournals, fromMemory int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.journals), len(s.memory)

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-func (r *RecoveredCluster) check(ctx context.Context, checks []CheckRecovery) (err error) {
+func (r *recoveredCluster) check(ctx context.Context, checks []checkRecovery) (err error) {
 	if r.logs, err = r.read(ctx); err != nil {
 		return err
 	}
@@ -27,9 +27,9 @@ func (r *RecoveredCluster) check(ctx context.Context, checks []CheckRecovery) (e
 }
 
 // OneMoment reports whether the copy promises to hold the causes of all that it holds.
-func (c CopyBucket) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
+func (c copyBucket) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
 
-func (r *RecoveredCluster) checkCauses() error {
+func (r *recoveredCluster) checkCauses() error {
 	if !r.OneMoment() {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (r *RecoveredCluster) checkCauses() error {
 }
 
 // read reads the logs of the ledger. A log that the copy does not know is empty.
-func (r *RecoveredCluster) read(ctx context.Context) (all []testcluster.Contents, _ error) {
+func (r *recoveredCluster) read(ctx context.Context) (all []testcluster.Contents, _ error) {
 	scratch := testcluster.NewLedger(r.Ledger.Run, nil) // the copy's reads are no part of the original's history
 	for _, name := range r.Ledger.Logs() {
 		log, err := r.Client().Log(ctx, name)
@@ -66,11 +66,11 @@ func (r *RecoveredCluster) read(ctx context.Context) (all []testcluster.Contents
 }
 
 // LastSent returns the ledger's moment at which the copy's newest append was sent.
-func (r *RecoveredCluster) LastSent() int { return r.Ledger.LastSent(r.logs) }
+func (r *recoveredCluster) LastSent() int { return r.Ledger.LastSent(r.logs) }
 
 // HoldsAllUntil checks that the copy has every entry that was acknowledged until a moment of the
 // ledger, except for what the reports of the backup and the recovery admit.
-func (r *RecoveredCluster) HoldsAllUntil(moment int) error {
+func (r *recoveredCluster) HoldsAllUntil(moment int) error {
 	expect := testcluster.Expect{Lost: make(map[string][]testcluster.Range)}
 	for _, lost := range r.Report.Lost {
 		given := testcluster.Range{From: lost.From, To: cmp.Or(lost.To, math.MaxUint64)}

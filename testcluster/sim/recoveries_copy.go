@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// CopyBucket is what is left of a cluster after a disaster, and what its recovery must bring back.
-type CopyBucket struct {
+// copyBucket is what is left of a cluster after a disaster, and what its recovery must bring back.
+type copyBucket struct {
 	Bucket        blobstore.Raw
 	Keys          node.EncryptionConfig
 	DataDir       string // for the recovered node
@@ -35,20 +35,20 @@ type CopyBucket struct {
 	Backup *backup.Report
 }
 
-// RecoveredCluster is the cluster that was recovered from a CopyBucket. It has one node.
-type RecoveredCluster struct {
+// recoveredCluster is the cluster that was recovered from a copyBucket. It has one node.
+type recoveredCluster struct {
 	*node.Node
-	CopyBucket
+	copyBucket
 	Report *adopt.Report
 
 	logs []testcluster.Contents // those of the ledger, as the node had them at its start
 }
 
-// A CheckRecovery compares a recovered cluster with a part of the history that the ledger does not know.
-type CheckRecovery func(context.Context, *RecoveredCluster) error
+// A checkRecovery compares a recovered cluster with a part of the history that the ledger does not know.
+type checkRecovery func(context.Context, *recoveredCluster) error
 
 // Recover recovers the copy, starts a node on it, and checks that node. It uses the copy up.
-func (c CopyBucket) Recover(ctx context.Context, checks ...CheckRecovery) (*adopt.Report, error) {
+func (c copyBucket) Recover(ctx context.Context, checks ...checkRecovery) (*adopt.Report, error) {
 	store := blobstore.New(c.Bucket, blobstore.Options{})
 	report, err := c.run(ctx, store, false)
 	if errs.Has[*recovery.JournalLossError](err) && len(c.MayLose) > 0 {
@@ -61,11 +61,11 @@ func (c CopyBucket) Recover(ctx context.Context, checks ...CheckRecovery) (*adop
 	if err != nil {
 		return nil, fmt.Errorf("start the recovered node: %w", err)
 	}
-	r := &RecoveredCluster{Node: n, CopyBucket: c, Report: report}
+	r := &recoveredCluster{Node: n, copyBucket: c, Report: report}
 	return report, errors.Join(r.check(ctx, checks), n.Close())
 }
 
-func (c CopyBucket) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
+func (c copyBucket) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
 	r, err := node.OpenRecovery(ctx, node.RecoverConfig{
 		Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, JournalStores: c.JournalStores, AcceptJournalLoss: acceptLoss,
 	})
@@ -94,7 +94,7 @@ func (c CopyBucket) run(ctx context.Context, store *blobstore.Bucket, acceptLoss
 }
 
 // checkReport allows only losses for lack of journals: a log's end, and what a hole in its chain stands for.
-func (c CopyBucket) checkReport(report *adopt.Report) error {
+func (c copyBucket) checkReport(report *adopt.Report) error {
 	for _, lost := range report.Lost {
 		notUploaded := lost.To == 0 || slices.Contains(c.WithHole, lost.ID)
 		if !notUploaded || !slices.Contains(c.MayLose, lost.ID) {
@@ -108,6 +108,6 @@ func (c CopyBucket) checkReport(report *adopt.Report) error {
 }
 
 // HasLost reports whether the recovery has given up entries of a log.
-func (r *RecoveredCluster) HasLost(log string) bool {
+func (r *recoveredCluster) HasLost(log string) bool {
 	return slices.ContainsFunc(r.Report.Lost, func(lost adopt.LostRange) bool { return lost.Name == log })
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // operate puts the cluster into service: it appends, collects garbage, resumes retention and verifies.
-func (r *RecoveredCluster) operate(ctx context.Context) error {
+func (r *recoveredCluster) operate(ctx context.Context) error {
 	for _, c := range r.logs {
 		if err := r.appendTo(ctx, c); err != nil {
 			return fmt.Errorf("append to log %s: %w", c.Log, err)
@@ -43,15 +43,15 @@ func (r *RecoveredCluster) operate(ctx context.Context) error {
 	return r.verify(ctx)
 }
 
-// ResumeRecovered resumes the retention of one log, so that it can be trimmed or deleted.
-func ResumeRecovered(ctx context.Context, log *wpd.Log) error {
+// resumeRecovered resumes the retention of one log, so that it can be trimmed or deleted.
+func resumeRecovered(ctx context.Context, log *wpd.Log) error {
 	if err := log.Release(ctx, wpd.RecoveryHold); !errors.Is(err, wpd.ErrNotFound) {
 		return err
 	}
 	return nil
 }
 
-func (r *RecoveredCluster) appendTo(ctx context.Context, c testcluster.Contents) error {
+func (r *recoveredCluster) appendTo(ctx context.Context, c testcluster.Contents) error {
 	log, err := r.Client().Log(ctx, c.Log)
 	if errors.Is(err, wpd.ErrNotFound) {
 		return nil // it had no entries yet
@@ -72,7 +72,7 @@ func (r *RecoveredCluster) appendTo(ctx context.Context, c testcluster.Contents)
 
 // collectNoEntry runs a cycle, which must remove nothing for its age. If the recovery has paused
 // retention, it must remove nothing at all.
-func (r *RecoveredCluster) collectNoEntry(ctx context.Context) error {
+func (r *recoveredCluster) collectNoEntry(ctx context.Context) error {
 	kept := make(map[string][]wpd.Entry)
 	for info, err := range r.Client().Logs(ctx, "") {
 		if err != nil {
@@ -104,7 +104,7 @@ func (r *RecoveredCluster) collectNoEntry(ctx context.Context) error {
 }
 
 // entries reads a log, with the chunks of its large values. It passes only a loss that the recovery has reported.
-func (r *RecoveredCluster) entries(ctx context.Context, name string) (all []wpd.Entry, _ error) {
+func (r *recoveredCluster) entries(ctx context.Context, name string) (all []wpd.Entry, _ error) {
 	log, err := r.Client().Log(ctx, name)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (r *RecoveredCluster) entries(ctx context.Context, name string) (all []wpd.
 }
 
 // verify allows no problem but the losses that the recovery has reported.
-func (r *RecoveredCluster) verify(ctx context.Context) error {
+func (r *recoveredCluster) verify(ctx context.Context) error {
 	text, err := r.Verify(ctx, func(_, _ uint64) {})
 	if err != nil {
 		return fmt.Errorf("verify: %w", err)
@@ -136,6 +136,6 @@ func (r *RecoveredCluster) verify(ctx context.Context) error {
 	return nil
 }
 
-func (r *RecoveredCluster) explains(p offline.Problem) bool {
+func (r *recoveredCluster) explains(p offline.Problem) bool {
 	return slices.ContainsFunc(r.Report.Lost, func(lost adopt.LostRange) bool { return p.Log == lost.ID && p.From >= lost.From })
 }

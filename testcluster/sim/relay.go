@@ -121,9 +121,9 @@ func (r *relay) round(ctx context.Context, in, out *wpd.Writer, cursor *wpd.Curs
 }
 
 // promise returns the check of the cursor in a copy that begins now.
-func (r *relay) promise() CheckRecovery {
+func (r *relay) promise() checkRecovery {
 	committed := wpd.LSN(r.committed.Load())
-	return func(ctx context.Context, recovered *RecoveredCluster) error {
+	return func(ctx context.Context, recovered *recoveredCluster) error {
 		at, err := relayPosition(ctx, recovered.Client())
 		if err != nil {
 			return fmt.Errorf("cursor %s: %w", relayCursor, err)
@@ -139,7 +139,7 @@ func (r *relay) promise() CheckRecovery {
 }
 
 // checkCauses checks that a recovered cursor is neither ahead of the entries nor behind them.
-func (r *relay) checkCauses(recovered *RecoveredCluster, at wpd.LSN) error {
+func (r *relay) checkCauses(recovered *recoveredCluster, at wpd.LSN) error {
 	lastSent := recovered.LastSent()
 	for _, c := range r.commits {
 		if c.position == at {
@@ -155,7 +155,7 @@ func (r *relay) checkCauses(recovered *RecoveredCluster, at wpd.LSN) error {
 }
 
 // checkCauses lets a commit outlive its result only if the recovery has said so.
-func (c commit) checkCauses(recovered *RecoveredCluster) error {
+func (c commit) checkCauses(recovered *recoveredCluster) error {
 	lost := slices.ContainsFunc(recovered.Report.Lost, func(l adopt.LostRange) bool { return l.Name == results && l.From <= c.result })
 	named := slices.ContainsFunc(recovered.Report.MayBeAhead, func(p adopt.AheadPosition) bool { return p.Name == relayCursor })
 	if lost && !named {

@@ -78,7 +78,7 @@ func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 }
 
 // checkCopy replays the log in a recovered cluster, which may be older than the log.
-func (t *table) checkCopy(ctx context.Context, r *RecoveredCluster) error {
+func (t *table) checkCopy(ctx context.Context, r *recoveredCluster) error {
 	if r.HasLost(t.Name) {
 		return t.giveUp(ctx, r.Client())
 	}
@@ -95,7 +95,7 @@ func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
 	if err != nil {
 		return err
 	}
-	if err := ResumeRecovered(ctx, log); err != nil {
+	if err := resumeRecovered(ctx, log); err != nil {
 		return err
 	}
 	tail, err := log.Tail(ctx, wpd.Linearizable())

@@ -94,7 +94,7 @@ type world struct {
 	relay      *relay
 	copier     *copier
 	bucket     *blobtest.Mem
-	seals      *RecoveryStore
+	seals      *recoveryStore
 	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
 	zones      *zones            // nil unless the nodes have journal buckets
 	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal

@@ -45,7 +45,7 @@ type journals struct {
 	room     *semaphore.Weighted
 	backlog  *fairqueue.Queue // as large as room, since entries are acknowledged before their upload
 	inUse    func()           // reports room to Config.OnJournalBuffer
-	failures KeeperFailures
+	failures keeperFailures
 
 	admitting sync.Mutex // makes the check of the bucket's headroom and a reservation one step
 
@@ -78,7 +78,7 @@ func (j *journals) openFailed(err error) error {
 // replication is the journal of one chain. It implements segment.Journal.
 type replication struct {
 	*journal.Sender
-	members []Keeper
+	members []keeper
 	pool    journal.Buckets // nil unless the members are buckets
 
 	warnedSlow time.Time // only tendJournals uses it
@@ -119,11 +119,11 @@ func (s *Set) SlotFor(m *fsm.Log) Slot {
 }
 
 // candidates lists the nodes of the cluster.
-func (s *Set) candidates() (nodes []Keeper) {
+func (s *Set) candidates() (nodes []keeper) {
 	s.meta.View(func(m *fsm.State) {
 		for n := range m.Nodes() {
 			if !n.Removed {
-				nodes = append(nodes, Keeper{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
+				nodes = append(nodes, keeper{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
 			}
 		}
 	})
@@ -134,13 +134,13 @@ func (s *Set) candidates() (nodes []Keeper) {
 	for i, n := range nodes {
 		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
 		verdict, sick := verdicts[n.Identity]
-		nodes[i].Slow = sick && SlowsJournals(verdict.Cause)
+		nodes[i].Slow = sick && slowsJournals(verdict.Cause)
 	}
 	return nodes
 }
 
 // chooseMembers returns the members that a new journal chain would get, or why there can be none.
-func (s *Set) chooseMembers() ([]Keeper, error) {
+func (s *Set) chooseMembers() ([]keeper, error) {
 	if s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
@@ -155,9 +155,9 @@ func (s *Set) chooseMembers() ([]Keeper, error) {
 		return nil, failed
 	}
 	if s.usesBuckets() {
-		return ChooseBucketKeepers(s.cfg.Journals.Buckets.Status())
+		return chooseBucketKeepers(s.cfg.Journals.Buckets.Status())
 	}
-	return ChooseKeepers(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
+	return chooseKeepers(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
 }
 
 // grant gets the epoch of a new chain, and the members of a journal chain.
@@ -217,7 +217,7 @@ func (s *Set) membersOf(c *Chain) []journal.Member {
 }
 
 // noteFailure keeps a member out of new chains for a while.
-func (s *Set) noteFailure(n Keeper, cause error) {
+func (s *Set) noteFailure(n keeper, cause error) {
 	if s.usesBuckets() {
 		s.cfg.Journals.Buckets.Failed(n.Identity, cause)
 		return
@@ -285,7 +285,7 @@ func (s *Set) tendJournals(c *Chain) {
 		}
 		s.checkSpeed(c, status)
 		next, err := s.chooseMembers()
-		if err != nil || !BetterKeepers(next, working) || s.uploadsAreLate() {
+		if err != nil || !betterKeepers(next, working) || s.uploadsAreLate() {
 			best = time.Now()
 		} else if time.Since(best) >= journalReplace && c.Alive() {
 			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.Epoch)
@@ -295,11 +295,11 @@ func (s *Set) tendJournals(c *Chain) {
 }
 
 // noteFailures records the members that have failed since the last call, and returns those that work.
-func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []Keeper) {
+func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []keeper) {
 	nodes := s.candidates()
 	for i, m := range status {
 		n := c.journal.members[i]
-		if at := slices.IndexFunc(nodes, func(x Keeper) bool { return x.Identity == n.Identity }); at >= 0 {
+		if at := slices.IndexFunc(nodes, func(x keeper) bool { return x.Identity == n.Identity }); at >= 0 {
 			n = nodes[at]
 		}
 		was := failed[i]

@@ -17,9 +17,9 @@ func (r *replication) uploaded(began time.Time) {
 	r.uploads = r.uploads.With(began)
 }
 
-func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) KeeperSpeed {
+func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) keeperSpeed {
 	r := c.journal
-	speed := KeeperSpeed{Members: r.members}
+	speed := keeperSpeed{Members: r.members}
 	speed.Commits, speed.Writes = r.Timings()
 	speed.Pace = max(s.cfg.FlushInterval, s.cfg.Budget.Every())
 	for i, m := range status {

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/segment/journal"
 )
 
-// Keeper is a node of the cluster, or a journal bucket.
-type Keeper struct {
+// keeper is a node of the cluster, or a journal bucket.
+type keeper struct {
 	Identity string
 	Boot     uint64
 	Zone     string
@@ -23,33 +23,33 @@ type Keeper struct {
 	Slow     bool   // the leader has found it sick in a way that delays a journal
 }
 
-func (n Keeper) String() string {
+func (n keeper) String() string {
 	if n.URL != "" {
 		return "journal bucket " + n.URL
 	}
 	return "node " + n.Identity
 }
 
-// SlowsJournals reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
+// slowsJournals reports whether a node that is sick for this cause is slow to keep a journal. A journal needs
 // neither the bucket nor the cache, and such a node may be the only one in its zone.
-func SlowsJournals(cause health.Cause) bool {
+func slowsJournals(cause health.Cause) bool {
 	return cause != health.Bucket && cause != health.CacheDisk
 }
 
-// ChooseKeepers returns the members of a new chain, the writer first. nodes must be in a fixed order
+// chooseKeepers returns the members of a new chain, the writer first. nodes must be in a fixed order
 // and include the writer. It prefers nodes that are up, then those that are not slow, then further
 // zones, then those that follow the writer in nodes, which spreads the journals evenly. A node that
 // is down is chosen only if there is no other, and catches up when it returns.
-func ChooseKeepers(nodes []Keeper, writer string, copies int) ([]Keeper, error) {
-	at := slices.IndexFunc(nodes, func(n Keeper) bool { return n.Identity == writer })
+func chooseKeepers(nodes []keeper, writer string, copies int) ([]keeper, error) {
+	at := slices.IndexFunc(nodes, func(n keeper) bool { return n.Identity == writer })
 	if at < 0 || len(nodes) < copies {
 		return nil, fmt.Errorf("journals need %d nodes, the cluster has %d; a single node needs journal_copies 1", copies, len(nodes))
 	}
-	chosen, rest := []Keeper{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
+	chosen, rest := []keeper{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
 	for len(chosen) < copies {
 		best := 0
 		for i := range rest {
-			if BetterKeepers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
+			if betterKeepers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
 				best = i
 			}
 		}
@@ -69,16 +69,16 @@ func soManyDo(n int) string {
 	return fmt.Sprintf("%d do", n)
 }
 
-// BetterKeepers reports whether a has more nodes that are up than b. If they have as many, it compares how
+// betterKeepers reports whether a has more nodes that are up than b. If they have as many, it compares how
 // many of those are not slow, and then in how many zones these are.
-func BetterKeepers(a, b []Keeper) bool {
+func betterKeepers(a, b []keeper) bool {
 	x, y := scoreOf(a), scoreOf(b)
 	return cmp.Or(x.up-y.up, x.quick-y.quick, x.zones-y.zones) > 0
 }
 
 type score struct{ up, quick, zones int }
 
-func scoreOf(nodes []Keeper) (s score) {
+func scoreOf(nodes []keeper) (s score) {
 	var seen []string
 	for _, n := range nodes {
 		if !n.Up {
@@ -97,9 +97,9 @@ func scoreOf(nodes []Keeper) (s score) {
 	return s
 }
 
-// KeeperFailures remembers the nodes whose journals have failed. A restart of a node clears its
+// keeperFailures remembers the nodes whose journals have failed. A restart of a node clears its
 // record. The zero value is ready. Safe for concurrent use.
-type KeeperFailures struct {
+type keeperFailures struct {
 	mu    sync.Mutex
 	nodes map[string]failure
 }
@@ -110,7 +110,7 @@ type failure struct {
 }
 
 // Add records that a node's journal has failed.
-func (f *KeeperFailures) Add(n Keeper) {
+func (f *keeperFailures) Add(n keeper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.nodes == nil {
@@ -125,7 +125,7 @@ func (f *KeeperFailures) Add(n Keeper) {
 }
 
 // Recent reports whether a node is to be avoided now.
-func (f *KeeperFailures) Recent(n Keeper) bool {
+func (f *keeperFailures) Recent(n keeper) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old, ok := f.nodes[n.Identity]

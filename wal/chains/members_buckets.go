@@ -6,22 +6,22 @@ import (
 	"github.com/wpd-io/wpd/segment/journal"
 )
 
-// KeeperOfBucket returns the Keeper that stands for a journal bucket. Each counts as a zone.
-func KeeperOfBucket(b journal.BucketStatus) Keeper {
-	return Keeper{Identity: b.ID, Zone: b.ID, URL: b.URL, Up: b.Err == nil}
+// keeperOfBucket returns the keeper that stands for a journal bucket. Each counts as a zone.
+func keeperOfBucket(b journal.BucketStatus) keeper {
+	return keeper{Identity: b.ID, Zone: b.ID, URL: b.URL, Up: b.Err == nil}
 }
 
-// ChooseBucketKeepers returns the members of a new chain: the buckets that work, if they are a majority. Two of
+// chooseBucketKeepers returns the members of a new chain: the buckets that work, if they are a majority. Two of
 // three make a chain of two. It commits with both, as a chain of three does while one is down.
-func ChooseBucketKeepers(buckets []journal.BucketStatus) ([]Keeper, error) {
-	var chosen []Keeper
+func chooseBucketKeepers(buckets []journal.BucketStatus) ([]keeper, error) {
+	var chosen []keeper
 	var problems []error
 	for _, b := range buckets {
 		if b.Err != nil {
 			problems = append(problems, fmt.Errorf("%s: %w", b.URL, b.Err))
 			continue
 		}
-		chosen = append(chosen, KeeperOfBucket(b))
+		chosen = append(chosen, keeperOfBucket(b))
 	}
 	if need := journal.Quorum(len(buckets)); len(chosen) < need {
 		return nil, fmt.Errorf("%d of %d journal buckets must work, and %s: %w", need, len(buckets), soManyDo(len(chosen)), journal.JoinProblems(problems))

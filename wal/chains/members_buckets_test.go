@@ -24,7 +24,7 @@ func bucketsOf(letters string) (buckets []journal.BucketStatus) {
 
 // chosenBuckets returns the ids of the chosen buckets, or the error.
 func chosenBuckets(letters string) (ids string) {
-	chosen, err := ChooseBucketKeepers(bucketsOf(letters))
+	chosen, err := chooseBucketKeepers(bucketsOf(letters))
 	if err != nil {
 		return err.Error()
 	}
@@ -46,10 +46,10 @@ func TestChooseBucketsNeedsAMajority(t *testing.T) {
 }
 
 func TestChainOfTwoBucketsIsReplaced(t *testing.T) {
-	two, err := ChooseBucketKeepers(bucketsOf("aBc"))
+	two, err := chooseBucketKeepers(bucketsOf("aBc"))
 	require.NoError(t, err)
-	three, err := ChooseBucketKeepers(bucketsOf("abc"))
+	three, err := chooseBucketKeepers(bucketsOf("abc"))
 	require.NoError(t, err)
-	require.True(t, BetterKeepers(three, two))
-	require.False(t, BetterKeepers(three, three))
+	require.True(t, betterKeepers(three, two))
+	require.False(t, betterKeepers(three, three))
 }

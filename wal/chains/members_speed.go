@@ -19,10 +19,10 @@ const (
 	slowReportedFor = 10 * time.Minute
 )
 
-// KeeperSpeed compares a journal chain with a bucket chain. The chain's own uploads show how long that would take, so the
+// keeperSpeed compares a journal chain with a bucket chain. The chain's own uploads show how long that would take, so the
 // comparison needs no request and assumes no latency.
-type KeeperSpeed struct {
-	Members []Keeper
+type keeperSpeed struct {
+	Members []keeper
 	Writes  []journal.Timings // of each member; empty for one that has failed
 	Commits journal.Timings
 	Uploads journal.Timings
@@ -37,7 +37,7 @@ func mostlyAbove(t journal.Timings, limit time.Duration) bool {
 }
 
 // holdingUp returns the slow members, unless the others can commit without them.
-func (s KeeperSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow []int) {
+func (s keeperSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow []int) {
 	quick := 0
 	for i, writes := range s.Writes {
 		if isSlow(writes) {
@@ -54,14 +54,14 @@ func (s KeeperSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow [
 
 // TooSlow returns the members because of which the chain's logs would certainly be faster on a bucket chain, each
 // with the reason. All their sampled writes were slow, and an upload during that time was not.
-func (s KeeperSpeed) TooSlow() map[Keeper]error {
+func (s keeperSpeed) TooSlow() map[keeper]error {
 	newest := s.Uploads.Newest()
 	upload := max(s.Uploads.Median(), newest.Took)
 	slow := s.holdingUp(func(writes journal.Timings) bool {
 		alwaysSlow := writes.CountAbove(muchSlowerThan(upload)+s.Pace) == journal.TimingsMax
 		return alwaysSlow && newest.Began.After(writes[0].Began)
 	})
-	reasons := make(map[Keeper]error)
+	reasons := make(map[keeper]error)
 	for _, i := range slow {
 		reasons[s.Members[i]] = fmt.Errorf("it is slow: a write took %v, and one to the main bucket %v", rounded(s.Writes[i].Median()), rounded(upload))
 	}
@@ -69,7 +69,7 @@ func (s KeeperSpeed) TooSlow() map[Keeper]error {
 }
 
 // Problem says why most commits take much longer than on a bucket chain; "" if they do not.
-func (s KeeperSpeed) Problem() string {
+func (s keeperSpeed) Problem() string {
 	// When the whole network slows down, the last uploads show it before the median of all does.
 	lastThree := s.Uploads[max(len(s.Uploads)-3, 0):]
 	upload := max(s.Uploads.Median(), lastThree.Median())

@@ -160,10 +160,10 @@ func (c *appendCommand) check(cmd *cobra.Command, formats []string) error {
 }
 
 // options turns the flags into the options of the run.
-func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (RunOptions, error) {
+func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (runOptions, error) {
 	codec, err := wpd.ParseCodec(c.compress)
 	if err != nil {
-		return RunOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
+		return runOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
@@ -172,13 +172,13 @@ func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (RunOp
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))
 	}
-	return RunOptions{
+	return runOptions{
 		Name:          c.log,
 		File:          c.file,
 		Typed:         c.file == "-" && output.IsTerminalInput(cmd.InOrStdin()),
 		Format:        c.format,
 		Headers:       headers,
-		Keys:          c.keys.KeySource,
+		Keys:          c.keys.keySource,
 		WriterOptions: opts,
 		Patience:      c.patience,
 		Streams:       output.StreamsOf(cmd),
@@ -220,9 +220,9 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	}
 	o.GCStatus = client.GCStatus
 	if c.format == valueFormat {
-		return AppendValueToLog(ctx, log, in, done, o)
+		return appendValueToLog(ctx, log, in, done, o)
 	}
-	return AppendToLog(ctx, log, in, done, o)
+	return appendToLog(ctx, log, in, done, o)
 }
 
 // open opens the input. At a terminal, it first tells the user that it waits for input.

@@ -57,7 +57,7 @@ func (c *chunk) reset() {
 // so that nothing is held back by an input that pauses.
 type feeder struct {
 	headers []wpd.Header // for every entry, behind its own
-	keys    KeySource
+	keys    keySource
 	in      decoder
 	chunks  chan *chunk   // closed at the end; then err and number are set
 	free    chan *chunk   // given back, to be used again
@@ -72,12 +72,12 @@ type feeder struct {
 
 // feed starts to decode r. The caller takes chunks until the channel is
 // closed, gives each back by done, and at the end calls close.
-func feed(r io.Reader, format string, limit int, headers []wpd.Header, keys KeySource) *feeder {
+func feed(r io.Reader, format string, limit int, headers []wpd.Header, keys keySource) *feeder {
 	return startFeeder(r, headers, keys, func(r io.Reader) decoder { return newDecoder(r, format, limit) })
 }
 
 // startFeeder is feed with any decoder.
-func startFeeder(r io.Reader, headers []wpd.Header, keys KeySource, decode func(io.Reader) decoder) *feeder {
+func startFeeder(r io.Reader, headers []wpd.Header, keys keySource, decode func(io.Reader) decoder) *feeder {
 	f := &feeder{
 		headers: headers, keys: keys, chunks: make(chan *chunk), free: make(chan *chunk, 2),
 		stop: make(chan struct{}), over: make(chan struct{}), current: &chunk{},

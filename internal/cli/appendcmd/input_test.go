@@ -169,7 +169,7 @@ func TestDataLimit(t *testing.T) {
 // Entries that are complete are given out before the input is waited for.
 func TestFeedHoldsNothingBack(t *testing.T) {
 	r, w := io.Pipe()
-	f := feed(r, "lines", 100, []wpd.Header{entrytest.Header("k", "v")}, KeySource{})
+	f := feed(r, "lines", 100, []wpd.Header{entrytest.Header("k", "v")}, keySource{})
 	defer func() {
 		f.close()
 		require.NoError(t, w.Close())
@@ -201,7 +201,7 @@ func TestFeedChunks(t *testing.T) {
 		in.WriteString(strings.Repeat("y", n) + "\n")
 		total += n
 	}
-	f := feed(strings.NewReader(in.String()), "lines", 1<<20, nil, KeySource{})
+	f := feed(strings.NewReader(in.String()), "lines", 1<<20, nil, keySource{})
 	next := uint64(1)
 	for c := range f.chunks {
 		size := 0

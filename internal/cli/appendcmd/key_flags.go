@@ -15,7 +15,7 @@ reads no input, --tombstone alone takes a key from each line, and JSON has
 `
 
 // entryKeyFlags are the flags that give entries keys.
-type entryKeyFlags struct{ KeySource }
+type entryKeyFlags struct{ keySource }
 
 func (k *entryKeyFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()

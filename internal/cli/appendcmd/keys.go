@@ -8,8 +8,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-// KeySource says how the entries of an input get keys. The zero value gives them none.
-type KeySource struct {
+// keySource says how the entries of an input get keys. The zero value gives them none.
+type keySource struct {
 	Key       string
 	Fixed     bool                  // every entry gets that key
 	Separator entryformat.Separator // unless empty, a line is a key, this and the data
@@ -17,14 +17,14 @@ type KeySource struct {
 }
 
 // Given reports whether the entries get keys.
-func (k *KeySource) Given() bool { return k.Fixed || k.Separator != "" || k.Tombstone }
+func (k *keySource) Given() bool { return k.Fixed || k.Separator != "" || k.Tombstone }
 
 // NeedsNoInput reports whether k describes the only entry.
-func (k *KeySource) NeedsNoInput() bool { return k.Fixed && k.Tombstone }
+func (k *keySource) NeedsNoInput() bool { return k.Fixed && k.Tombstone }
 
 // skips reports whether a line is blank where each line must have a key. With --tombstone, a blank
 // first line is an error instead, because an unset shell variable gives that.
-func (k *KeySource) skips(line []byte, number uint64) bool {
+func (k *keySource) skips(line []byte, number uint64) bool {
 	switch {
 	case k.Separator != "":
 		return len(bytes.TrimSpace(line)) == 0 && !bytes.Contains(line, []byte(k.Separator))
@@ -35,7 +35,7 @@ func (k *KeySource) skips(line []byte, number uint64) bool {
 }
 
 // apply gives an entry of the input its key. The headers of the result do not share the input's bytes.
-func (k *KeySource) apply(e wpd.Entry) (wpd.Entry, error) {
+func (k *keySource) apply(e wpd.Entry) (wpd.Entry, error) {
 	switch {
 	case k.NeedsNoInput():
 		return wpd.Tombstone([]byte(k.Key)), nil

@@ -15,14 +15,14 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// RunOptions says what to append, and how to report on it. Messages name the flags of wpd append.
-type RunOptions struct {
+// runOptions says what to append, and how to report on it. Messages name the flags of wpd append.
+type runOptions struct {
 	Name          string // of the log or topic
 	File          string // the input's name in messages; "-" for stdin
 	Typed         bool   // the input comes from a terminal
 	Format        string
 	Headers       []wpd.Header // for every entry
-	Keys          KeySource
+	Keys          keySource
 	WriterOptions []wpd.WriterOption
 	Patience      time.Duration // how long to go on without an acknowledgement; 0: for ever
 	Streams       output.Streams
@@ -36,9 +36,9 @@ type RunOptions struct {
 	IfTail   uint64 // the LSN that the first entry must get; 0: any
 }
 
-// AppendToLog appends an input to a log, and reports what became of it. At the end it calls
+// appendToLog appends an input to a log, and reports what became of it. At the end it calls
 // disconnect, unless that would wait for acknowledgements that do not come.
-func AppendToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o RunOptions) (err error) {
+func appendToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o runOptions) (err error) {
 	a := newAppending(o)
 	defer func() { err = a.disconnect(disconnect, err) }()
 	limit, err := a.openWriter(ctx, log)

@@ -31,7 +31,7 @@ var (
 // goroutine of its own; run hands them to the writer; collect waits for their
 // outcomes, in order; watch looks at the time.
 type appending struct {
-	RunOptions
+	runOptions
 	writer *wpd.Writer
 	last   lastStored // of the producer, with --resume
 	tally  *tally
@@ -49,8 +49,8 @@ type appending struct {
 	abandoned bool                    // there are outcomes that were not waited for
 }
 
-func newAppending(o RunOptions) *appending {
-	return &appending{RunOptions: o, tally: newTally(), start: time.Now()}
+func newAppending(o runOptions) *appending {
+	return &appending{runOptions: o, tally: newTally(), start: time.Now()}
 }
 
 // run appends what f gives, and tells what became of it.

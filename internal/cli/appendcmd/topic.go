@@ -142,8 +142,8 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 		return err
 	}
 	o.GCStatus = client.GCStatus
-	return AppendToTopic(ctx, topic, admin, in, done, TopicOptions{
-		RunOptions:     o,
+	return appendToTopic(ctx, topic, admin, in, done, topicOptions{
+		runOptions:     o,
 		Config:         config,
 		Partition:      c.partition,
 		KeepPartitions: c.keepPartitions,

@@ -20,7 +20,7 @@ import (
 // recordDecoder is the decoder of wpd topic append. It refuses what the topic would refuse from a
 // Kafka producer, because a partition's log takes any entry.
 type recordDecoder struct {
-	options *TopicOptions
+	options *topicOptions
 	in      decoder
 	warn    func(string)
 
@@ -28,7 +28,7 @@ type recordDecoder struct {
 	batch     []byte // the last record as a Kafka batch; nil if it fits an entry
 }
 
-func newRecordDecoder(r io.Reader, o *TopicOptions, warn func(string)) *recordDecoder {
+func newRecordDecoder(r io.Reader, o *topicOptions, warn func(string)) *recordDecoder {
 	limit := batchBytesMax(o.Config)
 	if o.compressesToFit() {
 		limit = fragment.KafkaRawBytesMax

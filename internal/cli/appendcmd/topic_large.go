@@ -20,7 +20,7 @@ var kafkaCodecs = map[string]records.Codec{"s2": records.Snappy, "zstd": records
 
 // compressesToFit reports whether a record may exceed max.message.bytes before compression. The JSON
 // of wpd topic read does not say whether a record's producer has compressed it.
-func (o *TopicOptions) compressesToFit() bool {
+func (o *topicOptions) compressesToFit() bool {
 	return o.Format == "json" || kafkaCodecs[o.Compress] != records.None
 }
 

@@ -30,7 +30,7 @@ var errNoAnswer = fmt.Errorf("%w: no answer within --patience", wpd.ErrUnavailab
 type topicAppending struct {
 	*appending
 	outage  notice.Outage
-	options *TopicOptions
+	options *topicOptions
 	sent    chan []sentRecord // in the order of the input
 
 	mu     sync.Mutex
@@ -69,9 +69,9 @@ type itemOutcome struct {
 	effect bool // a record is stored, or may be
 }
 
-// TopicOptions are the RunOptions for a topic.
-type TopicOptions struct {
-	RunOptions
+// topicOptions are the runOptions for a topic.
+type topicOptions struct {
+	runOptions
 	Config         topics.Config // the topic's
 	Partition      int           // for all records; -1: any
 	KeepPartitions bool          // each record names its partition
@@ -81,10 +81,10 @@ type TopicOptions struct {
 	Compress       string        // none, s2 or zstd: the same as in the writer's options
 }
 
-// AppendToTopic is AppendToLog for the records of a topic. Those that are too large for an entry go through admin.
-func AppendToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in io.Reader, disconnect func() error, o TopicOptions) (err error) {
+// appendToTopic is appendToLog for the records of a topic. Those that are too large for an entry go through admin.
+func appendToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in io.Reader, disconnect func() error, o topicOptions) (err error) {
 	a := &topicAppending{
-		appending:   newAppending(o.RunOptions),
+		appending:   newAppending(o.runOptions),
 		outage:      notice.Outage{Streams: o.Streams},
 		options:     &o,
 		sent:        make(chan []sentRecord, chunksInFlight),
@@ -99,7 +99,7 @@ func AppendToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admi
 	a.ofTopic = true
 	defer func() { err = a.disconnect(disconnect, err) }()
 	// The decoder adds the headers and keys itself, because it checks the size of the whole record.
-	f := startFeeder(in, nil, KeySource{}, func(r io.Reader) decoder { return newRecordDecoder(r, &o, a.warnOnce) })
+	f := startFeeder(in, nil, keySource{}, func(r io.Reader) decoder { return newRecordDecoder(r, &o, a.warnOnce) })
 	defer f.close()
 	return a.run(ctx, f)
 }

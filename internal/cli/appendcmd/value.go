@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
-// AppendValueToLog is AppendToLog for an input that is one value of any size.
-func AppendValueToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o RunOptions) (err error) {
+// appendValueToLog is appendToLog for an input that is one value of any size.
+func appendValueToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect func() error, o runOptions) (err error) {
 	a := newAppending(o)
 	defer func() { err = a.disconnect(disconnect, err) }()
 	if in, err = largevalue.Limit(in, wpd.ValueBytesMax); err != nil {

@@ -17,7 +17,7 @@ func TestStallNamesAFullBucket(t *testing.T) {
 	for _, full := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
 			var said strings.Builder
-			a := newAppending(RunOptions{Streams: output.Streams{Err: &said}, GCStatus: func(context.Context) (wpd.GCStatus, error) {
+			a := newAppending(runOptions{Streams: output.Streams{Err: &said}, GCStatus: func(context.Context) (wpd.GCStatus, error) {
 				return wpd.GCStatus{Nodes: []wpd.GCNode{{}, {BucketFull: full}}}, nil
 			}})
 			a.tally.launchBatch(1)

@@ -58,7 +58,7 @@ func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, 
 	case err != nil:
 		return nil, nil, &node.BucketError{URL: store.URL(), Err: err}
 	}
-	n, closeNode, err := StartInSandbox(ctx, store, cfg)
+	n, closeNode, err := startInSandbox(ctx, store, cfg)
 	return n, func() error { return errors.Join(closeNode(), store.Close()) }, err
 }
 

@@ -28,10 +28,10 @@ const lockName, versionName, raftName = "LOCK", "VERSION", "raft"
 // ErrNoNode means that no node has ever started on a directory.
 var ErrNoNode = errors.New("is not the data directory of a node")
 
-// StartInSandbox starts a node on c.DataDir and a bucket, which it only reads. The directory stays locked
+// startInSandbox starts a node on c.DataDir and a bucket, which it only reads. The directory stays locked
 // until done is called; done also closes the node. Errors: ErrNoNode, *cluster.LockedError, and
 // those of node.Open.
-func StartInSandbox(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node.Node, done func() error, err error) {
+func startInSandbox(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node.Node, done func() error, err error) {
 	var closers []func() error
 	closeAll := func() (err error) {
 		for i := len(closers) - 1; i >= 0; i-- {

@@ -44,7 +44,7 @@ func TestJournalsAreCopied(t *testing.T) {
 		before, err := os.ReadFile(files[0])
 		require.NoError(t, err)
 
-		copied, done, err := StartInSandbox(ctx, blobstore.New(mem.Clone(), blobstore.Options{}), config(killed))
+		copied, done, err := startInSandbox(ctx, blobstore.New(mem.Clone(), blobstore.Options{}), config(killed))
 		require.NoError(t, err)
 		log, err = copied.Client().Log(ctx, "log")
 		require.NoError(t, err)

@@ -30,8 +30,8 @@ func ReadFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *R
 	return out.run(ctx, bucketLog{src})
 }
 
-// ReadTopicFromBucket is ReadFromTopic without a node. s.Filter must be one for records.
-func ReadTopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *RunOptions) error {
+// readTopicFromBucket is readFromTopic without a node. s.Filter must be one for records.
+func readTopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *RunOptions) error {
 	out := newTopicOutput(s)
 	src := bucketTopic{newBucketSource(out, b, partitions)}
 	if err := src.locate(ctx); err != nil {

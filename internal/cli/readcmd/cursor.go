@@ -55,9 +55,9 @@ type cursorRead struct {
 	gathering bool // the reader has returned entries that are not handed over yet
 }
 
-// ReadFromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
+// readFromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
 // The start in s counts only if the cursor does not exist yet.
-func ReadFromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *RunOptions) (err error) {
+func readFromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *RunOptions) (err error) {
 	c := &cursorRead{cursor: cursor, options: s}
 	c.nodeLog = nodeLog{out: newReadOutput(s), log: log, stopsAtLoss: !cursor.SkipLost}
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one

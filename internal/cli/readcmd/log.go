@@ -11,9 +11,9 @@ import (
 	"github.com/wpd-io/wpd/wal/retries"
 )
 
-// ReadFromLog writes the entries of a log, from a server or from a node in this process. At the
+// readFromLog writes the entries of a log, from a server or from a node in this process. At the
 // end it calls disconnect, whose error must not hide that entries were written.
-func ReadFromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *RunOptions) (err error) {
+func readFromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *RunOptions) (err error) {
 	out := newReadOutput(s)
 	var next wpd.LSN
 	defer func() {

@@ -85,5 +85,5 @@ func (c *readCommand) runPrefix(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return ReadFromPrefix(ctx, client, done, from, &s)
+	return readFromPrefix(ctx, client, done, from, &s)
 }

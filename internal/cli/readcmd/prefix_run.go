@@ -21,9 +21,9 @@ import (
 // idlePositionEvery limits the position lines of a follower while only other logs move its position.
 const idlePositionEvery = 20 * time.Second
 
-// ReadFromPrefix writes the entries of all logs whose names begin with s.Name. from is a wpd.PrefixOptions.From.
+// readFromPrefix writes the entries of all logs whose names begin with s.Name. from is a wpd.PrefixOptions.From.
 // At the end it calls disconnect, whose error must not hide that entries were written.
-func ReadFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error, from string, s *RunOptions) (err error) {
+func readFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() error, from string, s *RunOptions) (err error) {
 	p := &nodePrefix{out: newPrefixOutput(s), client: client}
 	defer func() {
 		closeErr := disconnect()

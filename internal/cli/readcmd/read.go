@@ -245,7 +245,7 @@ func readLog(cmd *cobra.Command, s *RunOptions) error {
 	if err != nil {
 		return errors.Join(err, done())
 	}
-	return ReadFromLog(ctx, log, done, s)
+	return readFromLog(ctx, log, done, s)
 }
 
 func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor Cursor) error {
@@ -254,7 +254,7 @@ func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor Cursor) error {
 		if err != nil {
 			return err
 		}
-		return ReadFromCursor(ctx, log, cursor, s)
+		return readFromCursor(ctx, log, cursor, s)
 	})
 }
 

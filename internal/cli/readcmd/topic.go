@@ -226,6 +226,6 @@ func (c *topicReadCommand) run(cmd *cobra.Command) error {
 		if len(t.Partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return ReadFromTopic(ctx, t, q, &s)
+		return readFromTopic(ctx, t, q, &s)
 	})
 }

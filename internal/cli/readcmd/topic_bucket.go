@@ -54,6 +54,6 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *RunOpti
 		if len(partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		return ReadTopicFromBucket(ctx, b, partitions, s)
+		return readTopicFromBucket(ctx, b, partitions, s)
 	})
 }

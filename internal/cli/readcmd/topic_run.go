@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/internal/tools/topicio"
 )
 
-// ReadFromTopic writes the records that q selects from a topic. q must agree with s.
-func ReadFromTopic(ctx context.Context, topic *topicio.Topic, q topicio.Query, s *RunOptions) (err error) {
+// readFromTopic writes the records that q selects from a topic. q must agree with s.
+func readFromTopic(ctx context.Context, topic *topicio.Topic, q topicio.Query, s *RunOptions) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	t := &nodeTopic{out: newTopicOutput(s), outage: notice.Outage{Streams: s.Streams}, topic: topic, began: time.Now()}

@@ -194,7 +194,7 @@ func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, 
 		tail, _, err := s.logs.Tail(ctx, log, api.Level{})
 		return tail, err
 	}
-	tail, stale, err := ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (fragment.LSN, error) {
+	tail, stale, err := confirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (fragment.LSN, error) {
 		level := api.DefaultLevel()
 		if allowStale {
 			level = api.Level{}

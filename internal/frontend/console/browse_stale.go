@@ -12,8 +12,8 @@ import (
 // it then shows what the node knows, and marks it.
 const confirmPatience = time.Second
 
-// ConfirmedOrStale asks for a confirmed answer, and for a stale one if that is unavailable or late.
-func ConfirmedOrStale[A any](ctx context.Context, ask func(ctx context.Context, allowStale bool) (A, error)) (answer A, stale bool, err error) {
+// confirmedOrStale asks for a confirmed answer, and for a stale one if that is unavailable or late.
+func confirmedOrStale[A any](ctx context.Context, ask func(ctx context.Context, allowStale bool) (A, error)) (answer A, stale bool, err error) {
 	confirming, cancel := context.WithTimeout(ctx, confirmPatience)
 	defer cancel()
 	answer, err = ask(confirming, false)

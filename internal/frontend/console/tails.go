@@ -16,7 +16,7 @@ type logChoice struct {
 
 // describeLog is GetLog. It sets tail_unconfirmed where that would fail for want of a confirmation.
 func (c *console) describeLog(ctx context.Context, who caller, which logChoice) (*logv1.Log, error) {
-	r, stale, err := ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (*logv1.GetLogResponse, error) {
+	r, stale, err := confirmedOrStale(ctx, func(ctx context.Context, allowStale bool) (*logv1.GetLogResponse, error) {
 		request := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Name{Name: which.Name}, AllowStale: allowStale}
 		if which.ID != 0 {
 			request.Log = &logv1.GetLogRequest_Id{Id: which.ID}
@@ -38,7 +38,7 @@ func (c *console) getLog(ctx context.Context, who caller, which logChoice) (mess
 
 // describeLogs lists the first logs of a prefix. It sets TailUnconfirmed where no confirmation came.
 func (c *console) describeLogs(ctx context.Context, prefix string, limit int) ([]api.LogInfo, error) {
-	logs, stale, err := ConfirmedOrStale(ctx, func(ctx context.Context, allowStale bool) ([]api.LogInfo, error) {
+	logs, stale, err := confirmedOrStale(ctx, func(ctx context.Context, allowStale bool) ([]api.LogInfo, error) {
 		return c.Node.List(ctx, logservice.Listing{Prefix: prefix, Limit: limit, AllowStale: allowStale})
 	})
 	for i := range logs {

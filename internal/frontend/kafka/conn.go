@@ -71,7 +71,7 @@ type conn struct {
 	// The reader and the SASL handlers take turns with these.
 	cred      auth.Credentials
 	mechanism string
-	scram     *ScramExchange // nil: none is in progress
+	scram     *scramExchange // nil: none is in progress
 	bareToken bool           // the next frame is a SASL message without a header
 	unwatch   func()
 	expires   time.Time // of the login; zero: never

@@ -35,14 +35,14 @@ const timeoutSince = 10
 // commit belong to groupHandler.
 type offsetHandler struct {
 	logs  logservice.Router
-	times *TimeSearcher
+	times *timeSearcher
 }
 
 // newOffsetHandler returns a handler whose searches by time hold at most so many slices of logs,
 // which the cache may have dropped.
-func newOffsetHandler(logs logservice.Router, index TimeIndex, slicesMax int) *offsetHandler {
+func newOffsetHandler(logs logservice.Router, index timeIndex, slicesMax int) *offsetHandler {
 	reads := make(slots, slicesMax)
-	return &offsetHandler{logs: logs, times: &TimeSearcher{Logs: logs, Index: index, Enter: reads.enter, Leave: reads.leave}}
+	return &offsetHandler{logs: logs, times: &timeSearcher{Logs: logs, Index: index, Enter: reads.enter, Leave: reads.leave}}
 }
 
 func (h *offsetHandler) apis() []*endpoint {
@@ -119,7 +119,7 @@ func checkTimestamp(at int64, version int16) error {
 
 // position finds the record that a timestamp of ListOffsets stands for. LSN 0 means none.
 func (h *offsetHandler) position(ctx context.Context, log fragment.LogID, at int64) (_ fragment.LSN, timestamp int64, err error) {
-	var found TimedRecord
+	var found timedRecord
 	switch at {
 	case latest:
 		tail, _, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true})

@@ -24,7 +24,7 @@ const (
 // mechanisms has SCRAM only if the node checks credentials: in SCRAM, the server too must know the password.
 func (s *Server) mechanisms() []string {
 	if s.cfg.Auth.ChecksCredentials() {
-		return []string{plain, oauthBearer, ScramSHA256, ScramSHA512}
+		return []string{plain, oauthBearer, scramSHA256, scramSHA512}
 	}
 	return []string{plain, oauthBearer}
 }

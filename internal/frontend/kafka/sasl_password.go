@@ -8,7 +8,7 @@ import (
 )
 
 func isSCRAM(mechanism string) bool {
-	return mechanism == ScramSHA256 || mechanism == ScramSHA512
+	return mechanism == scramSHA256 || mechanism == scramSHA512
 }
 
 // saslStep answers a SASL message. The exchange goes on as long as c.mechanism is set.
@@ -17,7 +17,7 @@ func (c *conn) saslStep(ctx context.Context, message string) (answer string, err
 	switch fields := strings.SplitN(message, "\x00", 4); {
 	case isSCRAM(c.mechanism):
 		if c.scram == nil {
-			c.scram = NewSCRAMExchange(c.server.cfg.Auth, c.mechanism, loginAction, c.peer)
+			c.scram = newSCRAMExchange(c.server.cfg.Auth, c.mechanism, loginAction, c.peer)
 		}
 		if answer, proof, err = c.scram.Step(ctx, message); proof == nil && err == nil {
 			return answer, nil

@@ -20,8 +20,8 @@ import (
 
 // The names of the mechanisms.
 const (
-	ScramSHA256 = "SCRAM-SHA-256"
-	ScramSHA512 = "SCRAM-SHA-512"
+	scramSHA256 = "SCRAM-SHA-256"
+	scramSHA512 = "SCRAM-SHA-512"
 )
 
 // messageBytesMax bounds what an exchange keeps for a client that has not logged in.
@@ -30,8 +30,8 @@ const messageBytesMax = 4 << 10
 // errMalformed stands for the library's errors, which quote the client's message.
 var errMalformed = fmt.Errorf("%w: the SCRAM message is malformed; want one of RFC 5802 without channel binding, of up to %d bytes", api.ErrUnauthenticated, messageBytesMax)
 
-// ScramExchange is one login.
-type ScramExchange struct {
+// scramExchange is one login.
+type scramExchange struct {
 	authorizer   *auth.Authorizer
 	action, peer string
 	hash         scram.HashGeneratorFcn
@@ -42,10 +42,10 @@ type ScramExchange struct {
 	clientFirst, serverFirst string
 }
 
-// NewSCRAMExchange begins an exchange with the mechanism ScramSHA256 or ScramSHA512. action and peer are for the audit log.
-func NewSCRAMExchange(a *auth.Authorizer, mechanism, action, peer string) *ScramExchange {
-	x := &ScramExchange{authorizer: a, action: action, peer: peer, hash: scram.SHA256}
-	if mechanism == ScramSHA512 {
+// newSCRAMExchange begins an exchange with the mechanism scramSHA256 or scramSHA512. action and peer are for the audit log.
+func newSCRAMExchange(a *auth.Authorizer, mechanism, action, peer string) *scramExchange {
+	x := &scramExchange{authorizer: a, action: action, peer: peer, hash: scram.SHA256}
+	if mechanism == scramSHA512 {
 		x.hash = scram.SHA512
 	}
 	return x
@@ -53,7 +53,7 @@ func NewSCRAMExchange(a *auth.Authorizer, mechanism, action, peer string) *Scram
 
 // Step answers a message of the client. The exchange ends with a proof or an error. Errors: those
 // of auth.PasswordLogin.Finish.
-func (x *ScramExchange) Step(ctx context.Context, message string) (answer string, _ *auth.PasswordProof, err error) {
+func (x *scramExchange) Step(ctx context.Context, message string) (answer string, _ *auth.PasswordProof, err error) {
 	if len(message) > messageBytesMax {
 		return "", nil, x.deny(errMalformed)
 	}
@@ -69,12 +69,12 @@ func (x *ScramExchange) Step(ctx context.Context, message string) (answer string
 	return answer, proof, nil
 }
 
-func (x *ScramExchange) deny(err error) error {
+func (x *scramExchange) deny(err error) error {
 	x.authorizer.Denied(x.action, x.peer, err)
 	return err
 }
 
-func (x *ScramExchange) first(ctx context.Context, message string) (string, error) {
+func (x *scramExchange) first(ctx context.Context, message string) (string, error) {
 	var refusal error
 	server, err := x.hash.NewServer(func(user string) (c scram.StoredCredentials, _ error) {
 		if x.login, refusal = x.authorizer.BeginPassword(ctx, x.action, x.peer, user); refusal != nil {
@@ -103,7 +103,7 @@ func (x *ScramExchange) first(ctx context.Context, message string) (string, erro
 }
 
 // verify checks the client's final message, and returns the server's.
-func (x *ScramExchange) verify(message string) (answer string, matched bool) {
+func (x *scramExchange) verify(message string) (answer string, matched bool) {
 	// The library has accepted the first message, so it has these fields: two of the header, the user and the nonce.
 	first := strings.Split(x.clientFirst, ",")
 	header := base64.StdEncoding.EncodeToString([]byte(first[0] + "," + first[1] + ","))
@@ -120,7 +120,7 @@ func (x *ScramExchange) verify(message string) (answer string, matched bool) {
 }
 
 // verifyProof checks a ClientProof of an AuthMessage, as section 3 of RFC 5802 defines them.
-func (x *ScramExchange) verifyProof(authMessage, encoded string) (answer string, matched bool) {
+func (x *scramExchange) verifyProof(authMessage, encoded string) (answer string, matched bool) {
 	digest := x.hash()
 	clientKey, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(clientKey) != digest.Size() {

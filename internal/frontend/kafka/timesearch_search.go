@@ -26,16 +26,16 @@ import (
 // readBytesMax bounds the slices that one stream reads, so that a long search lets others have their turn.
 const readBytesMax = 64 << 20
 
-// TimeIndex looks up the slices of logs.
-type TimeIndex interface {
+// timeIndex looks up the slices of logs.
+type timeIndex interface {
 	// RowsByRecordTime is that of wal.Service.
 	RowsByRecordTime(ctx context.Context, log fragment.LogID, from, to fragment.LSN, millis int64) (next fragment.LSN, _ []fragment.Row, _ error)
 }
 
-// TimeSearcher searches logs. Safe for concurrent use.
-type TimeSearcher struct {
+// timeSearcher searches logs. Safe for concurrent use.
+type timeSearcher struct {
 	Logs  logservice.Logs
-	Index TimeIndex
+	Index timeIndex
 	// Enter waits until one more stream may be open, and Leave follows when that is closed.
 	Enter func(context.Context) error
 	Leave func()
@@ -43,8 +43,8 @@ type TimeSearcher struct {
 	learned learnedBounds
 }
 
-// TimedRecord is the result of a search. LSN 0 means that there is none.
-type TimedRecord struct {
+// timedRecord is the result of a search. LSN 0 means that there is none.
+type timedRecord struct {
 	LSN    fragment.LSN
 	Millis int64
 }
@@ -58,48 +58,48 @@ type span struct {
 
 // search is the state of one call.
 type search struct {
-	*TimeSearcher
+	*timeSearcher
 	log     fragment.LogID
 	tail    fragment.LSN
 	largest bool  // go on after a hit, and look for a larger timestamp
 	millis  int64 // the smallest timestamp that is still of interest
-	found   TimedRecord
+	found   timedRecord
 	done    bool
 }
 
-func (x *TimeSearcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
+func (x *timeSearcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
 	tail, _, err := x.Logs.Tail(ctx, log, api.Level{Linearizable: true})
-	return &search{TimeSearcher: x, log: log, tail: tail}, err
+	return &search{timeSearcher: x, log: log, tail: tail}, err
 }
 
 // First returns the first record with a timestamp of at least millis. If entries before it are lost
 // that were appended at that time or later, it returns the first of those, so that a fetch reports them.
-func (x *TimeSearcher) First(ctx context.Context, log fragment.LogID, millis int64) (TimedRecord, error) {
+func (x *timeSearcher) First(ctx context.Context, log fragment.LogID, millis int64) (timedRecord, error) {
 	s, err := x.begin(ctx, log)
 	if err != nil {
-		return TimedRecord{}, err
+		return timedRecord{}, err
 	}
 	s.millis = millis
 	err = s.eachSpan(ctx, s.read)
 	if lost, ok := errors.AsType[*api.DataLossError](err); ok {
-		return TimedRecord{lost.From, millis}, nil
+		return timedRecord{lost.From, millis}, nil
 	}
 	return s.found, err
 }
 
 // Largest returns the first record with the largest timestamp. A negative timestamp counts as none.
 // Errors: *api.DataLossError if a lost record may have it.
-func (x *TimeSearcher) Largest(ctx context.Context, log fragment.LogID) (TimedRecord, error) {
+func (x *timeSearcher) Largest(ctx context.Context, log fragment.LogID) (timedRecord, error) {
 	s, err := x.begin(ctx, log)
 	if err != nil || s.tail <= 1 {
-		return TimedRecord{}, err
+		return timedRecord{}, err
 	}
 	s.largest = true
 	// Two guesses keep the search from reading every slice whose timestamps exceed those before it:
 	// the last record, and the slice with the highest bound.
 	highest := span{from: s.tail - 1, to: s.tail}
 	if err := s.guess(ctx, highest); err != nil {
-		return TimedRecord{}, err
+		return timedRecord{}, err
 	}
 	err = s.eachSpan(ctx, func(_ context.Context, next span) error {
 		if next.bound != 0 && !next.trimmed {
@@ -257,7 +257,7 @@ func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _
 		err := records.Range{Batch: b, From: max(b.From(), chunk.From), To: min(b.To(), chunk.To)}.Times(func(lsn fragment.LSN, millis int64) bool {
 			largest = max(largest, millis)
 			if millis >= s.millis {
-				s.found = TimedRecord{lsn, millis}
+				s.found = timedRecord{lsn, millis}
 				s.done = !s.largest || millis == math.MaxInt64
 				if !s.done {
 					s.millis = millis + 1

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
-// KeepAlive renews a log's time to live, if it has one. It is for a reader that waits at the tail without an open
+// keepAlive renews a log's time to live, if it has one. It is for a reader that waits at the tail without an open
 // read. It does not wait.
 func (s *Router) KeepAlive(log fragment.LogID) { s.alive.Touch(log) }
 

@@ -29,17 +29,17 @@ const (
 	periodMin = 100 * time.Millisecond
 )
 
-// KeepAliveMeta is the replicated metadata. The contracts are those of cluster.Member.
-type KeepAliveMeta interface {
+// keepAliveMeta is the replicated metadata. The contracts are those of cluster.Member.
+type keepAliveMeta interface {
 	View(func(*fsm.State))
 	Changed() <-chan struct{}
 }
 
-// KeepAlive renews each log that is read once in a period, however many reads it has. Safe for concurrent use.
-type KeepAlive struct {
+// keepAlive renews each log that is read once in a period, however many reads it has. Safe for concurrent use.
+type keepAlive struct {
 	life   context.Context
 	writer streams.Writer
-	meta   KeepAliveMeta
+	meta   keepAliveMeta
 	logger *slog.Logger
 
 	mu      sync.Mutex
@@ -54,25 +54,25 @@ type keptLog struct {
 	period time.Duration
 	tried  chan struct{} // closed after the first renewal
 
-	// Guarded by KeepAlive.mu.
+	// Guarded by keepAlive.mu.
 	readers int
 	read    bool // since the last renewal began
 }
 
-// NewKeepAlive returns a KeepAlive that works until life ends.
-func NewKeepAlive(life context.Context, w streams.Writer, meta KeepAliveMeta, logger *slog.Logger) *KeepAlive {
-	return &KeepAlive{life: life, writer: w, meta: meta, logger: logger, logs: make(map[fragment.LogID]*keptLog)}
+// newKeepAlive returns a keepAlive that works until life ends.
+func newKeepAlive(life context.Context, w streams.Writer, meta keepAliveMeta, logger *slog.Logger) *keepAlive {
+	return &keepAlive{life: life, writer: w, meta: meta, logger: logger, logs: make(map[fragment.LogID]*keptLog)}
 }
 
 // Touch counts a read of a log, and does not wait.
-func (k *KeepAlive) Touch(id fragment.LogID) {
+func (k *keepAlive) Touch(id fragment.LogID) {
 	if x := k.acquireByID(id); x != nil {
 		k.release(x)
 	}
 }
 
 // Hold keeps a log alive until release is called. release is idempotent, and nil if the log has no time to live.
-func (k *KeepAlive) Hold(ctx context.Context, id fragment.LogID) (release func()) {
+func (k *keepAlive) Hold(ctx context.Context, id fragment.LogID) (release func()) {
 	x := k.acquireByID(id)
 	if x == nil {
 		return nil
@@ -82,7 +82,7 @@ func (k *KeepAlive) Hold(ctx context.Context, id fragment.LogID) (release func()
 }
 
 // HoldPrefix keeps the logs of a prefix alive, also later ones, until release is called. release is idempotent.
-func (k *KeepAlive) HoldPrefix(ctx context.Context, prefix string) (release func()) {
+func (k *keepAlive) HoldPrefix(ctx context.Context, prefix string) (release func()) {
 	p := &heldPrefix{keeper: k, prefix: prefix, logs: make(map[fragment.LogID]*keptLog)}
 	changed := p.update()
 	awaitRenewals(ctx, p.logs)
@@ -104,7 +104,7 @@ func (k *KeepAlive) HoldPrefix(ctx context.Context, prefix string) (release func
 }
 
 type heldPrefix struct {
-	keeper *KeepAlive
+	keeper *keepAlive
 	prefix string
 	mark   fsm.Mark
 	logs   map[fragment.LogID]*keptLog
@@ -167,7 +167,7 @@ func awaitRenewals(ctx context.Context, logs map[fragment.LogID]*keptLog) {
 	}
 }
 
-func (k *KeepAlive) acquireByID(id fragment.LogID) *keptLog {
+func (k *keepAlive) acquireByID(id fragment.LogID) *keptLog {
 	var l *fsm.Log
 	k.meta.View(func(m *fsm.State) { l, _ = m.Log(id) })
 	if l == nil || !streams.MayExpire(l.Config.Attributes) {
@@ -177,7 +177,7 @@ func (k *KeepAlive) acquireByID(id fragment.LogID) *keptLog {
 }
 
 // acquire adds a reader to a log. It returns nil if the log has no time to live.
-func (k *KeepAlive) acquire(l *fsm.Log) *keptLog {
+func (k *keepAlive) acquire(l *fsm.Log) *keptLog {
 	a, err := streams.ParseAttributes(l.Config.Attributes)
 	if err != nil || a.TTL == nil { // such a log does not expire for lack of use
 		return nil
@@ -201,14 +201,14 @@ func periodOf(a streams.Attributes) time.Duration {
 	return max(min(third, step), periodMin)
 }
 
-func (k *KeepAlive) release(x *keptLog) {
+func (k *keepAlive) release(x *keptLog) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	x.readers--
 	x.read = true
 }
 
-func (k *KeepAlive) enqueueLocked(x *keptLog) {
+func (k *keepAlive) enqueueLocked(x *keptLog) {
 	k.due = append(k.due, x)
 	if k.workers < renewalsAtOnce {
 		k.workers++
@@ -216,7 +216,7 @@ func (k *KeepAlive) enqueueLocked(x *keptLog) {
 	}
 }
 
-func (k *KeepAlive) work() {
+func (k *keepAlive) work() {
 	for x := k.takeDue(); x != nil; x = k.takeDue() {
 		pause, exists := k.renew(x)
 		select {
@@ -229,7 +229,7 @@ func (k *KeepAlive) work() {
 }
 
 // takeDue returns the next log to renew. It returns nil if there is none, and the worker must end.
-func (k *KeepAlive) takeDue() *keptLog {
+func (k *keepAlive) takeDue() *keptLog {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.due) == 0 {
@@ -244,7 +244,7 @@ func (k *KeepAlive) takeDue() *keptLog {
 }
 
 // renew returns the pause before the next renewal, and whether the log may still exist.
-func (k *KeepAlive) renew(x *keptLog) (pause time.Duration, exists bool) {
+func (k *keepAlive) renew(x *keptLog) (pause time.Duration, exists bool) {
 	ctx, cancel := context.WithTimeout(k.life, streams.AdmitTimeout)
 	defer cancel()
 	_, err := k.writer.Do(ctx, streams.Request{Log: x.id, Renew: true})
@@ -258,7 +258,7 @@ func (k *KeepAlive) renew(x *keptLog) (pause time.Duration, exists bool) {
 	return min(x.period, retryPause), true
 }
 
-func (k *KeepAlive) endPeriod(x *keptLog, exists bool) {
+func (k *keepAlive) endPeriod(x *keptLog, exists bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	inUse := x.readers > 0 || x.read

@@ -70,7 +70,7 @@ type Router struct {
 	incarnation uint64 // the id of the current one
 
 	streams *Streams
-	alive   *KeepAlive
+	alive   *keepAlive
 	topics  *Topics
 	remotes remotes
 	routes  routes
@@ -104,8 +104,8 @@ func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 // SetMeta must be called before gRPC calls arrive, and before Start.
 func (s *Router) SetMeta(m Meta) {
 	s.meta = m
-	s.streams.sweep = SweepJob(s.streams, m, s.cfg.Logger)
-	s.alive = NewKeepAlive(s.cfg.Draining, s.streams, m, s.cfg.Logger)
+	s.streams.sweep = sweepJob(s.streams, m, s.cfg.Logger)
+	s.alive = newKeepAlive(s.cfg.Draining, s.streams, m, s.cfg.Logger)
 }
 
 // Start lets calls through to the node's logs.

@@ -66,7 +66,7 @@ func TestSweepLooksOnlyAtLogsThatAreDue(t *testing.T) {
 		w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 		w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: "other", Name: "other", Boot: 1, Feature: fsm.FeatureLevel}))
 		chain := w.apply(fsm.NewGrantChain("other", 1, fsm.Grant{Window: 8})).Epoch
-		job := SweepJob(w, w, slog.New(slog.DiscardHandler))
+		job := sweepJob(w, w, slog.New(slog.DiscardHandler))
 		round := func(want ...fragment.LogID) {
 			t.Helper()
 			w.asked = nil
@@ -120,7 +120,7 @@ func TestSweepAsksManyLogsAtOnce(t *testing.T) {
 		}
 		time.Sleep(sweepEvery)
 		began := time.Now()
-		SweepJob(w, w, slog.New(slog.DiscardHandler)).Round(t.Context())
+		sweepJob(w, w, slog.New(slog.DiscardHandler)).Round(t.Context())
 		require.Len(t, w.asked, 3*asksAtOnce)
 		require.Equal(t, 3*w.takes, time.Since(began))
 	})
