@@ -1,17 +1,23 @@
 package wpd
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
+	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/limits/inflight"
+	"github.com/wpd-io/wpd/internal/security/certs"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -361,4 +367,146 @@ func pages[T, K any](page func(after K) ([]T, error), key func(T) K) iter.Seq2[T
 			after = key(items[len(items)-1])
 		}
 	}
+}
+
+// An Option changes how Dial connects.
+type Option func(*dialOptions)
+
+type dialOptions struct {
+	config client.Config
+	secure bool
+	tls    *tls.Config
+	files  certs.Files
+}
+
+// WithDialer connects with dial instead of TCP. addr is one of the addresses passed to Dial.
+func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) Option {
+	return func(o *dialOptions) { o.config.Dialer = dial }
+}
+
+// WithLogger logs broken connections. At level debug it also logs every batch, with the request id
+// that the node's own log uses for it. It also gets the warnings of reads that have
+// no OnWarning. By default those go to slog.Default, and nothing else is logged.
+func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
+
+// WithZone names the zone that the program runs in, as the zone setting does for a node. The client
+// then reads at a node of that zone, which saves the charge for traffic between zones. While no
+// node there is ready, it uses another zone. The client and its open Readers switch back
+// automatically. Appends still go to each log's writer, whose preferred zone is [LogConfig].Zone.
+func WithZone(zone string) Option { return func(o *dialOptions) { o.config.Zone = zone } }
+
+// WithTLS connects with TLS. With a nil config, the nodes' certificates are verified against the
+// system's root CAs.
+func WithTLS(config *tls.Config) Option {
+	return func(o *dialOptions) { o.secure, o.tls = true, config }
+}
+
+// WithTLSCA connects with TLS, and verifies the nodes' certificates against the CA certificates in
+// a PEM file. The file is read again when it changes.
+func WithTLSCA(file string) Option {
+	return func(o *dialOptions) { o.secure, o.files.CA = true, file }
+}
+
+// WithClientCertificate connects with TLS, and identifies the client by a
+// certificate and its key in PEM files. They are read again when they change.
+func WithClientCertificate(certFile, keyFile string) Option {
+	return func(o *dialOptions) { o.secure, o.files.Cert, o.files.Key = true, certFile, keyFile }
+}
+
+// WithToken sends a token's secret with every call. Without TLS, Dial refuses any non-loopback
+// address with ErrInvalid.
+func WithToken(secret string) Option { return func(o *dialOptions) { o.config.Token = secret } }
+
+// WithTokenFile is like WithToken, but uses the first token in a file, in which # begins a comment.
+// The file is read again when it changes. If it has a new token by the time the old one expires or
+// is revoked, Readers and Writers keep working.
+func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.TokenFile = file } }
+
+// Dial connects to a log service. addrs lists its nodes as host:port, separated by commas; the
+// first that answers is used. ctx bounds only the dialling. Errors: ErrInvalid (an address, the
+// zone, or a node that is too old), ErrUnavailable (no node answers; it gives the reason for each address),
+// ErrNotAllowed (TLS fails, or the token is not accepted; it names the cause).
+//
+// The client reconnects after a broken connection or a restart of the service. A call that
+// certainly had no effect is retried for a while, and then fails with ErrUnavailable. A call that
+// changes something and was already sent fails with ErrUncertain. Writers and Readers resume
+// automatically. If a different cluster ever answers at an address, every call fails with a
+// *WrongClusterError, because the same log ids refer to other logs there.
+func Dial(ctx context.Context, addrs string, opts ...Option) (*Client, error) {
+	o := makeOptions(opts)
+	for addr := range strings.SplitSeq(addrs, ",") {
+		if addr = strings.TrimSpace(addr); addr != "" {
+			o.config.Addrs = append(o.config.Addrs, addr)
+		}
+	}
+	if o.secure {
+		source, err := certs.Load(o.files, certs.Client, o.config.Logger)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		o.config.TLS = func() *tls.Config { return source.ClientConfig(o.tls) }
+	}
+	o.config.CallerLimitsBytes = true
+	s, err := client.Dial(ctx, o.config)
+	if err != nil {
+		return nil, err
+	}
+	c := NewClient(s, s.Close)
+	c.logger = cmp.Or(o.config.Logger, slog.Default())
+	return c, nil
+}
+
+// A connection gives a reader its own bytes, and ends all calls when it is closed. For a service in
+// the same process, the client does both. Such a service returns the very bytes that it has yet to
+// upload, and those of its cache, from which it also compacts and cleans. See also Reader.ownBatch.
+
+// refusal returns an error once the client's own node serves no more calls. No other node can take its place, so
+// nothing may be retried then.
+func (c *Client) refusal() error {
+	if c.node == nil {
+		return nil
+	}
+	return c.node.Refusal()
+}
+
+// explain names the cause of an error, if that is that the client's own node is superseded.
+func (c *Client) explain(err error) error {
+	if c.node == nil {
+		return err
+	}
+	return c.node.Explain(err)
+}
+
+// ownEntry returns a filter's match that shares no memory with the service.
+func (c *Client) ownEntry(e fragment.Entry) fragment.Entry {
+	if c.dialled {
+		return e
+	}
+	return cloneEntry(e)
+}
+
+// whileOpen makes a call that may wait for entries, and ends it with ErrClosed when the client is closed.
+func whileOpen[T any](ctx context.Context, c *Client, call func(context.Context) (T, error)) (result T, err error) {
+	if c.dialled {
+		return call(ctx)
+	}
+	if c.reads.Err() != nil {
+		return result, c.explain(ErrClosed)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.reads, cancel)()
+	result, err = call(ctx)
+	if err != nil && c.reads.Err() != nil {
+		err = ErrClosed
+	}
+	return result, c.explain(err)
+}
+
+// awaitTail asks for the tail at a level that may wait.
+func (l *Log) awaitTail(ctx context.Context, level api.Level) (LSN, error) {
+	return whileOpen(ctx, l.client, func(ctx context.Context) (LSN, error) {
+		tail, _, err := l.client.service.Tail(ctx, l.id, level)
+		return tail, err
+	})
 }

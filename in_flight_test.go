@@ -1,11 +1,16 @@
 package wpd_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -15,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
@@ -243,5 +249,97 @@ func TestJournalLogHasRoomBesideManyStuckLogs(t *testing.T) {
 			_, err = w.Append(ctx, entry.Data)
 			require.NoError(t, err)
 		}
+	})
+}
+
+// TestReadyBytes: who appends says how much is ready to be appended, of all
+// writers of the client together, so that a fragment is kept open for it.
+func TestReadyBytes(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		said := func() []int {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			s := w.ready
+			w.ready = nil
+			return s
+		}
+		writers := []*wpd.Writer{w.writer(), w.writer()}
+		for range 3 {
+			_, err := writers[0].Append(t.Context(), make([]byte, 1000))
+			require.NoError(t, err)
+		}
+		for _, n := range said() {
+			require.InDelta(t, 1000, n, 300, "the batch itself")
+		}
+
+		const entries, bytes = 400, 10_000
+		for i := range entries {
+			writers[i%2].AppendAsync(t.Context(), wpd.Entry{Data: make([]byte, bytes)})
+		}
+		for _, x := range writers {
+			require.NoError(t, x.Flush(t.Context()))
+		}
+		got := said()
+		require.Greater(t, slices.Max(got), entries*bytes/4, "of both writers: %v", got)
+		require.Less(t, slices.Max(got), entries*bytes*2, "about: what is under way to the stream may count twice")
+
+		_, err := writers[1].Append(t.Context(), make([]byte, 1000))
+		require.NoError(t, err)
+		require.InDelta(t, 1000, said()[0], 300, "nothing is left over")
+		for _, x := range writers {
+			require.NoError(t, x.Close())
+		}
+	})
+}
+
+func TestValueSizes(t *testing.T) {
+	test := func(t *testing.T, w *world) {
+		ctx := t.Context()
+		smallEntries := wpd.LogConfig{EntryBytesMax: 263} // a chunk has 200 bytes
+		require.NoError(t, w.log.Configure(ctx, func(c *wpd.LogConfig) { *c = smallEntries }))
+		writer := w.writer(wpd.InFlight(1000))
+		for size, lsns := range map[int]wpd.LSN{0: 1, 263: 1, 264: 3, 400: 3, 401: 4, 5000: 26} {
+			want := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{byte(size), byte(size >> 8)}).Read(want) // it never fails
+			tail, err := w.log.Tail(ctx, wpd.Linearizable())
+			require.NoError(t, err)
+			lsn, err := writer.AppendValue(ctx, iotest.HalfReader(bytes.NewReader(want)), nil)
+			require.NoError(t, err)
+			require.Equal(t, lsns, lsn+1-tail, "%d bytes", size)
+
+			value, err := w.log.OpenValue(ctx, lsn)
+			require.NoError(t, err)
+			got, err := io.ReadAll(value)
+			require.NoError(t, err)
+			require.NoError(t, value.Close())
+			require.EqualValues(t, size, value.Size())
+			require.True(t, bytes.Equal(want, got), "the value of %d bytes differs", size)
+		}
+	}
+	inWorldOf(t, "embedded", test)
+	inWorldOf(t, "remote", test)
+}
+
+// withoutSpans is a node of a release before 0.6.0, which would take the chunks of a value for entries.
+type withoutSpans struct{ *model }
+
+func (withoutSpans) SetValueSpan(context.Context, largevalue.Span) error {
+	return fmt.Errorf("%w: upgrade it", wpd.ErrInvalid)
+}
+
+func TestOlderNodeGetsNoLargeValue(t *testing.T) {
+	inWorldOf(t, "embedded", func(t *testing.T, w *world) {
+		older := wpd.NewClient(withoutSpans{w.model})
+		defer older.Close()
+		log, err := older.Log(t.Context(), "log")
+		require.NoError(t, err)
+		writer, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		_, err = writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
+		require.ErrorIs(t, err, wpd.ErrInvalid)
+		require.ErrorContains(t, err, "upgrade it")
+		_, err = writer.AppendValue(t.Context(), strings.NewReader("small"), nil)
+		require.NoError(t, err)
+		w.wantContents("small")
 	})
 }

@@ -101,7 +101,7 @@ type appendOptions struct {
 	conditional  bool
 	ifTail       LSN
 	endsValue    bool // the entry is the final one of a large value
-	awaitsChunks bool // and is not sent yet: see value_async.go
+	awaitsChunks bool // and is not sent yet: see AppendValueAsync
 }
 
 // IfTail stores the entries only if the first of them gets this LSN, and refuses them with a

@@ -2,10 +2,12 @@ package wpd_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +17,9 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/filter"
 	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/logservice/servicetest"
 )
 
 // fill appends batches of the given sizes, one second apart; every entry's
@@ -419,4 +423,161 @@ func TestCancelledCheckOfTheEndIsNoWarning(t *testing.T) {
 		_, err = r.Next(t.Context())
 		require.ErrorIs(t, err, io.EOF)
 	})
+}
+
+// scripted is a service whose reads all give the same batches.
+type scripted struct {
+	servicetest.Stub
+	batches []fragment.Batch
+}
+
+func (scripted) Lookup(context.Context, string) (logservice.Found, error) {
+	return logservice.Found{ID: 1}, nil
+}
+func (scripted) Position() wpd.LSN { return 1 }
+func (scripted) Close() error      { return nil }
+
+func (s scripted) Read(context.Context, api.ReadRequest) (api.Stream, error) { return &s, nil }
+
+func (s scripted) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
+	return filter.Open(ctx, s, r)
+}
+
+func (s *scripted) Next(context.Context) (api.Chunk, error) {
+	if len(s.batches) == 0 {
+		return api.Chunk{}, io.EOF
+	}
+	b := s.batches[0]
+	s.batches = s.batches[1:]
+	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Tail: 100}, nil
+}
+
+func TestLossIsNotTakenForCleaning(t *testing.T) {
+	sparse := func(from, to wpd.LSN, kept ...wpd.LSN) fragment.Batch {
+		var b fragment.SparseBuilder
+		b.Reset(from)
+		for _, lsn := range kept {
+			b.Add(lsn, fragment.Micros(lsn), fragment.Entry{Data: []byte("x")})
+		}
+		return b.Finish(1, to, fragment.BatchMeta{})
+	}
+	damaged := sparse(30, 40, 39)
+	damaged.Bytes()[damaged.Len()-1]++
+	client := wpd.NewClient(scripted{batches: []fragment.Batch{sparse(1, 10, 3, 6, 9), sparse(20, 30, 25), damaged, sparse(40, 50), sparse(50, 60, 50)}})
+	defer client.Close()
+	log, err := client.Log(t.Context(), "table")
+	require.NoError(t, err)
+
+	for _, where := range []string{"", "true"} {
+		read := func(from wpd.Position, limit uint64) string {
+			var got []string
+			for e, err := range log.Read(t.Context(), from, wpd.Where(where), wpd.Limit(limit)) {
+				if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
+					got = append(got, fmt.Sprintf("lost:%d-%d", loss.From, loss.To))
+					continue
+				}
+				require.NoError(t, err)
+				require.EqualValues(t, e.LSN, e.Time.UnixMicro())
+				got = append(got, fmt.Sprint(e.LSN))
+			}
+			return strings.Join(got, " ")
+		}
+		require.Equal(t, "3 6 9 lost:10-20 25 lost:30-40 50", read(wpd.Earliest, 0))
+		require.Equal(t, "3 6", read(wpd.Earliest, 2))
+		require.Equal(t, "6", read(wpd.At(time.UnixMicro(4)), 1))
+	}
+}
+
+func TestReadFromTailStartsAtTheCall(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		writer := w.writer()
+		w.wantLSN(w.async(writer, "before"), 1)
+		entries := w.log.Read(ctx, wpd.Tail, wpd.Follow(), wpd.Limit(1))
+		w.wantLSN(w.async(writer, "after"), 2)
+
+		var got []string
+		for e, err := range entries {
+			require.NoError(t, err)
+			got = append(got, string(e.Data))
+		}
+		require.Equal(t, []string{"after"}, got)
+	})
+}
+
+// oneCursor adds a single cursor to a model.
+type oneCursor struct {
+	*model
+	next fragment.LSN
+}
+
+func (c *oneCursor) OpenCursor(context.Context, fragment.LogID, string, api.CursorStart) (api.Cursor, error) {
+	return api.Cursor{Next: c.next}, nil
+}
+
+func (c *oneCursor) CommitCursor(_ context.Context, r logservice.Commit) (api.Cursor, error) {
+	c.next = max(c.next, r.Next)
+	return api.Cursor{Next: c.next}, nil
+}
+
+func TestCommitStopsAtALoss(t *testing.T) {
+	lose := func(w *world) { w.lost[4] = true }
+	damage := func(w *world) {
+		b := w.logs[1].batches[1].Bytes()
+		b[len(b)-1] ^= 1
+	}
+	for name, test := range map[string]struct {
+		harm func(*world)
+		opt  wpd.ReadOption
+		want wpd.LSN
+	}{
+		"lost":      {lose, wpd.Limit(0), 4},
+		"damaged":   {damage, wpd.Limit(0), 4},
+		"malformed": {malformSecondEntry, wpd.Limit(0), 5},
+		"filtered":  {lose, wpd.Where("lsn == 1"), 4},
+		"skipped":   {lose, wpd.SkipLost(), 9},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorldOf(t, "embedded", func(t *testing.T, w *world) {
+				w.fill(wpd.CodecNone, 3, 3, 2) // LSNs 1-3, 4-6, 7-8
+				test.harm(w)
+				cursor := &oneCursor{model: w.model, next: 1}
+				client := wpd.NewClient(cursor)
+				defer func() { require.NoError(t, client.Close()) }()
+				log, err := client.Log(t.Context(), "log")
+				require.NoError(t, err)
+				r, err := log.CursorReader(t.Context(), "c", wpd.Earliest, test.opt)
+				require.NoError(t, err)
+				defer r.Close()
+				var losses []error
+				for !errors.Is(err, io.EOF) {
+					if _, err = r.NextBatch(t.Context()); err != nil && !errors.Is(err, io.EOF) {
+						require.ErrorAs(t, err, new(*wpd.DataLossError))
+						losses = append(losses, err)
+					}
+				}
+				require.Len(t, losses, 1)
+				if err := r.Commit(t.Context()); test.want == r.Position() {
+					require.NoError(t, err)
+				} else {
+					require.ErrorIs(t, err, losses[0])
+				}
+				require.Equal(t, test.want, cursor.next)
+				require.NoError(t, r.CommitTo(t.Context(), test.want))
+			})
+		})
+	}
+}
+
+// malformSecondEntry makes the length of LSN 5 too large, under checksums that are right.
+func malformSecondEntry(w *world) {
+	const prefixLen, offPayloadSum, offCount, entryLen = 16, 16, 56, 2 // as docs/internals/format.md has them
+	batch := w.logs[1].batches[1]
+	b := batch.Bytes()
+	headerLen := len(b) - batch.RawLen()
+	b[headerLen+entryLen] = 100
+	binary.LittleEndian.PutUint32(b[offPayloadSum:], fragment.Checksum(b[headerLen:], b[:prefixLen], b[offCount:headerLen]))
+	batch.Stamp(fragment.Stamp{Log: 1, From: batch.From(), Time: batch.Time()})
+	require.NoError(w.t, batch.Verify(1))
 }

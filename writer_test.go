@@ -1,12 +1,17 @@
 package wpd_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
 )
@@ -312,5 +317,256 @@ func TestProducers(t *testing.T) {
 				t.Errorf("of a deleted log: %v", err)
 			}
 		}
+	})
+}
+
+func entriesOf(data ...string) (entries []wpd.Entry) {
+	for _, d := range data {
+		entries = append(entries, wpd.Entry{Data: []byte(d)})
+	}
+	return entries
+}
+
+// Another writer has taken exactly the LSNs of the refused batch, so the next batch's condition holds.
+func TestRefusedConditionStopsLaterConditions(t *testing.T) {
+	faults := []fault{fine, dropped, replyLost, late}
+	for i := range 16 {
+		inWorld(t, func(t *testing.T, w *world) {
+			ctx := t.Context()
+			writer := w.writer(wpd.Linger(0))
+			w.wantLSN(writer.AppendBatchAsync(ctx, entriesOf("a"), wpd.IfTail(1)), 1)
+			w.wantLSN(w.async(w.writer(), "other"), 2)
+
+			w.first(faults[i%4], faults[i/4])
+			refused := writer.AppendBatchAsync(ctx, entriesOf("b"), wpd.IfTail(2))
+			var later []*wpd.Pending
+			for range 70 { // some are in flight, and some wait
+				later = append(later, writer.AppendBatchAsync(ctx, entriesOf("c"), wpd.IfTail(3)))
+			}
+			_, err := refused.Wait(ctx)
+			require.ErrorAs(t, err, new(*wpd.TailError))
+			for _, receipt := range later {
+				w.wantErr(receipt, wpd.ErrStopped)
+			}
+			w.wantErr(writer.AppendBatchAsync(ctx, entriesOf("c"), wpd.IfTail(3)), wpd.ErrStopped)
+			_, err = writer.Append(ctx, []byte("c"), wpd.IfTail(3))
+			require.ErrorIs(t, err, wpd.ErrStopped)
+
+			require.ErrorAs(t, writer.Flush(ctx), new(*wpd.TailError))
+			w.wantLSN(writer.AppendBatchAsync(ctx, entriesOf("d"), wpd.IfTail(3)), 3)
+			require.NoError(t, writer.Close())
+			w.wantContents("a", "other", "d")
+		})
+	}
+}
+
+func TestRefusedConditionLeavesOtherAppends(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer(wpd.Linger(0))
+		earlier := writer.AppendBatchAsync(ctx, entriesOf("a"), wpd.IfTail(1))
+		writer.AppendBatchAsync(ctx, entriesOf("b"), wpd.IfTail(9))
+		plain := writer.AppendBatchAsync(ctx, entriesOf("c", "d"))
+		w.wantErr(writer.AppendBatchAsync(ctx, entriesOf("e"), wpd.IfTail(4)), wpd.ErrStopped)
+		w.wantLSN(earlier, 1)
+		w.wantLSN(plain, 2)
+		require.ErrorAs(t, writer.Close(), new(*wpd.TailError))
+		w.wantContents("a", "c", "d")
+	})
+}
+
+func TestOversizedConditionalBatchStopsOnlyLaterOnes(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer()
+		earlier := writer.AppendBatchAsync(ctx, entriesOf("a"), wpd.IfTail(1))
+		writer.AppendBatchAsync(ctx, entriesOf(strings.Repeat("x", 2<<20)), wpd.IfTail(2))
+		w.wantErr(writer.AppendBatchAsync(ctx, entriesOf("b"), wpd.IfTail(2)), wpd.ErrStopped)
+		w.wantLSN(earlier, 1)
+		require.ErrorAs(t, writer.Close(), new(*wpd.LimitError))
+		w.wantContents("a")
+	})
+}
+
+func TestAckOfAnEntryCoversOnlyThatEntry(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.writer(wpd.Linger(time.Hour))
+		w.async(writer, "a")
+		w.async(writer, "b")
+		shared := w.async(writer, "c")
+		w.async(writer, "d")
+		synctest.Wait()
+		ack, err := shared.Ack(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []int{1, 3}, w.sent())
+		require.Equal(t, []wpd.LSN{3, 4}, []wpd.LSN{ack.From, ack.To})
+	})
+}
+
+func TestEveryFlushOfAFencedWriterFails(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		old := w.writer(wpd.Exclusive())
+		w.writer(wpd.Exclusive())
+		errs := make([]error, 8)
+		var wg sync.WaitGroup
+		for i := range errs {
+			wg.Go(func() {
+				old.AppendAsync(ctx, wpd.Entry{Data: []byte("lost")})
+				errs[i] = old.Flush(ctx)
+			})
+		}
+		wg.Wait()
+		for _, err := range append(errs, old.Flush(ctx)) {
+			require.ErrorAs(t, err, new(*wpd.FencedError))
+		}
+		w.wantContents()
+		require.NoError(t, old.Close(), "all errors were reported")
+	})
+}
+
+func TestConcurrentFlushesReportTheSameFailure(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer()
+		writer.AppendBatchAsync(ctx, entriesOf("refused"), wpd.IfTail(9))
+		errs := make(chan error)
+		for range 3 {
+			go func() { errs <- writer.Flush(ctx) }()
+		}
+		for range 3 {
+			require.ErrorAs(t, <-errs, new(*wpd.TailError))
+		}
+		require.NoError(t, writer.Flush(ctx))
+	})
+}
+
+func TestFlushLeavesTheFailureOfALaterAppend(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer()
+		writer.AppendAsync(ctx, wpd.Entry{Data: []byte("a")})
+		earlier := make(chan error)
+		go func() { earlier <- writer.Flush(ctx) }()
+		synctest.Wait()
+		writer.AppendBatchAsync(ctx, []wpd.Entry{{Data: make([]byte, 2<<20)}}, wpd.IfTail(2))
+		require.NoError(t, <-earlier)
+		_, err := writer.Append(ctx, []byte("b"), wpd.IfTail(2))
+		require.ErrorIs(t, err, wpd.ErrStopped)
+		require.ErrorAs(t, writer.Flush(ctx), new(*wpd.LimitError))
+		require.NoError(t, writer.Close())
+		require.ErrorIs(t, writer.Flush(ctx), wpd.ErrClosed)
+	})
+}
+
+func TestRefusalAfterATimeoutIsReported(t *testing.T) {
+	for name, report := range map[string]func(*wpd.Writer) error{
+		"waiting Flush": func(w *wpd.Writer) error { return w.Flush(context.Background()) },
+		"later Flush":   func(w *wpd.Writer) error { time.Sleep(time.Minute); return w.Flush(context.Background()) },
+		"Close":         (*wpd.Writer).Close,
+	} {
+		inWorld(t, func(t *testing.T, w *world) {
+			writer := w.writer()
+			short, cancel := context.WithTimeout(t.Context(), w.delay/10)
+			defer cancel()
+			_, err := writer.Append(short, []byte("refused"), wpd.IfTail(9))
+			require.ErrorIs(t, err, wpd.ErrUncertain)
+			require.ErrorAs(t, report(writer), new(*wpd.TailError), name)
+		})
+	}
+}
+
+func TestNamedWriterResumesAtStored(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ingest := func(rows ...string) error {
+			writer := w.writer(wpd.ProducerID("p"))
+			for _, row := range rows[writer.Stored():] {
+				w.async(writer, row)
+			}
+			return writer.Close()
+		}
+		w.first(dropped)
+		require.ErrorAs(t, ingest("r0", "r1", strings.Repeat("x", 2<<20), "r3", "r4"), new(*wpd.LimitError))
+		w.wantContents("r0", "r1")
+		require.NoError(t, ingest("r0", "r1", "r2", "r3", "r4"))
+		w.wantContents("r0", "r1", "r2", "r3", "r4")
+	})
+}
+
+func TestStopOnErrorCountsEveryRefusal(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, call := range []func(*wpd.Writer) (any, error){
+			func(w *wpd.Writer) (any, error) { return w.Append(ended, nil) },
+			func(w *wpd.Writer) (any, error) { return w.Append(t.Context(), nil, wpd.IfTail(0)) },
+			func(w *wpd.Writer) (any, error) { return w.AppendBatch(t.Context(), make([]wpd.Entry, 1001)) },
+		} {
+			writer := w.writer(wpd.StopOnError())
+			_, err := call(writer)
+			require.Error(t, err)
+			_, err = writer.Append(t.Context(), nil)
+			require.ErrorIs(t, err, wpd.ErrStopped)
+			_, err = call(writer)
+			require.ErrorIs(t, err, wpd.ErrStopped)
+			w.async(writer, strings.Repeat("x", 2<<20))
+			require.ErrorIs(t, writer.Close(), wpd.ErrStopped)
+		}
+		w.wantContents()
+	})
+}
+
+// Each combination of faults hits the batches before, at and after the one that the log refuses.
+func TestStopOnErrorWithBatchesInFlight(t *testing.T) {
+	faults := []fault{fine, dropped, replyLost, late}
+	for i := range 64 {
+		inWorld(t, func(t *testing.T, w *world) {
+			writer := w.writer(wpd.Linger(0), wpd.StopOnError())
+			w.first(faults[i%4], faults[i/4%4], faults[i/16])
+			before := w.async(writer, "a")
+			refused := make(chan error)
+			go func() {
+				_, err := writer.Append(t.Context(), []byte("b"), wpd.IfTail(7))
+				refused <- err
+			}()
+			synctest.Wait()
+			inFlight := w.async(writer, "c")
+			require.ErrorAs(t, <-refused, new(*wpd.TailError))
+			w.wantLSN(before, 1)
+			w.wantErr(inFlight, wpd.ErrStopped)
+			w.wantErr(w.async(writer, "d"), wpd.ErrStopped)
+			require.ErrorIs(t, writer.Close(), wpd.ErrStopped)
+			w.wantContents("a")
+		})
+	}
+}
+
+func TestNamedWriterGoesOnAfterAFailedCondition(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		writer := w.writer(wpd.ProducerID("p"))
+		_, err := writer.Append(ctx, []byte("refused"), wpd.IfTail(7))
+		require.ErrorAs(t, err, new(*wpd.TailError))
+
+		batch := []wpd.Entry{{Data: []byte("refused")}}
+		_, err = writer.AppendBatchAsync(ctx, batch, wpd.IfTail(7)).Wait(ctx)
+		require.ErrorAs(t, err, new(*wpd.TailError))
+		w.wantErr(writer.AppendBatchAsync(ctx, batch, wpd.IfTail(1)), wpd.ErrStopped)
+		require.ErrorAs(t, writer.Flush(ctx), new(*wpd.TailError))
+
+		w.wantLSN(w.async(writer, "a"), 1)
+		require.NoError(t, writer.Close())
+		w.wantContents("a")
+	})
+}
+
+func TestContinueOnError(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		writer := w.writer(wpd.ProducerID("p"), wpd.ContinueOnError())
+		for _, row := range []string{"a", strings.Repeat("x", 2<<20), "c"} {
+			w.async(writer, row)
+		}
+		require.ErrorAs(t, writer.Close(), new(*wpd.LimitError))
+		w.wantContents("a", "c")
 	})
 }
