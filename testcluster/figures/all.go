@@ -125,7 +125,7 @@ const (
 	planted    = "./testcluster/faults TestPlanted"
 	crashes    = "./testcluster/faults TestCrashPoints"
 	corruption = "./testcluster/faults TestMutants"
-	schedules  = "./blobstore TestSchedules"
+	schedules  = "./blobstore/drivers TestSchedules"
 	chaos      = "./testcluster/chaos TestChaos"
 	life       = "./internal/dev/life TestLife"
 )

@@ -62,6 +62,6 @@ func TestSumRefuses(t *testing.T) {
 }
 
 func TestTests(t *testing.T) {
-	require.Contains(t, Tests(), "\n./testcluster/internal/faults TestHistories|TestPlanted|TestCrashPoints|TestMutants\n")
+	require.Contains(t, Tests(), "\n./testcluster/faults TestHistories|TestPlanted|TestCrashPoints|TestMutants\n")
 	require.Equal(t, strings.Count(Tests(), "\n"), strings.Count(Tests(), "./"))
 }

@@ -12,40 +12,42 @@ import (
 )
 
 // layers is the order of docs/internals/architecture.md, lowest first. A package belongs to the layer
-// that names its longest parent. A subject stays in one folder even if its packages differ in their
-// layer, so a few packages are named apart from their parent.
-var layers = []struct {
-	name    string
-	folders []string
-}{
-	{"formats", []string{"fragment", "fsm/fsmpb", "rpc/wpdpb"}},
-	{"base", []string{"internal/base", "wal/api", "internal/limits/fairqueue", "internal/security/certs", "internal/telemetry"}},
-	{"metadata and buckets", []string{"fsm", "wal/api", "wal/logsettings", "wal/api", "blobstore", "blobstore", "node"}},
-	{"telemetry", []string{"internal/telemetry"}},
-	{"admission", []string{"internal/admission"}},
-	{"security", []string{"internal/security"}},
-	{"wire", []string{"rpc"}},
-	{"contract", []string{"internal/contract", "wal/changelog", "cluster/health", "wal/streams", "wal/logcall"}},
-	{"client", []string{".", "rpc/client", "internal/client"}},
-	{"entries", []string{"internal/entries"}},
-	{"membership", []string{"cluster"}},
-	{"storage", []string{"internal/storage"}},
-	{"one chain", []string{"segment"}},
-	{"maintenance", []string{"internal/maintenance", "internal/maintenance/recovery/positions", "internal/maintenance/recovery/reindex", "internal/maintenance/recovery/copies"}},
-	{"engine", []string{
-		"wal", "cluster", "rpc/server", "rpc/peer",
-		"internal/maintenance/recovery/base", "internal/maintenance/recovery/adopt", "internal/maintenance/recovery/collected",
-	}},
-	{"service", []string{"internal/service", "internal/security/auth/tokenstore", "node", "internal/maintenance/recovery"}},
-	{"frontend", []string{"internal/frontend"}},
-	{"node", []string{"node"}},
-	{"tools", []string{"internal/tools"}},
-	{"cli", []string{"internal/cli", "cmd"}},
-	{"dev", []string{
-		"internal/dev", "testcluster", "examples", "clients", "deploy",
-		"blobstore/blobtest", "internal/maintenance/gc/chaintest", "internal/cli/clitest",
-		"internal/frontend/kafka/kafkatest", "testcluster/kafkaload",
-	}},
+// that names its longest parent. The first folder of each is its subject. The others belong to another
+// subject, and stand in this layer for the reason given.
+var layers = [][]string{
+	{"fragment"},
+	{"internal/base", "rpc/wpdpb", "internal/security/certs"}, // generated code; drivers read certificates too
+	{"wal/api", "cluster/health"},                             // the types, errors and verdicts that all layers pass on
+	{"fsm"},
+	{"internal/telemetry"},
+	{"internal/limits"},
+	{"blobstore"},
+	{"internal/security"},
+	{"segment"},
+	{
+		"wal",
+		"fsm/checkpoint", "cluster/metalog", // wal/offline reads the metadata in a bucket
+		// It also reads and verifies backups.
+		"internal/maintenance/backup", "internal/maintenance/gc/collect", "internal/maintenance/recovery/copies", "internal/maintenance/recovery/reindex",
+	},
+	{"rpc"},
+	{"."},
+	{
+		"internal/maintenance",
+		// These stay here, although their parents stand elsewhere.
+		"internal/maintenance/backup/emptytarget", "internal/maintenance/backup/moment", "internal/maintenance/recovery/adopt",
+		"internal/maintenance/recovery/base", "internal/maintenance/recovery/collected", "internal/maintenance/recovery/positions",
+	},
+	{"cluster"},
+	{"internal/service", "internal/security/auth/tokenstore", "internal/maintenance/recovery"}, // they need a member, or the services' positions
+	{"internal/frontend"},
+	{"node"},
+	{"internal/tools"},
+	{"internal/cli", "cmd"},
+	{
+		"testcluster", "internal/dev", "examples", "clients", "deploy",
+		"blobstore/blobtest", "internal/maintenance/gc/chaintest", "internal/cli/clitest", "internal/frontend/kafka/kafkatest", // only for tests
+	},
 }
 
 // TestLayers checks that no package imports one of a higher layer. Tests may.
@@ -55,7 +57,7 @@ func TestLayers(t *testing.T) {
 	require.Empty(t, layerViolations(imports))
 
 	require.Equal(t, []string{
-		"internal/base/errs (base) imports segment (one chain): move the shared part down, or pass it in",
+		"internal/base/errs (internal/base) imports segment (segment): move the shared part down, or pass it in",
 		"internal/misc is in no layer: put it into one of the folders of docs/internals/architecture.md",
 	}, layerViolations(map[string][]string{
 		module + "/internal/base/errs": {"errors", module + "/fragment", module + "/segment"},
@@ -67,9 +69,9 @@ func TestLayers(t *testing.T) {
 // TestLayersNameFolders keeps the table free of folders that have moved.
 func TestLayersNameFolders(t *testing.T) {
 	for _, layer := range layers {
-		for _, folder := range layer.folders {
+		for _, folder := range layer {
 			_, err := os.Stat(path.Join(root, folder))
-			require.NoError(t, err, "layer %s", layer.name)
+			require.NoError(t, err)
 		}
 	}
 }
@@ -89,7 +91,7 @@ func layerViolations(imports map[string][]string) (violations []string) {
 			}
 			if other := layerOf(to); other > own {
 				violations = append(violations, fmt.Sprintf("%s (%s) imports %s (%s): move the shared part down, or pass it in",
-					from, layers[own].name, to, layers[other].name))
+					from, layers[own][0], to, layers[other][0]))
 			}
 		}
 	}
@@ -109,7 +111,7 @@ func folderOf(pkg string) (string, bool) {
 func layerOf(folder string) int {
 	for {
 		for i, layer := range layers {
-			if slices.Contains(layer.folders, folder) {
+			if slices.Contains(layer, folder) {
 				return i
 			}
 		}

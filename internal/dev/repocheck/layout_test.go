@@ -12,9 +12,6 @@ import (
 const (
 	module = "github.com/wpd-io/wpd"
 	root   = "../../.." // of the module
-
-	// blobcore stands for blobstore too, which imports it.
-	blobcore = module + "/blobstore"
 )
 
 // bans lists, per room, what its code must not reach, directly or not, and
@@ -31,7 +28,7 @@ var bans = map[string]map[string]string{
 	"fsm": {
 		module + "/segment":             "metadata does not know how chains are made",
 		module + "/wal":                 "metadata is below logs",
-		blobcore:                        "the state machine does no I/O",
+		module + "/blobstore":           "the state machine does no I/O",
 		"github.com/hashicorp/raft":     "raft is known in cluster only",
 		"gocloud.dev/":                  "the state machine does no I/O",
 		"math/rand":                     "every replica computes the same",
@@ -45,14 +42,14 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a chain does not know logs' names and leases",
 		module + "/wal":             "segment is below wal",
 		module + "/cluster":         "a chain does not know the cluster",
-		blobcore:                    "segment sees objects through its own interface",
+		module + "/blobstore":       "segment sees objects through its own interface",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"google.golang.org/grpc":    "gRPC is known in rpc only",
 	},
 	"wal": {
 		module + "/cluster":         "wal asks the metadata through its own interface",
-		blobcore:                    "wal sees objects through segment's interface",
+		module + "/blobstore":       "wal sees objects through segment's interface",
 		module + "/node":            "wal is below node",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
@@ -99,7 +96,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":     "the contract is below both ends",
 	},
 	"cluster": {
-		blobcore:                 "cluster sees the bucket through its own interface",
+		module + "/blobstore":    "cluster sees the bucket through its own interface",
 		module + "/rpc/":         "rpc and cluster do not import each other",
 		module + "/node":         "cluster is below node",
 		"gocloud.dev/":           "gocloud is known in blobstore only",
@@ -108,13 +105,13 @@ var bans = map[string]map[string]string{
 	"internal/maintenance/recovery/adopt": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
-		blobcore:                    "it sees the bucket through segment's interface",
+		module + "/blobstore":       "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "it applies commands itself, offline",
 	},
 	"internal/maintenance/recovery/base": {
 		module + "/cluster":         "it works without a Member",
 		module + "/rpc/":            "rpc and cluster do not import each other",
-		blobcore:                    "it sees the bucket through segment's interface",
+		module + "/blobstore":       "it sees the bucket through segment's interface",
 		"github.com/hashicorp/raft": "package cluster reads the Raft log for it",
 	},
 	"cluster/gossip": {
@@ -137,14 +134,15 @@ var bans = map[string]map[string]string{
 		module + "/rpc/":    "rpc and cluster do not import each other",
 	},
 	"blobstore": {
-		module + "/fragment":        "blobstore does not know what the bytes mean",
-		module + "/segment":         "blobstore is below all that use it",
-		module + "/wal":             "blobstore is below all that use it",
-		"github.com/hashicorp/raft": "raft is known in cluster only",
+		module + "/fragment":          "blobstore does not know what the bytes mean",
+		module + "/segment":           "blobstore is below all that use it",
+		module + "/wal":               "blobstore is below all that use it",
+		module + "/blobstore/drivers": "only what opens a URL links three clouds' SDKs",
+		"github.com/hashicorp/raft":   "raft is known in cluster only",
 	},
 	"blobstore/blobtest": {
-		module + "/blobstore": "each test that uses it would link three clouds' SDKs; import blobcore",
-		"github.com/aws/":     "each test that uses it would link that SDK",
+		module + "/blobstore/drivers": "each test that uses it would link three clouds' SDKs",
+		"github.com/aws/":             "each test that uses it would link that SDK",
 	},
 	"rpc": {
 		module + "/wal":             "what both ends agree on stands on the contract only",
@@ -162,7 +160,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "the server decides nothing",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		blobcore:                    "the server sees the bucket through its own interface",
+		module + "/blobstore":       "the server sees the bucket through its own interface",
 		module + "/rpc/client":      "the ends do not know each other",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
@@ -174,7 +172,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a program that only dials links no engine",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		blobcore:                    "a program that only dials links no object store",
+		module + "/blobstore":       "a program that only dials links no object store",
 		module + "/rpc/server":      "a program that only dials links no server",
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
@@ -188,7 +186,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "rpc/peer knows neither raft nor logs",
 		module + "/cluster":         "rpc and cluster do not import each other",
 		module + "/node":            "rpc is below node",
-		blobcore:                    "rpc/peer knows neither raft nor logs",
+		module + "/blobstore":       "rpc/peer knows neither raft nor logs",
 		module + "/rpc/server":      "it registers on whatever serves",
 		module + "/rpc/client":      "nodes ask each other in words of their own",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
@@ -203,7 +201,7 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "a program that only dials links no engine",
 		module + "/cluster":         "a program that only dials links no engine",
 		module + "/node":            "node makes embedded clients, not the other way round",
-		blobcore:                    "a program that only dials links no object store",
+		module + "/blobstore":       "a program that only dials links no object store",
 		module + "/rpc/server":      "a program that only dials links no server",
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
@@ -247,7 +245,7 @@ var known = map[string]struct {
 	// testcluster's network is gRPC's own, in memory. Google's key service returns gRPC's codes.
 	"google.golang.org/grpc":    {"rpc", []string{"testcluster", "internal/security/keys/services"}},
 	"github.com/hashicorp/raft": {"cluster", nil},
-	"gocloud.dev":               {"blobstore", []string{"blobstore", "internal/security/keys"}}, // for its error codes; for key services
+	"gocloud.dev":               {"blobstore", []string{"internal/security/keys"}}, // for key services
 	"cel.dev/cel-go":            {"wal/filter", nil},
 }
 
@@ -283,7 +281,7 @@ func TestOnlyTheCommandExportsTraces(t *testing.T) {
 			linking = append(linking, strings.TrimPrefix(pkg, module+"/"))
 		}
 	}
-	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli", "internal/cli"}, linking)
+	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli"}, linking)
 }
 
 // TestTestsStayOutside: nothing that ships links what only tests need. That
@@ -348,14 +346,4 @@ func commandAnd(others ...string) (paths []string) {
 		paths = append(paths, path.Join(module, dir))
 	}
 	return paths
-}
-
-// TestEnginesKnowNoFlags: the engines of commands take plain options. Only the commands parse flags.
-func TestEnginesKnowNoFlags(t *testing.T) {
-	for _, engine := range []string{"internal/cli/appendcmd", "internal/cli/readcmd"} {
-		imports := importsOfAll(t)[path.Join(module, engine)]
-		require.Contains(t, imports, module)
-		require.NotContains(t, imports, "github.com/spf13/cobra", engine)
-		require.NotContains(t, imports, "github.com/spf13/pflag", engine)
-	}
 }

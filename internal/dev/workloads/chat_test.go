@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -64,9 +63,7 @@ func (c *chat) streamsLeft() uint64 {
 // frontEnd returns the HTTP API of a node. A node's own listener needs a real socket, which would stop a bubble's clock.
 // So this one is put on the node's router, as the node does it, but checks no tokens.
 func (c *chat) frontEnd(ctx context.Context, i int) (*httpapi.Server, error) {
-	// This also runs in the last release, which does not export the service.
-	field := reflect.ValueOf(c.cluster.Node(i).Node().Client()).Elem().FieldByName("service")
-	service := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface()
+	service := c.cluster.Node(i).Node().Client().Service()
 	routed, ok := service.(interface{ Streams() *router.Streams })
 	if !ok {
 		return nil, fmt.Errorf("the service of a node's client is a %T, which has no streams", service)
