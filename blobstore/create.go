@@ -18,7 +18,7 @@ import (
 //     last 64 bytes counts as this call's own, from an attempt whose response was lost. A response counts only with
 //     the store's proof, such as an ETag; without it the object is read back.
 //   - [ExistsError] (fs.ErrExist): a different object has the key, and nothing was stored.
-//   - [KeyError] ([ErrKey]), [ErrTooLarge]: nothing was done.
+//   - [ErrKey], [ErrTooLarge]: nothing was done.
 //   - [UnknownError] ([ErrUnknown]): ctx ended first, or the outcome cannot be known until a restart
 //     ([filebucket.ErrPoisoned], or a [ProbeError]). The object may exist, or may still appear.
 //   - [ProbeError] without [ErrUnknown]: the store has become unsafe since [Bucket.Probe]. Nothing was done.

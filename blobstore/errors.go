@@ -9,15 +9,12 @@ import (
 	"github.com/wpd-io/wpd/blobstore/storecall"
 )
 
-// ErrKey is what errors.Is finds in a [KeyError].
+// ErrKey is what errors.Is finds in a [filebucket.KeyError]: no object can have the key. Nothing was done.
 var ErrKey = filebucket.ErrKey
-
-// KeyError is returned for a key that no object can have. Nothing was done.
-type KeyError = filebucket.KeyError
 
 // ErrTooLarge is wrapped by the error of a create of more than [ObjectBytesMax]
 // bytes. Nothing was done.
-var ErrTooLarge = filebucket.ErrTooLarge
+var ErrTooLarge = errors.New("object too large")
 
 // ErrShort is wrapped by the error of a read that kept returning fewer bytes
 // than the object has.

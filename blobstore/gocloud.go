@@ -19,8 +19,8 @@ import (
 // bytes.
 const ContentType = "application/octet-stream"
 
-// cloud is a store behind a gocloud driver whose error codes are reliable: memblob and, in tests, filebucket's driver.
-// For any other driver, see [foreign].
+// cloud is a store behind a gocloud driver whose error codes are reliable: memblob. For any other driver, see
+// [foreign].
 type cloud struct{ bucket *blob.Bucket }
 
 // ReliableRaw returns the store behind a gocloud driver whose error codes are reliable. Its Close closes b.
@@ -125,7 +125,7 @@ func (c *cloud) classify(err error) error {
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	case code == gcerrors.PermissionDenied:
 		return fmt.Errorf("%w: %w", fs.ErrPermission, err)
-	case code == gcerrors.ResourceExhausted && !DiskFull(err): // filebucket's driver uses this code for a full disk
+	case code == gcerrors.ResourceExhausted && !DiskFull(err): // a driver may use this code for a full disk
 		return &ThrottledError{Err: err}
 	}
 	return err

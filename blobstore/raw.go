@@ -3,14 +3,12 @@ package blobstore
 import (
 	"context"
 	"iter"
-
-	"github.com/wpd-io/wpd/blobstore/filebucket"
 )
 
 // ObjectBytesMax is the size of the largest object of [Bucket.Create]. From
 // 16 MiB on S3 takes several requests, and the condition of the create guards
 // only the last of them.
-const ObjectBytesMax = filebucket.ObjectBytesMax
+const ObjectBytesMax = 16<<20 - 1
 
 // Raw is a store without retries: each call is one attempt. Tests inject faults at this interface. Its methods may be
 // called concurrently, and return soon after ctx has ended, except that system calls of a local file system cannot be

@@ -2,32 +2,46 @@ package node_test
 
 import (
 	"context"
+	"crypto/rand"
 	"net/url"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/driver"
+	"gocloud.dev/blob/memblob"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/node"
 )
 
-// ownOpener opens own:///path, and with ?overwrite a driver that ignores IfNotExist.
-type ownOpener struct{}
+// memDriver returns a new driver of memblob, which exports only the bucket around it. It replaces
+// blob.NewBucket for a moment, so the test must not be parallel.
+func memDriver() (d driver.Bucket) {
+	newBucket := blob.NewBucket
+	defer func() { blob.NewBucket = newBucket }()
+	blob.NewBucket = func(inner driver.Bucket) *blob.Bucket {
+		d = inner
+		return newBucket(inner)
+	}
+	memblob.OpenBucket(nil)
+	return d
+}
+
+// ownOpener opens own://NAME, which keeps its objects when it is closed, and with ?overwrite a driver that
+// ignores IfNotExist.
+type ownOpener map[string]driver.Bucket
 
 func init() { blob.DefaultURLMux().RegisterBucket("own", ownOpener{}) }
 
-func (ownOpener) OpenBucketURL(_ context.Context, u *url.URL) (*blob.Bucket, error) {
-	files, err := filebucket.Open(u.Path)
-	if err != nil {
-		return nil, err
+func (o ownOpener) OpenBucketURL(_ context.Context, u *url.URL) (*blob.Bucket, error) {
+	if o[u.Host] == nil {
+		o[u.Host] = memDriver()
 	}
 	if u.Query().Has("overwrite") {
-		return blob.NewBucket(overwriting{files.Driver()}), nil
+		return blob.NewBucket(overwriting{o[u.Host]}), nil
 	}
-	return blob.NewBucket(files.Driver()), nil
+	return blob.NewBucket(o[u.Host]), nil
 }
 
 type overwriting struct{ driver.Bucket }
@@ -40,7 +54,7 @@ func (o overwriting) NewTypedWriter(ctx context.Context, key, contentType string
 // TestGoCloudBucket: a program's own bucket and its own scheme both hold a log, and
 // both are probed.
 func TestGoCloudBucket(t *testing.T) {
-	ctx, at, dir := t.Context(), "own://"+t.TempDir(), t.TempDir()
+	ctx, at, dir := t.Context(), "own://"+rand.Text(), t.TempDir()
 	own, err := blob.OpenBucket(ctx, at)
 	require.NoError(t, err)
 	n, err := node.Open(ctx, node.Config{GoCloudBucket: own, DataDir: dir})
@@ -71,7 +85,7 @@ func TestGoCloudBucket(t *testing.T) {
 	require.Equal(t, []string{"order 1"}, entries)
 	require.NoError(t, n.Close())
 
-	at = "own://" + t.TempDir() + "?overwrite"
+	at = "own://" + rand.Text() + "?overwrite"
 	own, err = blob.OpenBucket(ctx, at)
 	require.NoError(t, err)
 	defer own.Close()

@@ -11,7 +11,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/filebucket"
 )
 
 // OpenRawForTest opens what is under a bucket, in a corner of its own that is
@@ -68,19 +67,4 @@ func GoogleForTest(b *blobstore.Bucket, server *httptest.Server) {
 	t.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
 	}
-}
-
-// OpenDriverForTest opens a directory as if nothing but gocloud knew what it is.
-func OpenDriverForTest(t *testing.T, dir string) blobstore.Raw {
-	b, err := filebucket.OpenBucket(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw := blobstore.ReliableRaw(b)
-	t.Cleanup(func() {
-		if err := raw.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return raw
 }

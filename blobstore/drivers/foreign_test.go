@@ -17,31 +17,30 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/drivers"
-	"github.com/wpd-io/wpd/blobstore/filebucket"
 )
 
-// dirOpener opens dir:///path, as a program's own scheme.
-type dirOpener struct{}
+// ownOpener opens own://, as a program's own scheme.
+type ownOpener struct{}
 
-func (dirOpener) OpenBucketURL(_ context.Context, u *url.URL) (*blob.Bucket, error) {
+func (ownOpener) OpenBucketURL(_ context.Context, u *url.URL) (*blob.Bucket, error) {
 	if u.RawQuery != "" {
 		return nil, fmt.Errorf("open %v: unknown parameter", u)
 	}
-	return filebucket.OpenBucket(u.Path)
+	return memblob.OpenBucket(nil), nil
 }
 
-func init() { blob.DefaultURLMux().RegisterBucket("dir", dirOpener{}) }
+func init() { blob.DefaultURLMux().RegisterBucket("own", ownOpener{}) }
 
 func TestRegisteredScheme(t *testing.T) {
 	blobtest.Run(t, func(t *testing.T) blobstore.Raw {
-		return drivers.OpenRawForTest(t, "dir://"+t.TempDir()+"?prefix=p/")
+		return drivers.OpenRawForTest(t, "own://?prefix=p/")
 	})
 
-	_, err := drivers.Open(t.Context(), "dir://me:SECRET@host/x?key2=SECRET", blobstore.Options{})
+	_, err := drivers.Open(t.Context(), "own://me:SECRET@host/x?key2=SECRET", blobstore.Options{})
 	require.ErrorContains(t, err, "unknown parameter")
 	require.NotContains(t, err.Error(), "SECRET")
 	_, err = drivers.Open(t.Context(), "nonsense://x", blobstore.Options{})
-	require.ErrorContains(t, err, "dir, file")
+	require.ErrorContains(t, err, "mem, own")
 }
 
 func TestFromGoCloud(t *testing.T) {
@@ -54,6 +53,19 @@ func TestFromGoCloud(t *testing.T) {
 	require.NoError(t, err, "the program's bucket stays open")
 	require.Equal(t, "two parts", string(data))
 	require.NoError(t, own.Close())
+}
+
+// memDriver returns a new driver of memblob, which exports only the bucket around it. It replaces
+// blob.NewBucket for a moment, so the test must not be parallel.
+func memDriver() (d driver.Bucket) {
+	newBucket := blob.NewBucket
+	defer func() { blob.NewBucket = newBucket }()
+	blob.NewBucket = func(inner driver.Bucket) *blob.Bucket {
+		d = inner
+		return newBucket(inner)
+	}
+	memblob.OpenBucket(nil)
+	return d
 }
 
 // flawed is a working driver with the flaws that a test turns on.
@@ -106,9 +118,7 @@ func (w failingWriter) Write(p []byte) (int, error) {
 }
 
 func TestForeignDriverIsNotTrusted(t *testing.T) {
-	files, err := filebucket.Open(t.TempDir())
-	require.NoError(t, err)
-	f := &flawed{Bucket: files.Driver()}
+	f := &flawed{Bucket: memDriver()}
 	own := blob.NewBucket(f)
 	defer own.Close()
 	b := blobstore.FromGoCloud(own, blobstore.Options{MaxAttempts: 1})
@@ -120,7 +130,7 @@ func TestForeignDriverIsNotTrusted(t *testing.T) {
 
 	f.writesFail = true
 	require.ErrorContains(t, b.Raw().Create(t.Context(), "part", [][]byte{{1}, {2}}), "no such host")
-	_, _, err = b.ReadRange(t.Context(), "part", 0, 1)
+	_, _, err := b.ReadRange(t.Context(), "part", 0, 1)
 	require.ErrorIs(t, err, fs.ErrNotExist, "a failed write stores nothing")
 
 	f.readsLost = true

@@ -100,7 +100,7 @@ func TestFileCopiesNothing(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20), "bytes allocated for a create of 8 MiB")
 
-	raw := drivers.OpenDriverForTest(t, t.TempDir())
+	raw := drivers.OpenRawForTest(t, "mem://")
 	runtime.ReadMemStats(&before)
 	require.NoError(t, raw.Create(t.Context(), "k", [][]byte{head, body}))
 	runtime.ReadMemStats(&after)

@@ -29,9 +29,3 @@ func TestSuiteURL(t *testing.T) {
 func runSuite(t *testing.T, url string) {
 	blobtest.Run(t, func(t *testing.T) blobstore.Raw { return drivers.OpenRawForTest(t, url) })
 }
-
-// TestSuiteDriver runs the suite on files by way of gocloud alone, which is how
-// others use our driver. TestSuiteURL has them by the short way.
-func TestSuiteDriver(t *testing.T) {
-	blobtest.Run(t, func(t *testing.T) blobstore.Raw { return drivers.OpenDriverForTest(t, t.TempDir()) })
-}

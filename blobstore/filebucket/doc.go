@@ -1,8 +1,7 @@
 // Package filebucket stores objects durably as files under one directory.
 //
-// It implements file:// buckets and a gocloud driver ([OpenBucket],
-// [Bucket.Driver]). gocloud's fileblob is not enough: two writers can both win
-// its conditional create, and it never syncs.
+// It implements file:// buckets. gocloud's fileblob is not enough: two writers
+// can both win its conditional create, and it never syncs.
 //
 //   - Create writes an unnamed file (O_TMPFILE, or else a file in a hidden
 //     directory) and fsyncs it. It names the file with link(2), which fails if the
