@@ -161,8 +161,8 @@ func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]
 		}
 		return b.readOnce(ctx, key, offset, length)
 	}
-	state, exists, err := ReadBack(ctx, read, key, parts)
-	if state == KeyOther && !taken {
+	state, exists, err := compareStored(ctx, read, key, parts)
+	if state == keyOther && !taken {
 		// The store has not said that the key is taken, and a proxy may have answered the read. Its page
 		// passes for an object only at offset 0.
 		_, _, err = b.readOnce(ctx, key, 1, 1)
@@ -170,11 +170,11 @@ func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]
 	switch {
 	case err != nil:
 		return false, err
-	case state == KeyOwn:
+	case state == keyOwn:
 		b.metrics.conflicts.WithLabelValues("own").Inc()
 		b.created(a, key, parts)
 		return true, nil
-	case state == KeyOther:
+	case state == keyOther:
 		b.metrics.conflicts.WithLabelValues("other").Inc()
 		return true, exists
 	}

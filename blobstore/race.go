@@ -18,9 +18,9 @@ import (
 // object identify its sender.
 const RaceHeadBytes = 64
 
-// ErrReplaced marks a create that the store accepted, but whose key held other bytes when it was read back.
+// errAcceptedButReplaced marks a create that the store accepted, but whose key held other bytes when it was read back.
 // It counts as won, or reading back would hide a store that accepts several creates of one key.
-var ErrReplaced = errors.New("the store accepted the create, and has other bytes")
+var errAcceptedButReplaced = errors.New("the store accepted the create, and has other bytes")
 
 // ErrTooFrequent marks a create that the store refused with status 429. GCS and R2 take one write a second to a name,
 // so they answer the losers of a race with it.
@@ -31,7 +31,7 @@ type RaceOutcome string
 
 // The outcomes.
 const (
-	RaceWon     RaceOutcome = "won"     // no error, or ErrReplaced
+	RaceWon     RaceOutcome = "won"     // no error, or errAcceptedButReplaced
 	RaceLost    RaceOutcome = "lost"    // fs.ErrExist
 	RaceLimited RaceOutcome = "limited" // ErrTooFrequent: it was not stored, and says nothing about the key
 	RaceUnknown RaceOutcome = "unknown" // any other error: it may have been stored, or not
@@ -64,7 +64,7 @@ func Race(ctx context.Context, create RaceCreate, key, name string, n, size int)
 			<-start
 			err := create(ctx, key, [][]byte{head, filler})
 			switch {
-			case err == nil, errors.Is(err, ErrReplaced):
+			case err == nil, errors.Is(err, errAcceptedButReplaced):
 				c.Outcome = RaceWon
 			case errors.Is(err, fs.ErrExist):
 				c.Outcome = RaceLost
@@ -86,8 +86,8 @@ func RaceOwner(head []byte) string {
 	return string(who)
 }
 
-// namedMax is how many winners a message names. Two are already a violation.
-const namedMax = 3
+// winnersNamedMax is how many winners a message names. Two are already a violation.
+const winnersNamedMax = 3
 
 // JudgeRace returns what is wrong with a race, or "". there is the owner of the object that can be read afterwards, or ""
 // if there is none. A racer that was refused may still be the owner, because a proxy may have sent its create twice.
@@ -107,7 +107,7 @@ func JudgeRace(claims []RaceClaim, there string) string {
 	}
 	switch {
 	case len(winners) > 1:
-		some, more := winners[:min(len(winners), namedMax)], ""
+		some, more := winners[:min(len(winners), winnersNamedMax)], ""
 		if len(some) < len(winners) {
 			more = ", …"
 		}

@@ -11,46 +11,46 @@ import (
 // differ there; wpd's objects have their epoch, number, nonce and checksums in those bytes.
 const endBytes = 64
 
-// KeyState says what a create's key holds.
-type KeyState int
+// keyState says what a create's key holds.
+type keyState int
 
 // The states of a key.
 const (
-	KeyFree KeyState = iota
-	KeyOwn
-	KeyOther
+	keyFree keyState = iota
+	keyOwn
+	keyOther
 )
 
 // readFunc is one attempt of a read, as [Raw.ReadRange].
 type readFunc func(ctx context.Context, key string, offset, length int64) ([]byte, int64, error)
 
-// ReadBack compares what is under key with parts: length and both ends.
-func ReadBack(ctx context.Context, read readFunc, key string, parts [][]byte) (KeyState, *ExistsError, error) {
+// compareStored compares what is under key with parts: length and both ends.
+func compareStored(ctx context.Context, read readFunc, key string, parts [][]byte) (keyState, *ExistsError, error) {
 	n := Size(parts)
 	got, has, err := read(ctx, key, 0, endBytes)
 	if errors.Is(err, fs.ErrNotExist) {
-		return KeyFree, nil, nil
+		return keyFree, nil, nil
 	}
 	if err != nil {
 		return 0, nil, err
 	}
 	other := &ExistsError{Key: key, Size: has, Head: got}
 	if has != n || !bytes.Equal(got, head(parts)) {
-		return KeyOther, other, nil
+		return keyOther, other, nil
 	}
 	if n > endBytes {
 		got, has, err = read(ctx, key, n-endBytes, endBytes)
 		if errors.Is(err, fs.ErrNotExist) {
-			return KeyFree, nil, nil // deleted between the two reads
+			return keyFree, nil, nil // deleted between the two reads
 		}
 		if err != nil {
 			return 0, nil, err
 		}
 		if has != n || !bytes.Equal(got, tail(parts)) {
-			return KeyOther, other, nil
+			return keyOther, other, nil
 		}
 	}
-	return KeyOwn, nil, nil
+	return keyOwn, nil, nil
 }
 
 // Size is the length of the concatenation of parts, in bytes.

@@ -27,14 +27,14 @@ func (r Receipt) Confirm(ctx context.Context, raw Raw, key string, parts [][]byt
 	if r == ReceiptProof {
 		return nil
 	}
-	state, _, err := ReadBack(ctx, raw.ReadRange, key, parts)
+	state, _, err := compareStored(ctx, raw.ReadRange, key, parts)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w; reading back: %w", errNoProof, err)
-	case state == KeyOwn:
+	case state == keyOwn:
 		return nil
-	case state == KeyOther && r == ReceiptBare:
-		return fmt.Errorf("%w: %w", errNoProof, ErrReplaced)
+	case state == keyOther && r == ReceiptBare:
+		return fmt.Errorf("%w: %w", errNoProof, errAcceptedButReplaced)
 	}
 	return errNoProof
 }

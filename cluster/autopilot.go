@@ -118,7 +118,7 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 		}
 		members = append(members, x)
 	}
-	next := votePolicy{Voters: m.config.Autopilot.Voters, Stable: s.ServerStabilizationTime(c), Staying: m.staying}.Next(members)
+	next := votePolicy{Voters: m.config.Autopilot.Voters, Stable: s.ServerStabilizationTime(c), Staying: m.staying}.next(members)
 	if next.Demote != "" {
 		changes.Demotions = []raft.ServerID{raft.ServerID(next.Demote)}
 	}

@@ -136,7 +136,7 @@ func checkVersion(path string) error {
 }
 
 func lockDir(path string) (*os.File, error) {
-	f, err := localdisk.GiveFile(os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|os.O_CREATE, 0o600))
+	f, err := localdisk.InheritOwnerOfFile(os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|os.O_CREATE, 0o600))
 	if err != nil {
 		return nil, &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
 	}

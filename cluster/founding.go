@@ -6,8 +6,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 )
 
-// ExpectMax is how many nodes can create a cluster together.
-const ExpectMax = 5
+// expectMax is how many nodes can create a cluster together.
+const expectMax = 5
 
 // VoterCount returns the number of voters, which follows from expect if voters is 0. It returns
 // an *fsm.InvalidError if the settings contradict each other. Package cluster applies them, and package
@@ -25,8 +25,8 @@ func VoterCount(voters, expect int, bootstrap bool) (int, error) {
 	switch {
 	case voters != 3 && voters != 5:
 		return invalid("voters", "is %d, want 3 or 5", voters)
-	case expect < 0 || expect > ExpectMax:
-		return invalid("expect", "is %d, the range is 0 to %d: further nodes join later", expect, ExpectMax)
+	case expect < 0 || expect > expectMax:
+		return invalid("expect", "is %d, the range is 0 to %d: further nodes join later", expect, expectMax)
 	case expect > voters:
 		return invalid("expect", "is %d, and only %d are to vote: those who found a cluster all do; the others join later", expect, voters)
 	case expect != 0 && bootstrap:

@@ -15,14 +15,14 @@ import (
 const (
 	// RateEvery is the time between two samples.
 	RateEvery = 10 * time.Second
-	// BusiestLogsMax bounds the logs that Sample returns.
-	BusiestLogsMax = 32
+	// busiestLogsMax bounds the logs that Sample returns.
+	busiestLogsMax = 32
 
 	// A log is steady if, between its last samples, it never took less than 1/spread of its most.
-	samples = 5
-	spread  = 4
-	// busyMin is the rate, in bytes per second, below which a log counts as idle.
-	busyMin = 1 << 10
+	rateSamples = 5
+	rateSpread  = 4
+	// busyRateMin is the rate, in bytes per second, below which a log counts as idle.
+	busyRateMin = 1 << 10
 )
 
 // TrackedRate is the steady traffic of a log.
@@ -45,12 +45,12 @@ func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busies
 		if len(seen) > 0 && bytes < seen[len(seen)-1] {
 			seen = nil // the log was elsewhere, and its counter began anew
 		}
-		if len(seen) == samples {
+		if len(seen) == rateSamples {
 			seen = slices.Delete(seen, 0, 1)
 		}
 		seen = append(seen, bytes)
 		next[log] = seen
-		if rate := steady(seen); rate >= busyMin {
+		if rate := steadyRate(seen); rate >= busyRateMin {
 			busiest, sum = append(busiest, TrackedRate{log, rate}), sum+rate
 		}
 	}
@@ -58,20 +58,20 @@ func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busies
 	slices.SortFunc(busiest, func(a, b TrackedRate) int {
 		return cmp.Or(cmp.Compare(b.BytesPerSec, a.BytesPerSec), cmp.Compare(a.Log, b.Log))
 	})
-	return busiest[:min(len(busiest), BusiestLogsMax)], sum
+	return busiest[:min(len(busiest), busiestLogsMax)], sum
 }
 
-// steady returns the mean rate between the samples, or 0 if it is not steady.
-func steady(seen []uint64) uint64 {
-	if len(seen) < samples {
+// steadyRate returns the mean rate between the samples, or 0 if it is not steady.
+func steadyRate(seen []uint64) uint64 {
+	if len(seen) < rateSamples {
 		return 0
 	}
-	var steps [samples - 1]uint64
+	var steps [rateSamples - 1]uint64
 	for i := range steps {
 		steps[i] = seen[i+1] - seen[i]
 	}
-	if slices.Min(steps[:]) < slices.Max(steps[:])/spread {
+	if slices.Min(steps[:]) < slices.Max(steps[:])/rateSpread {
 		return 0
 	}
-	return (seen[samples-1] - seen[0]) / uint64((samples-1)*RateEvery/time.Second)
+	return (seen[rateSamples-1] - seen[0]) / uint64((rateSamples-1)*RateEvery/time.Second)
 }

@@ -27,7 +27,7 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 			counters[log] += s[i]
 		}
 		busiest, sum = tracker.Sample(maps.All(counters))
-		require.Equal(t, i < samples-1, len(busiest) == 0, "sample %d", i)
+		require.Equal(t, i < rateSamples-1, len(busiest) == 0, "sample %d", i)
 	}
 	require.Equal(t, []TrackedRate{{2, 3_000_000}, {1, 1_000_000}}, busiest)
 	require.EqualValues(t, 4_000_000, sum)
@@ -39,13 +39,13 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 
 func TestBusiestAreBounded(t *testing.T) {
 	var tracker RateTracker
-	for i := range uint64(samples) {
+	for i := range uint64(rateSamples) {
 		busiest, sum := tracker.Sample(func(yield func(fragment.LogID, uint64) bool) {
 			for log := uint64(1); log <= 100 && yield(fragment.LogID(log), i*log*100_000); log++ {
 			}
 		})
-		if i == samples-1 {
-			require.Len(t, busiest, BusiestLogsMax)
+		if i == rateSamples-1 {
+			require.Len(t, busiest, busiestLogsMax)
 			require.Equal(t, TrackedRate{100, 1_000_000}, busiest[0])
 			require.EqualValues(t, 5050*10_000, sum)
 		}

@@ -161,7 +161,7 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 			identity: n.Identity, zone: n.Zone, draining: at.report.Draining, eligible: t.takesLocked(n.Identity, at),
 			logs: at.report.Logs + at.load.pending(), rate: at.load.rate, steady: float64(at.report.SteadyBytesPerSec),
 		}
-		if busiest := at.report.Busiest; len(busiest) >= BusiestLogsMax {
+		if busiest := at.report.Busiest; len(busiest) >= busiestLogsMax {
 			x.unlisted = float64(busiest[len(busiest)-1].BytesPerSec)
 		}
 		switch {

@@ -40,14 +40,14 @@ type voteChange struct {
 	Promote []string
 }
 
-// Next returns the next step towards the policy. No step lowers the number of further voters
+// next returns the next step towards the policy. No step lowers the number of further voters
 // that may fail:
 //
 //   - A dead voter is demoted before its replacement is promoted. The other order would raise
 //     the majority, and stop the group if the spare died in between.
 //   - A healthy voter is demoted after its replacement was promoted, in a later step.
-func (p votePolicy) Next(members []voteMember) voteChange {
-	g := newGroup(members)
+func (p votePolicy) next(members []voteMember) voteChange {
+	g := newVoteGroup(members)
 	if dead := g.dead(); dead != nil && len(g.voters)%2 == 1 {
 		g.zones[dead.Zone]--
 		if spare := g.spare(p, replaceVoterAfter, len(g.voters)); spare != nil {
@@ -75,13 +75,13 @@ func (p votePolicy) Next(members []voteMember) voteChange {
 	return voteChange{}
 }
 
-type group struct {
+type voteGroup struct {
 	voters, spares []voteMember   // by ID
 	zones          map[string]int // voters in each
 }
 
-func newGroup(members []voteMember) *group {
-	g := &group{zones: make(map[string]int)}
+func newVoteGroup(members []voteMember) *voteGroup {
+	g := &voteGroup{zones: make(map[string]int)}
 	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b voteMember) int { return cmp.Compare(a.ID, b.ID) }) {
 		if m.Voter {
 			g.voters = append(g.voters, m)
@@ -93,7 +93,7 @@ func newGroup(members []voteMember) *group {
 	return g
 }
 
-func (g *group) dead() *voteMember {
+func (g *voteGroup) dead() *voteMember {
 	for _, m := range g.voters {
 		if !m.Healthy && !m.Leader && m.For >= replaceVoterAfter {
 			return &m
@@ -104,10 +104,10 @@ func (g *group) dead() *voteMember {
 
 // spare returns the best member that has been healthy for long enough, in a zone with at most
 // zoneMax voters; nil if there is none.
-func (g *group) spare(p votePolicy, healthy time.Duration, zoneMax int) *voteMember {
+func (g *voteGroup) spare(p votePolicy, healthy time.Duration, zoneMax int) *voteMember {
 	spares := slices.Clone(g.spares)
 	slices.SortStableFunc(spares, func(a, b voteMember) int {
-		return cmp.Or(cmp.Compare(g.zones[a.Zone], g.zones[b.Zone]), first(a.For >= p.Stable, b.For >= p.Stable))
+		return cmp.Or(cmp.Compare(g.zones[a.Zone], g.zones[b.Zone]), trueFirst(a.For >= p.Stable, b.For >= p.Stable))
 	})
 	for _, m := range spares {
 		if m.Healthy && m.For >= healthy && g.zones[m.Zone] <= zoneMax && p.Staying(m.ID) {
@@ -119,7 +119,7 @@ func (g *group) spare(p votePolicy, healthy time.Duration, zoneMax int) *voteMem
 
 // fill gives out the vacant votes. While the number of voters is even, a member need not be
 // stable: one more voter leaves the majority as large as it is, so it can only help.
-func (g *group) fill(p votePolicy) (promote []string) {
+func (g *voteGroup) fill(p votePolicy) (promote []string) {
 	for voters := len(g.voters); voters < p.Voters; voters++ {
 		m := g.spare(p, p.Stable*time.Duration(voters%2), voters)
 		if m == nil {
@@ -133,15 +133,15 @@ func (g *group) fill(p votePolicy) (promote []string) {
 }
 
 // surplus returns the voter that is needed least. It is never the leader.
-func (g *group) surplus(p votePolicy) string {
+func (g *voteGroup) surplus(p votePolicy) string {
 	others := slices.DeleteFunc(slices.Clone(g.voters), func(m voteMember) bool { return m.Leader })
 	return slices.MinFunc(others, func(a, b voteMember) int {
-		return cmp.Or(first(!a.Healthy, !b.Healthy), cmp.Compare(g.zones[b.Zone], g.zones[a.Zone]), first(!p.Staying(a.ID), !p.Staying(b.ID)))
+		return cmp.Or(trueFirst(!a.Healthy, !b.Healthy), cmp.Compare(g.zones[b.Zone], g.zones[a.Zone]), trueFirst(!p.Staying(a.ID), !p.Staying(b.ID)))
 	}).ID
 }
 
-// first orders true before false.
-func first(a, b bool) int {
+// trueFirst orders true before false.
+func trueFirst(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

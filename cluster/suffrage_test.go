@@ -55,7 +55,7 @@ func TestNext(t *testing.T) {
 		{"no zones, and a dead voter", "X1 X2 X3- x4", "x3", "x4", 3},
 		{"a leader that is set to three keeps five voters", "A1 B2 C3 A4 B5 c6", "", "", 3},
 	} {
-		got := policy(c.voters).Next(members(c.members))
+		got := policy(c.voters).next(members(c.members))
 		require.Equal(t, c.demote, got.Demote, c.why)
 		require.Equal(t, c.promote, strings.Join(got.Promote, " "), c.why)
 	}
@@ -96,7 +96,7 @@ func TestAnyHistory(t *testing.T) {
 			}
 			for step := 0; ; step++ {
 				require.Less(t, step, 10, "seed %d", seed)
-				c := p.Next(all)
+				c := p.next(all)
 				if c.Demote == "" && c.Promote == nil {
 					break
 				}

@@ -91,8 +91,8 @@ func (n *Node) isDraining() bool { return n.stopping.Err() != nil }
 // however often Stats is called. The counters of the logs are 0 until the node is open.
 func (n *Node) Stats() *adminv1.Stats {
 	s := n.counters()
-	rss, peak := telemetry.RSS()
-	s.RssBytes, s.RssPeakBytes, s.CpuMicros = uint64(rss), uint64(peak), uint64(telemetry.CPU().Microseconds())
+	rss, peak := telemetry.ProcessRSS()
+	s.RssBytes, s.RssPeakBytes, s.CpuMicros = uint64(rss), uint64(peak), uint64(telemetry.ProcessCPU().Microseconds())
 	if n.server != nil {
 		appends, reads := n.server.Stats()
 		s.AppendStreams, s.ReadStreams = uint64(appends), uint64(reads)

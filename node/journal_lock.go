@@ -13,7 +13,7 @@ import (
 
 // lockJournals marks a node's journals as in use until it is closed, so that no recovery counts them.
 func (n *Node) lockJournals(dir string) error {
-	f, err := localdisk.GiveFile(os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600))
+	f, err := localdisk.InheritOwnerOfFile(os.OpenFile(filepath.Join(dir, journal.LockName), os.O_RDWR|os.O_CREATE, 0o600))
 	if err != nil {
 		return err
 	}

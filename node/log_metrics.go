@@ -22,7 +22,7 @@ func (n *Node) registerLogMetrics() error {
 	if n.cfg.LogMetrics == 0 {
 		return nil
 	}
-	return n.register(&logCollector{Logs: n.usersLogs, Limit: n.cfg.LogMetrics, HideNames: n.cfg.hidesLogNames()})
+	return n.register(&logCollector{logs: n.usersLogs, limit: n.cfg.LogMetrics, hideNames: n.cfg.hidesLogNames()})
 }
 
 // usersLogs yields the logs that this node writes, but no internal ones. The service may still hold

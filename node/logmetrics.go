@@ -21,9 +21,9 @@ import (
 // LogMetricsMax bounds the limit of a logCollector.
 const LogMetricsMax = 10_000
 
-// halfLife is how fast past appends lose their weight in the ranking. It is much longer than a
+// rankHalfLife is how fast past appends lose their weight in the ranking. It is much longer than a
 // scrape interval, so that bursts do not make series come and go.
-const halfLife = 10 * time.Minute
+const rankHalfLife = 10 * time.Minute
 
 var (
 	tailDesc = prometheus.NewDesc("wpd_log_tail_lsn",
@@ -35,21 +35,21 @@ var (
 
 // logCollector is a prometheus.Collector. Its exported fields must be set before its first use.
 type logCollector struct {
-	// Logs yields the logs that the node writes. No two may have the same name.
-	Logs iter.Seq[wal.Owned]
-	// Limit is how many logs get series.
-	Limit int
-	// HideNames labels a log with its id.
-	HideNames bool
+	// logs yields the logs that the node writes. No two may have the same name.
+	logs iter.Seq[wal.Owned]
+	// limit is how many logs get series.
+	limit int
+	// hideNames labels a log with its id.
+	hideNames bool
 
 	mu      sync.Mutex
 	scraped time.Time
-	ranked  map[fragment.LogID]ranked // as of then
+	ranked  map[fragment.LogID]rankedLog // as of then
 }
 
-type ranked struct {
+type rankedLog struct {
 	wal.Owned
-	weight float64 // bytes appended, halved every halfLife
+	weight float64 // bytes appended, halved every rankHalfLife
 }
 
 // Describe implements prometheus.Collector.
@@ -62,10 +62,10 @@ func (c *logCollector) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *logCollector) Collect(out chan<- prometheus.Metric) {
 	logs := c.rank()
-	shown := min(len(logs), c.Limit)
+	shown := min(len(logs), c.limit)
 	for _, l := range logs[:shown] {
 		label := l.Name
-		if c.HideNames {
+		if c.hideNames {
 			label = fmt.Sprintf("@%d", uint64(l.Log))
 		}
 		out <- prometheus.MustNewConstMetric(tailDesc, prometheus.GaugeValue, float64(l.Tail), label)
@@ -76,17 +76,17 @@ func (c *logCollector) Collect(out chan<- prometheus.Metric) {
 }
 
 // rank returns the logs, the busiest first.
-func (c *logCollector) rank() (logs []ranked) {
+func (c *logCollector) rank() (logs []rankedLog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, before := time.Now(), c.ranked
-	decay := math.Exp2(-float64(now.Sub(c.scraped)) / float64(halfLife))
-	c.scraped, c.ranked = now, make(map[fragment.LogID]ranked, len(before))
-	for l := range c.Logs {
+	decay := math.Exp2(-float64(now.Sub(c.scraped)) / float64(rankHalfLife))
+	c.scraped, c.ranked = now, make(map[fragment.LogID]rankedLog, len(before))
+	for l := range c.logs {
 		old := before[l.Log]
-		r := ranked{l, old.weight*decay + float64(l.Bytes-min(old.Bytes, l.Bytes))}
+		r := rankedLog{l, old.weight*decay + float64(l.Bytes-min(old.Bytes, l.Bytes))}
 		c.ranked[l.Log], logs = r, append(logs, r)
 	}
-	slices.SortFunc(logs, func(a, b ranked) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.Log, b.Log)) })
+	slices.SortFunc(logs, func(a, b rankedLog) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.Log, b.Log)) })
 	return logs
 }

@@ -16,7 +16,7 @@ func TestBusiestLogsGetTheSeries(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		logs := []wal.Owned{{Log: 1, Name: "idle"}, {Log: 2, Name: "former", Bytes: 1 << 20}, {Log: 3, Name: "steady"}}
 		registry := prometheus.NewPedanticRegistry()
-		registry.MustRegister(&logCollector{Logs: slices.Values(logs), Limit: 1})
+		registry.MustRegister(&logCollector{logs: slices.Values(logs), limit: 1})
 		scrape := func() string {
 			families, err := registry.Gather()
 			require.NoError(t, err)

@@ -136,13 +136,13 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 		response.RemovedBytes, m.kept, m.objects = m.kept, 0, 0
 	}
 	m.kept, m.objects = m.kept+bytes, m.objects+objects
-	cpu := telemetry.CPU()
+	cpu := telemetry.ProcessCPU()
 	x, err := m.limit.Run(ctx, doctor.RawRun{ObjectBytes: int(r.GetObjectBytes()), Concurrency: int(r.GetConcurrency()), Objects: int(r.GetObjects())})
 	if err != nil {
 		return nil, unavailable(ctx, err)
 	}
 	response.ElapsedMicros = uint64(x.Took.Microseconds())
-	response.CpuMicros = uint64((telemetry.CPU() - cpu).Microseconds())
+	response.CpuMicros = uint64((telemetry.ProcessCPU() - cpu).Microseconds())
 	response.CreateMicros = make([]uint64, len(x.Creates))
 	for i, took := range x.Creates {
 		response.CreateMicros[i] = uint64(took.Microseconds())

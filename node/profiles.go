@@ -27,44 +27,44 @@ import (
 )
 
 const (
-	prefix = "/debug/pprof/"
-	// secondsMax keeps a duration far from overflow.
-	secondsMax = 24 * 60 * 60
-	// sendTime is how long a response may take after its recording has ended.
-	sendTime = 2 * time.Minute
+	profilesPrefix = "/debug/pprof/"
+	// profileSecondsMax keeps a duration far from overflow.
+	profileSecondsMax = 24 * 60 * 60
+	// profileSendTime is how long a response may take after its recording has ended.
+	profileSendTime = 2 * time.Minute
 	// addressBytesMax bounds the body of a request for symbols.
 	addressBytesMax = 16 << 20
 
-	plainText, binary = "text/plain; charset=utf-8", "application/octet-stream"
+	plainText, octetStream = "text/plain; charset=utf-8", "application/octet-stream"
 )
 
 // serveNamedProfile serves the runtime's profile that the path names, for example heap, or a list of all.
 // With debug=N it is text, with gc=1 a collection runs first, and with seconds=N it holds
 // only what changes in that time.
 func serveNamedProfile(w http.ResponseWriter, r *http.Request) {
-	name := strings.TrimPrefix(r.URL.Path, prefix)
+	name := strings.TrimPrefix(r.URL.Path, profilesPrefix)
 	if name == "" {
-		index(w)
+		listProfiles(w)
 		return
 	}
 	p := pprof.Lookup(name)
 	if p == nil {
-		refuse(w, http.StatusNotFound, "there is no profile %.100q; %s lists them", name, prefix)
+		refuseProfile(w, http.StatusNotFound, "there is no profile %.100q; %s lists them", name, profilesPrefix)
 		return
 	}
-	debug, ok := number(w, r, "debug")
+	debug, ok := numberParam(w, r, "debug")
 	if !ok {
 		return
 	}
-	gc, ok := number(w, r, "gc")
+	gc, ok := numberParam(w, r, "gc")
 	if !ok {
 		return
 	}
 	if r.FormValue("seconds") != "" {
 		if debug != 0 {
-			refuse(w, http.StatusBadRequest, "a profile over some seconds has no text form: leave out debug or seconds")
-		} else if d, ok := duration(w, r, 0); ok {
-			difference(w, r, p, d)
+			refuseProfile(w, http.StatusBadRequest, "a profile over some seconds has no text form: leave out debug or seconds")
+		} else if d, ok := secondsParam(w, r, 0); ok {
+			profileDifference(w, r, p, d)
 		}
 		return
 	}
@@ -79,7 +79,7 @@ func serveNamedProfile(w http.ResponseWriter, r *http.Request) {
 	_ = p.WriteTo(w, debug) // the caller has left
 }
 
-func index(w http.ResponseWriter) {
+func listProfiles(w http.ResponseWriter) {
 	setType(w, "text/html; charset=utf-8")
 	var page strings.Builder
 	page.WriteString("<!doctype html>\n<title>Profiles</title>\n<ul>\n")
@@ -95,8 +95,8 @@ func index(w http.ResponseWriter) {
 	_, _ = io.WriteString(w, page.String()) // the caller has left
 }
 
-// difference serves what a profile gains within d.
-func difference(w http.ResponseWriter, r *http.Request, p *pprof.Profile, d time.Duration) {
+// profileDifference serves what a profile gains within d.
+func profileDifference(w http.ResponseWriter, r *http.Request, p *pprof.Profile, d time.Duration) {
 	var both [2]*profile.Profile
 	for i := range both {
 		if i > 0 && retry.Sleep(r.Context(), d) != nil {
@@ -108,14 +108,14 @@ func difference(w http.ResponseWriter, r *http.Request, p *pprof.Profile, d time
 			both[i], err = profile.Parse(&data)
 		}
 		if err != nil {
-			refuse(w, http.StatusInternalServerError, "read profile %s: %v", p.Name(), err)
+			refuseProfile(w, http.StatusInternalServerError, "read profile %s: %v", p.Name(), err)
 			return
 		}
 	}
 	both[0].Scale(-1)
 	gained, err := profile.Merge(both[:])
 	if err != nil {
-		refuse(w, http.StatusInternalServerError, "subtract two profiles of %s: %v", p.Name(), err)
+		refuseProfile(w, http.StatusInternalServerError, "subtract two profiles of %s: %v", p.Name(), err)
 		return
 	}
 	gained.TimeNanos, gained.DurationNanos = both[1].TimeNanos, both[1].TimeNanos-both[0].TimeNanos
@@ -125,22 +125,22 @@ func difference(w http.ResponseWriter, r *http.Request, p *pprof.Profile, d time
 
 // serveCPUProfile records a serveCPUProfile profile for seconds=N, by default 30.
 func serveCPUProfile(w http.ResponseWriter, r *http.Request) {
-	record(w, r, "profile", 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
+	recordProfile(w, r, "profile", 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
 }
 
 // serveTrace records an execution trace for seconds=N, by default 1.
 func serveTrace(w http.ResponseWriter, r *http.Request) {
-	record(w, r, "trace", time.Second, trace.Start, trace.Stop)
+	recordProfile(w, r, "trace", time.Second, trace.Start, trace.Stop)
 }
 
-func record(w http.ResponseWriter, r *http.Request, name string, usual time.Duration, start func(io.Writer) error, stop func()) {
-	d, ok := duration(w, r, usual)
+func recordProfile(w http.ResponseWriter, r *http.Request, name string, usual time.Duration, start func(io.Writer) error, stop func()) {
+	d, ok := secondsParam(w, r, usual)
 	if !ok {
 		return
 	}
 	setDownload(w, name) // before start, which may write at once
 	if err := start(w); err != nil {
-		refuse(w, http.StatusInternalServerError, "start the %s: %v", name, err)
+		refuseProfile(w, http.StatusInternalServerError, "start the %s: %v", name, err)
 		return
 	}
 	defer stop()
@@ -160,7 +160,7 @@ func serveSymbols(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, addressBytesMax))
 		if err != nil {
-			refuse(w, http.StatusBadRequest, "read the addresses: %v", err)
+			refuseProfile(w, http.StatusBadRequest, "read the addresses: %v", err)
 			return
 		}
 		addresses = string(body)
@@ -176,27 +176,27 @@ func serveSymbols(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// duration reads the parameter seconds, and lets the response take that much longer.
-func duration(w http.ResponseWriter, r *http.Request, usual time.Duration) (_ time.Duration, ok bool) {
+// secondsParam reads the parameter seconds, and lets the response take that much longer.
+func secondsParam(w http.ResponseWriter, r *http.Request, usual time.Duration) (_ time.Duration, ok bool) {
 	d := usual
 	if text := r.FormValue("seconds"); text != "" {
 		seconds, err := strconv.ParseFloat(text, 64)
-		if err != nil || !(seconds > 0 && seconds <= secondsMax) {
-			refuse(w, http.StatusBadRequest, "seconds is %.20q; want a number above 0, at most %d", text, secondsMax)
+		if err != nil || !(seconds > 0 && seconds <= profileSecondsMax) {
+			refuseProfile(w, http.StatusBadRequest, "seconds is %.20q; want a number above 0, at most %d", text, profileSecondsMax)
 			return 0, false
 		}
 		d = time.Duration(seconds * float64(time.Second))
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d + sendTime)) // not every writer has a deadline
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d + profileSendTime)) // not every writer has a deadline
 	return d, true
 }
 
-// number reads a parameter that is 0 if it is absent.
-func number(w http.ResponseWriter, r *http.Request, name string) (_ int, ok bool) {
+// numberParam reads a parameter that is 0 if it is absent.
+func numberParam(w http.ResponseWriter, r *http.Request, name string) (_ int, ok bool) {
 	text := r.FormValue(name)
 	n, err := strconv.Atoi(text)
 	if err != nil && text != "" {
-		refuse(w, http.StatusBadRequest, "%s is %.20q; want a whole number", name, text)
+		refuseProfile(w, http.StatusBadRequest, "%s is %.20q; want a whole number", name, text)
 		return 0, false
 	}
 	return n, true
@@ -208,12 +208,12 @@ func setType(w http.ResponseWriter, contentType string) {
 }
 
 func setDownload(w http.ResponseWriter, name string) {
-	setType(w, binary)
+	setType(w, octetStream)
 	w.Header().Set("Content-Disposition", "attachment; filename="+strconv.Quote(name))
 }
 
-// refuse sends an error, with the header that makes go tool pprof show its text.
-func refuse(w http.ResponseWriter, code int, format string, args ...any) {
+// refuseProfile sends an error, with the header that makes go tool pprof show its text.
+func refuseProfile(w http.ResponseWriter, code int, format string, args ...any) {
 	w.Header().Del("Content-Disposition")
 	w.Header().Set("X-Go-Pprof", "1")
 	http.Error(w, fmt.Sprintf(format, args...), code)

@@ -21,7 +21,7 @@ import (
 
 func get(h http.HandlerFunc, path string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
-	h(w, httptest.NewRequest(http.MethodGet, prefix+path, nil))
+	h(w, httptest.NewRequest(http.MethodGet, profilesPrefix+path, nil))
 	return w
 }
 
@@ -50,7 +50,7 @@ func TestResponses(t *testing.T) {
 		require.Contains(t, w.Body.String(), c.text, c.path)
 	}
 	w := httptest.NewRecorder()
-	serveSymbols(w, httptest.NewRequest(http.MethodPost, prefix+"symbol", strings.NewReader(fmt.Sprintf("%#x", pc))))
+	serveSymbols(w, httptest.NewRequest(http.MethodPost, profilesPrefix+"symbol", strings.NewReader(fmt.Sprintf("%#x", pc))))
 	require.Contains(t, w.Body.String(), "profiles.Named")
 }
 

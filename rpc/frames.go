@@ -8,32 +8,32 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// FrameBytes is the most data that gRPC puts into one frame.
-const FrameBytes = 16 << 10
+// DataFrameBytes is the most data that gRPC puts into one frame.
+const DataFrameBytes = 16 << 10
 
-// FramePool has buffers for what comes in frames of data. gRPC's own clears each before it is
+// DataFramePool has buffers for what comes in frames of data. gRPC's own clears each before it is
 // overwritten, which is several percent of the time of who receives much.
-type FramePool struct {
+type DataFramePool struct {
 	mem.BufferPool // for all other sizes
 	whole          sync.Pool
 }
 
 // Get implements mem.BufferPool. The buffer may hold what was in it before.
-func (f *FramePool) Get(n int) *[]byte {
-	if n <= FrameBytes/4 || n > FrameBytes {
+func (f *DataFramePool) Get(n int) *[]byte {
+	if n <= DataFrameBytes/4 || n > DataFrameBytes {
 		return f.BufferPool.Get(n)
 	}
 	if b, ok := f.whole.Get().(*[]byte); ok {
 		*b = (*b)[:n]
 		return b
 	}
-	b := make([]byte, n, FrameBytes)
+	b := make([]byte, n, DataFrameBytes)
 	return &b
 }
 
 // Put implements mem.BufferPool.
-func (f *FramePool) Put(b *[]byte) {
-	if cap(*b) != FrameBytes {
+func (f *DataFramePool) Put(b *[]byte) {
+	if cap(*b) != DataFrameBytes {
 		f.BufferPool.Put(b)
 		return
 	}

@@ -19,9 +19,9 @@ func (c *counted) Put(b *[]byte)     { c.puts++; c.BufferPool.Put(b) }
 // TestFrames: every size comes as it was asked for, whatever came back before it.
 func TestFrames(t *testing.T) {
 	others := &counted{BufferPool: mem.NopBufferPool{}}
-	f := &FramePool{BufferPool: others}
+	f := &DataFramePool{BufferPool: others}
 	for range 3 {
-		for _, n := range []int{1, FrameBytes / 4, FrameBytes/4 + 1, FrameBytes - 1, FrameBytes, FrameBytes + 1, 1 << 20} {
+		for _, n := range []int{1, DataFrameBytes / 4, DataFrameBytes/4 + 1, DataFrameBytes - 1, DataFrameBytes, DataFrameBytes + 1, 1 << 20} {
 			b := f.Get(n)
 			require.Len(t, *b, n)
 			*b = (*b)[:n/2] // as gRPC does without the padding

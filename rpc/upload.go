@@ -24,13 +24,13 @@ import (
 type UploadPiece = logv1.AppendAtomicStreamRequest
 
 const (
-	// memoryMax bounds the requests of one UploadReceiver, and has room for the largest. A node that also stores
+	// uploadMemoryMax bounds the requests of one UploadReceiver, and has room for the largest. A node that also stores
 	// the entries has them a second time, as batches.
-	memoryMax = 16 << 20
-	// itemMemory is what a decoded entry or header counts besides its content.
-	itemMemory = 64
-	// reserveBytes is what a token's waiting requests leave to the small ones of others.
-	reserveBytes = 512 << 10
+	uploadMemoryMax = 16 << 20
+	// uploadItemMemory is what a decoded entry or header counts besides its content.
+	uploadItemMemory = 64
+	// uploadReserveBytes is what a token's waiting requests leave to the small ones of others.
+	uploadReserveBytes = 512 << 10
 )
 
 // SplitUpload returns the messages of a request that has passed txn.CheckAtomic. They share its bytes.
@@ -39,7 +39,7 @@ func SplitUpload(q *logv1.AppendAtomicRequest) []*UploadPiece {
 	pieces := []*UploadPiece{{Head: head}}
 	for i, p := range q.GetParts() {
 		head.Request.Parts = append(head.Request.Parts, &logv1.AtomicPart{Log: p.GetLog(), LogId: p.GetLogId(), IfTail: p.GetIfTail(), Generation: p.GetGeneration()})
-		size := sizeOf(p.GetEntries()...)
+		size := entriesSize(p.GetEntries()...)
 		head.Items += uint32(size.Items)
 		head.ContentBytes += uint32(size.Content)
 		pieces = append(pieces, splitPart(uint32(i), p.GetEntries())...)
@@ -59,7 +59,7 @@ func splitPart(part uint32, entries []*logv1.Entry) (pieces []*UploadPiece) {
 		start := &logv1.Entry{Headers: e.GetHeaders(), Data: e.GetData()[:n]}
 		last := pieces[len(pieces)-1]
 		last.Entries = append(last.Entries, start)
-		room -= sizeOf(start).Bytes()
+		room -= entriesSize(start).Bytes()
 		for rest := e.GetData()[n:]; len(rest) > 0; rest = rest[n:] {
 			n = min(AppendFrameBytes, len(rest))
 			pieces = append(pieces, &UploadPiece{Part: part, MoreData: rest[:n]})
@@ -69,7 +69,7 @@ func splitPart(part uint32, entries []*logv1.Entry) (pieces []*UploadPiece) {
 	return pieces
 }
 
-func sizeOf(entries ...*logv1.Entry) (s txn.Size) {
+func entriesSize(entries ...*logv1.Entry) (s txn.Size) {
 	for _, e := range entries {
 		s.Items += 1 + len(e.GetHeaders())
 		s.Content += len(e.GetData())
@@ -84,8 +84,8 @@ func malformedUpload(format string, args ...any) error {
 	return fmt.Errorf("%w stream of an atomic append: %s", api.ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// AnnouncedSize returns the size that the first message of a stream gives. Errors: api.ErrInvalid, *api.LimitError.
-func AnnouncedSize(first *UploadPiece) (txn.Size, error) {
+// UploadSize returns the size that the first message of a stream gives. Errors: api.ErrInvalid, *api.LimitError.
+func UploadSize(first *UploadPiece) (txn.Size, error) {
 	head := first.GetHead()
 	size := txn.Size{Items: int(head.GetItems()), Content: int(head.GetContentBytes())}
 	hasEntries := len(first.GetEntries()) > 0 || len(first.GetMoreData()) > 0
@@ -109,12 +109,12 @@ type UploadReceiver struct {
 
 // NewUploadReceiver returns a UploadReceiver whose requests wait so long for memory.
 func NewUploadReceiver(patience time.Duration) *UploadReceiver {
-	return &UploadReceiver{memory: NewUploadPool(memoryMax), patience: patience}
+	return &UploadReceiver{memory: NewUploadPool(uploadMemoryMax), patience: patience}
 }
 
 // NewUploadPool returns a pool for the memory of atomic appends. Its reserves come on top, so that one log can have all bytes.
 func NewUploadPool(bytes int64) *listenerbudget.Pool {
-	return listenerbudget.NewPool(bytes+2*reserveBytes, listenerbudget.Exact).Reserving(reserveBytes)
+	return listenerbudget.NewPool(bytes+2*uploadReserveBytes, listenerbudget.Exact).Reserving(uploadReserveBytes)
 }
 
 // UploadOwner returns whose memory a tenant's request takes. Its first log stands for all.
@@ -127,15 +127,15 @@ func UploadOwner(tenant string, q *logv1.AppendAtomicRequest) listenerbudget.Own
 }
 
 // Receive reads a tenant's stream to its end. The caller must call release when it no longer needs the request.
-// Errors: those of AnnouncedSize and of next; *api.BusyError.
+// Errors: those of UploadSize and of next; *api.BusyError.
 func (r *UploadReceiver) Receive(ctx context.Context, tenant string, first *UploadPiece, next func() (*UploadPiece, error)) (_ *logv1.AppendAtomicRequest, release func(), _ error) {
-	size, err := AnnouncedSize(first)
+	size, err := UploadSize(first)
 	if err != nil {
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.patience)
 	defer cancel()
-	memory := int64(size.Content + size.Items*itemMemory)
+	memory := int64(size.Content + size.Items*uploadItemMemory)
 	if err := memlimit.Admit("large atomic append", memory); err != nil {
 		return nil, nil, err
 	}
@@ -144,15 +144,15 @@ func (r *UploadReceiver) Receive(ctx context.Context, tenant string, first *Uplo
 	if hold.Take(ctx, int(memory)) != nil {
 		return nil, nil, &api.BusyError{What: "too many bytes of atomic appends at a time", RetryAfter: 100 * time.Millisecond}
 	}
-	if err := fill(q.GetParts(), size, next); err != nil {
+	if err := fillParts(q.GetParts(), size, next); err != nil {
 		hold.Release()
 		return nil, nil, err
 	}
 	return q, hold.Release, nil
 }
 
-// fill adds the entries of a stream to their parts.
-func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*UploadPiece, error)) error {
+// fillParts adds the entries of a stream to their parts.
+func fillParts(parts []*logv1.AtomicPart, announced txn.Size, next func() (*UploadPiece, error)) error {
 	var have txn.Size
 	for {
 		piece, err := next()
@@ -160,7 +160,7 @@ func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*UploadPie
 		if err != nil && !ended {
 			return err
 		}
-		size := sizeOf(piece.GetEntries()...)
+		size := entriesSize(piece.GetEntries()...)
 		have.Items += size.Items
 		have.Content += size.Content + len(piece.GetMoreData())
 		tooMuch := have.Items > announced.Items || have.Content > announced.Content
@@ -170,13 +170,13 @@ func fill(parts []*logv1.AtomicPart, announced txn.Size, next func() (*UploadPie
 		if ended {
 			return nil
 		}
-		if err := add(parts, piece); err != nil {
+		if err := addPiece(parts, piece); err != nil {
 			return err
 		}
 	}
 }
 
-func add(parts []*logv1.AtomicPart, piece *UploadPiece) error {
+func addPiece(parts []*logv1.AtomicPart, piece *UploadPiece) error {
 	if piece.GetHead() != nil {
 		return malformedUpload("it has a second head")
 	}

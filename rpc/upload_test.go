@@ -69,7 +69,7 @@ func TestMalformedStreamIsRefused(t *testing.T) {
 		require.ErrorIs(t, err, api.ErrInvalid, says)
 		require.ErrorContains(t, err, says)
 	}
-	require.True(t, r.memory.Hold(nil).TryTake(memoryMax), "refused streams hold no memory")
+	require.True(t, r.memory.Hold(nil).TryTake(uploadMemoryMax), "refused streams hold no memory")
 }
 
 func TestMemoryIsBounded(t *testing.T) {

@@ -19,13 +19,13 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
-// metadataKey has the identity of the node that a call is meant for.
-const metadataKey = "wpd-callee"
+// calleeKey has the identity of the node that a call is meant for.
+const calleeKey = "wpd-callee"
 
 // CheckCallee returns the status that refuses a call which is meant for another node than self. If self is empty, every
 // call passes.
 func CheckCallee(md metadata.MD, self string) error {
-	named := md.Get(metadataKey)
+	named := md.Get(calleeKey)
 	if self == "" || len(named) == 0 || named[0] == self {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (g CalleeGuard) stream(ctx context.Context, d *grpc.StreamDesc, cc *grpc.Cl
 
 func (g CalleeGuard) name(ctx context.Context) context.Context {
 	if identity := g.Callee(); identity != "" {
-		return metadata.AppendToOutgoingContext(ctx, metadataKey, identity)
+		return metadata.AppendToOutgoingContext(ctx, calleeKey, identity)
 	}
 	return ctx
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
-// sendPause is the least time between two subscriptions, so that many readers that start together share one.
-const sendPause = 50 * time.Millisecond
+// subscribePause is the least time between two subscriptions, so that many readers that start together share one.
+const subscribePause = 50 * time.Millisecond
 
-var sendBackoff = retry.Backoff{Min: sendPause, Max: 5 * time.Second}
+var subscribeBackoff = retry.Backoff{Min: subscribePause, Max: 5 * time.Second}
 
 // FeedSubscriber calls [FeedRegistry.Set] at the node that writes a chain, named by its identity.
 type FeedSubscriber interface {
@@ -21,22 +21,22 @@ type FeedSubscriber interface {
 }
 
 // FeedInterest has the logs of one chain at whose tails this node's readers wait, or have waited lately. It holds at most
-// FeedLogsMax; the readers of further logs use the bucket. Safe for concurrent use.
+// feedLogsMax; the readers of further logs use the bucket. Safe for concurrent use.
 type FeedInterest struct {
 	changed chan struct{} // signals that logs has other keys
 
 	mu   sync.Mutex
-	logs map[fragment.LogID]*waiters
+	logs map[fragment.LogID]*tailWaiters
 }
 
-type waiters struct {
+type tailWaiters struct {
 	count  int
 	recent bool // one has left since the last call of Expire
 }
 
 // NewFeedInterest returns an FeedInterest in no log.
 func NewFeedInterest() *FeedInterest {
-	return &FeedInterest{changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*waiters)}
+	return &FeedInterest{changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*tailWaiters)}
 }
 
 // Wait counts a reader that waits at a log's tail. The caller must call done once, when it stops.
@@ -45,10 +45,10 @@ func (x *FeedInterest) Wait(log fragment.LogID) (done func()) {
 	defer x.mu.Unlock()
 	w := x.logs[log]
 	if w == nil {
-		if len(x.logs) >= FeedLogsMax {
+		if len(x.logs) >= feedLogsMax {
 			return func() {}
 		}
-		w = &waiters{}
+		w = &tailWaiters{}
 		x.logs[log] = w
 		x.signal()
 	}
@@ -106,13 +106,13 @@ func (x *FeedInterest) Send(ctx context.Context, to FeedSubscriber, node string,
 		err := to.Subscribe(ctx, node, epoch, ids)
 		if err == nil {
 			failures = 0
-			if retry.Sleep(ctx, sendPause) != nil || !x.awaitChange(ctx) {
+			if retry.Sleep(ctx, subscribePause) != nil || !x.awaitChange(ctx) {
 				return
 			}
 			continue
 		}
 		logger.Debug("subscribe to the slices of a chain", "chain", epoch, "node", node, "err", err)
-		if retry.Sleep(ctx, sendBackoff.Delay(failures)) != nil {
+		if retry.Sleep(ctx, subscribeBackoff.Delay(failures)) != nil {
 			return
 		}
 		failures++

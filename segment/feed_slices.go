@@ -19,7 +19,7 @@ func (s *openSegment) publishSlicesLocked(frozen *fragment.Frozen) {
 		if f.slow || len(f.frames) >= slicesQueueMax {
 			continue
 		}
-		if chosen := f.subscription.Choose(frozen.Directory.Slices); len(chosen) > 0 {
+		if chosen := f.subscription.choose(frozen.Directory.Slices); len(chosen) > 0 {
 			f.put(slicesMessage(s.now(), frozen, chosen))
 		}
 	}

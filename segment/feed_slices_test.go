@@ -88,7 +88,7 @@ func TestFeedCarriesSubscribedSlices(t *testing.T) {
 		require.Equal(x, 1, hang.Hits())
 		hang.Release()
 		require.NoError(x, ack.wait())
-		large := x.append(1, 2*FeedSliceBytesMax)
+		large := x.append(1, 2*feedSliceBytesMax)
 		other := x.append(2, 100)
 
 		cache := NewCache(1 << 20)
@@ -132,7 +132,7 @@ func TestStuckFeedGetsNoSlices(t *testing.T) {
 	inSubscribed(t, func(x *subscribed) {
 		const fragments = 4 * slicesQueueMax
 		for range fragments {
-			x.append(1, FeedSliceBytesMax-1000)
+			x.append(1, feedSliceBytesMax-1000)
 		}
 		behind := x.drain()
 		require.Less(x, len(bytes.Join(behind, nil)), 1<<20)

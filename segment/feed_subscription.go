@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// FeedSliceBytesMax bounds the slices of one fragment in one feed. At list prices, that many bytes between two zones
+	// feedSliceBytesMax bounds the slices of one fragment in one feed. At list prices, that many bytes between two zones
 	// cost as much as a GET.
-	FeedSliceBytesMax = 20_000
-	// FeedLogsMax bounds the logs of one subscription.
-	FeedLogsMax = 16_384
+	feedSliceBytesMax = 20_000
+	// feedLogsMax bounds the logs of one subscription.
+	feedLogsMax = 16_384
 )
 
 // FeedSubscription has the logs whose slices one feed carries. Safe for concurrent use.
@@ -32,9 +32,9 @@ type FeedSubscription struct {
 	logs  atomic.Pointer[map[fragment.LogID]bool] // the map is never changed
 }
 
-// Choose returns the positions in all of the slices to send, which have at most FeedSliceBytesMax together. The smallest go
+// choose returns the positions in all of the slices to send, which have at most feedSliceBytesMax together. The smallest go
 // first, so that a busy log does not crowd out a quiet one. A nil FeedSubscription chooses none.
-func (s *FeedSubscription) Choose(all []fragment.Slice) []int {
+func (s *FeedSubscription) choose(all []fragment.Slice) []int {
 	if s == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (s *FeedSubscription) Choose(all []fragment.Slice) []int {
 	}
 	var chosen []int
 	for i := range all {
-		if all[i].Length <= FeedSliceBytesMax && (*logs)[all[i].Log] {
+		if all[i].Length <= feedSliceBytesMax && (*logs)[all[i].Log] {
 			chosen = append(chosen, i)
 		}
 	}
@@ -52,7 +52,7 @@ func (s *FeedSubscription) Choose(all []fragment.Slice) []int {
 	var bytes uint32
 	for n, i := range chosen {
 		bytes += all[i].Length
-		if bytes > FeedSliceBytesMax {
+		if bytes > feedSliceBytesMax {
 			return chosen[:n]
 		}
 	}
@@ -84,8 +84,8 @@ func (r *FeedRegistry) Open(node string, epoch fragment.Epoch) (_ *FeedSubscript
 // Set replaces the logs of a node's feeds of a chain. There are two such feeds while a broken one is not yet
 // detected. Errors: *api.LimitError; api.ErrMoved if there is none.
 func (r *FeedRegistry) Set(node string, epoch fragment.Epoch, ids []uint64) error {
-	if len(ids) > FeedLogsMax {
-		return &api.LimitError{What: "logs of a feed's subscription", Limit: FeedLogsMax, Value: uint64(len(ids))}
+	if len(ids) > feedLogsMax {
+		return &api.LimitError{What: "logs of a feed's subscription", Limit: feedLogsMax, Value: uint64(len(ids))}
 	}
 	logs := make(map[fragment.LogID]bool, len(ids))
 	for _, id := range ids {

@@ -22,9 +22,9 @@ func TestChoose(t *testing.T) {
 	s, done := r.Open("n2", 7)
 	other, otherDone := r.Open("n3", 7)
 	defer otherDone()
-	all := []fragment.Slice{{Log: 1, Length: 15_000}, {Log: 2, Length: 100}, {Log: 3, Length: FeedSliceBytesMax + 1}, {Log: 4, Length: 6000}, {Log: 5, Length: FeedSliceBytesMax}}
-	require.Empty(t, (*FeedSubscription)(nil).Choose(all))
-	require.Empty(t, s.Choose(all))
+	all := []fragment.Slice{{Log: 1, Length: 15_000}, {Log: 2, Length: 100}, {Log: 3, Length: feedSliceBytesMax + 1}, {Log: 4, Length: 6000}, {Log: 5, Length: feedSliceBytesMax}}
+	require.Empty(t, (*FeedSubscription)(nil).choose(all))
+	require.Empty(t, s.choose(all))
 	for _, c := range []struct {
 		logs []uint64
 		want []int
@@ -36,11 +36,11 @@ func TestChoose(t *testing.T) {
 		{nil, nil},
 	} {
 		require.NoError(t, r.Set("n2", 7, c.logs))
-		require.Equal(t, c.want, s.Choose(all), "logs %v", c.logs)
-		require.Empty(t, other.Choose(all))
+		require.Equal(t, c.want, s.choose(all), "logs %v", c.logs)
+		require.Empty(t, other.choose(all))
 	}
 	var limit *api.LimitError
-	require.ErrorAs(t, r.Set("n2", 7, make([]uint64, FeedLogsMax+1)), &limit)
+	require.ErrorAs(t, r.Set("n2", 7, make([]uint64, feedLogsMax+1)), &limit)
 	require.ErrorIs(t, r.Set("n2", 8, nil), api.ErrMoved)
 	done()
 	require.ErrorIs(t, r.Set("n2", 7, nil), api.ErrMoved)
@@ -110,8 +110,8 @@ func TestInterest(t *testing.T) {
 
 func TestInterestIsBounded(t *testing.T) {
 	x := NewFeedInterest()
-	for log := range fragment.LogID(FeedLogsMax + 10) {
+	for log := range fragment.LogID(feedLogsMax + 10) {
 		x.Wait(log)()
 	}
-	require.Len(t, x.take(), FeedLogsMax)
+	require.Len(t, x.take(), feedLogsMax)
 }

@@ -15,14 +15,14 @@ import (
 	"sync"
 )
 
-// A ReadAhead holds at most (ahead + behind) × objectBytes, which is 20 MiB.
+// A ReadAhead holds at most (keysAhead + keysBehind) × aheadObjectBytes, which is 20 MiB.
 const (
-	// ahead is how many keys are read beyond the furthest that was asked for.
-	ahead = 256
-	// behind is how many keys before that one are kept, for callers that make several reads at once.
-	behind = 64
-	// objectBytes is how much is read of an object. The caller reads the rest of a larger one within its own bounds.
-	objectBytes = 64 << 10
+	// keysAhead is how many keys are read beyond the furthest that was asked for.
+	keysAhead = 256
+	// keysBehind is how many keys before that one are kept, for callers that make several reads at once.
+	keysBehind = 64
+	// aheadObjectBytes is how much is read of an object. The caller reads the rest of a larger one within its own bounds.
+	aheadObjectBytes = 64 << 10
 )
 
 // ReadAhead is a Store that reads ahead of its callers. Safe for concurrent use.
@@ -35,14 +35,14 @@ type ReadAhead struct {
 	mu      sync.Mutex // guards what follows, and object.asked
 	nextKey func() (string, bool)
 	endKeys func()
-	window  []*object // in the order of the keys
-	byKey   map[string]*object
+	window  []*aheadObject // in the order of the keys
+	byKey   map[string]*aheadObject
 	taken   int  // keys, so far
-	large   bool // the last object that was read is larger than objectBytes
+	large   bool // the last object that was read is larger than aheadObjectBytes
 }
 
-// object is a key in the window.
-type object struct {
+// aheadObject is a key in the window.
+type aheadObject struct {
 	key   string
 	place int  // among all keys
 	asked bool // for its first bytes
@@ -56,7 +56,7 @@ type object struct {
 // NewReadAhead begins to read the objects with the given keys. Callers should ask for them in about that order. They may
 // leave some out, and ask for others. Close must follow.
 func NewReadAhead(ctx context.Context, store Store, keys iter.Seq[string]) *ReadAhead {
-	s := &ReadAhead{Store: store, byKey: make(map[string]*object)}
+	s := &ReadAhead{Store: store, byKey: make(map[string]*aheadObject)}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	s.nextKey, s.endKeys = iter.Pull(keys)
 	s.mu.Lock()
@@ -98,7 +98,7 @@ func (s *ReadAhead) ReadRange(ctx context.Context, key string, offset, length in
 }
 
 // ask moves the window to a key, and returns the read that can serve it, if any.
-func (s *ReadAhead) ask(key string, offset int64) *object {
+func (s *ReadAhead) ask(key string, offset int64) *aheadObject {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.byKey[key]
@@ -119,17 +119,17 @@ func (s *ReadAhead) ask(key string, offset int64) *object {
 
 // moveWindow drops the keys that are too far before a place, and adds those after it. The caller must hold s.mu.
 func (s *ReadAhead) moveWindow(place int) {
-	for len(s.window) > 0 && s.window[0].place <= place-behind {
+	for len(s.window) > 0 && s.window[0].place <= place-keysBehind {
 		delete(s.byKey, s.window[0].key)
 		s.window[0] = nil
 		s.window = s.window[1:]
 	}
-	for s.taken <= place+ahead {
+	for s.taken <= place+keysAhead {
 		key, more := s.nextKey()
 		if !more {
 			return
 		}
-		o := &object{key: key, place: s.taken}
+		o := &aheadObject{key: key, place: s.taken}
 		s.taken++
 		s.window = append(s.window, o)
 		s.byKey[key] = o
@@ -139,7 +139,7 @@ func (s *ReadAhead) moveWindow(place int) {
 		o.done = make(chan struct{})
 		s.reads.Go(func() {
 			defer close(o.done)
-			o.data, o.size, o.err = s.read(s.ctx, key, 0, objectBytes)
+			o.data, o.size, o.err = s.read(s.ctx, key, 0, aheadObjectBytes)
 		})
 	}
 }
@@ -150,7 +150,7 @@ func (s *ReadAhead) read(ctx context.Context, key string, offset, length int64) 
 	if err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.large = size > objectBytes
+		s.large = size > aheadObjectBytes
 	}
 	return data, size, err
 }

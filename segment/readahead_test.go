@@ -58,7 +58,7 @@ func TestSmallObjectsAreReadAheadOnce(t *testing.T) {
 		began := time.Now()
 		s := r.open()
 		synctest.Wait()
-		require.Equal(t, ahead, r.faults.Count(blobtest.Read))
+		require.Equal(t, keysAhead, r.faults.Count(blobtest.Read))
 		for i, key := range r.keys {
 			if i%10 == 0 {
 				continue
@@ -66,7 +66,7 @@ func TestSmallObjectsAreReadAheadOnce(t *testing.T) {
 			r.requireRead(s, key, 0, 10)
 			r.requireRead(s, key, 50, math.MaxInt64)
 			r.requireRead(s, key, 200, 10)
-			require.LessOrEqual(t, len(s.window), ahead+behind)
+			require.LessOrEqual(t, len(s.window), keysAhead+keysBehind)
 		}
 		require.Equal(t, 1000, r.faults.Count(blobtest.Read))
 		require.Equal(t, 4*time.Second, time.Since(began))
@@ -75,13 +75,13 @@ func TestSmallObjectsAreReadAheadOnce(t *testing.T) {
 
 func TestLargeObjectsAreLeftToTheCaller(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := newRig(t, 2*ahead, objectBytes+4)
+		r := newRig(t, 2*keysAhead, aheadObjectBytes+4)
 		s := r.open()
 		synctest.Wait()
 		for _, key := range r.keys {
 			r.requireRead(s, key, 0, math.MaxInt64)
 		}
-		require.Equal(t, ahead+len(r.keys), r.faults.Count(blobtest.Read), "only the first window is read in vain")
+		require.Equal(t, keysAhead+len(r.keys), r.faults.Count(blobtest.Read), "only the first window is read in vain")
 	})
 }
 

@@ -133,7 +133,7 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	_, err = s.undo.Propose(ctx, change.command)
+	_, err = s.trash.propose(ctx, change.command)
 	err = metadata.Refusal(err)
 	if change.before.ConfigVersion == version { // otherwise it is stale, or repeats a call that was logged
 		changelog.Configured(ctx, s.cfg.Logger, change.before, change.after, err)
@@ -236,7 +236,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err := s.reads.AwaitUploaded(ctx, l.read, before); err != nil {
 		return 0, err
 	}
-	before, err = s.Values().TrimPoint(ctx, id, before)
+	before, err = s.Values().trimPoint(ctx, id, before)
 	if err != nil {
 		return 0, err
 	}
@@ -244,7 +244,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	r, err := s.undo.ProposeWith(ctx, fsm.NewTrim(id, before, tail), TrashOptions{Routine: !keep})
+	r, err := s.trash.proposeWith(ctx, fsm.NewTrim(id, before, tail), trashOptions{Routine: !keep})
 	err = metadata.Refusal(err)
 	if keep {
 		changelog.Trimmed(ctx, s.cfg.Logger, infoOf(old), old.TrimPoint(before), err)

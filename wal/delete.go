@@ -17,11 +17,11 @@ import (
 // Delete implements logservice.Catalog. It runs on the log's writer, so that no later append is acknowledged. Any node can
 // delete a log that has no writer.
 func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
-	return deleteLog(ctx, s, r.Log, TrashOptions{Owner: r.Owner})
+	return deleteLog(ctx, s, r.Log, trashOptions{Owner: r.Owner})
 }
 
 // deleteLog is Delete with options for the trash.
-func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o TrashOptions) error {
+func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o trashOptions) error {
 	if err := s.meta.Writable(); err != nil {
 		return err
 	}
@@ -61,8 +61,8 @@ func deleteLog(ctx context.Context, s *Service, id fragment.LogID, o TrashOption
 }
 
 // proposeDelete deletes a log, and returns its last metadata.
-func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o TrashOptions) (*fsm.Log, error) {
-	r, err := s.undo.ProposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o trashOptions) (*fsm.Log, error) {
+	r, err := s.trash.proposeWith(ctx, fsm.NewDeleteLog(st.Log.ID), o)
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err
 	}
@@ -72,7 +72,7 @@ func (s *Service) proposeDelete(ctx context.Context, st chains.Location, o Trash
 	// The outcome is unknown. Propose again to find out.
 	known, cancel := retry.Detach(ctx, metadata.ProposeTimeout)
 	defer cancel()
-	r, again := s.undo.ProposeWith(known, fsm.NewDeleteLog(st.Log.ID), o)
+	r, again := s.trash.proposeWith(known, fsm.NewDeleteLog(st.Log.ID), o)
 	switch again = metadata.Refusal(again); {
 	case again == nil:
 		return r.Log, nil

@@ -78,7 +78,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 		if err != nil {
 			return api.Opened{}, err
 		}
-		fencedValues = s.Values().OpenSpans(l.id)
+		fencedValues = s.Values().openSpans(l.id)
 		if generation, err = s.exclude(ctx, l, handovers, r.Term, false); err != nil {
 			return api.Opened{}, err
 		}
@@ -98,7 +98,7 @@ func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r 
 	l.mu.Lock()
 	o.Tail = l.read.Durable()
 	l.mu.Unlock()
-	if err := s.Values().Close(ctx, l.id, fencedValues, o.Tail); err != nil {
+	if err := s.Values().closeSpans(ctx, l.id, fencedValues, o.Tail); err != nil {
 		s.cfg.Logger.Warn("the unfinished large values of a fenced writer hold back trims until they expire", "log_id", l.id, "err", err)
 	}
 	return o, nil

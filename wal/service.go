@@ -30,7 +30,7 @@ type Service struct {
 	reads    *reading.Service
 	times    timeIndexer
 	keys     *encryption.Keys
-	values   valueSpans
+	values   ValueSpans
 	saving   snapshots.Unfinished
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
@@ -38,7 +38,7 @@ type Service struct {
 	metrics  *metrics
 	topics   *localTopics
 	forks    *forkPlanner
-	undo     *Trash
+	trash    *Trash
 	draining atomic.Bool
 	reports  reports
 	attaches attaches
@@ -86,15 +86,15 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.meta.Abandoned = s.chains.Abandoned()
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)
-	s.values = valueSpans{Meta: s.meta, Logs: s, Pending: SelectPending()}
+	s.values = ValueSpans{meta: s.meta, logs: s, pending: selectPending()}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,
-		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.undo.Inherited(ctx, m) },
+		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.trash.Inherited(ctx, m) },
 	})
 	s.scrub = newScrubber(s)
 	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.Snapshots()}
-	s.undo = newUndo(s)
+	s.trash = newTrash(s)
 	s.topics = newLocalTopics(s)
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil && !cfg.ReadOnly {

@@ -18,7 +18,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 	if err := s.awaitUploaded(ctx, id, before); err != nil {
 		return err
 	}
-	before, err := s.Values().TrimPoint(ctx, id, before)
+	before, err := s.Values().trimPoint(ctx, id, before)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.
 
 // Snapshots returns the calls on the snapshots of logs.
 func (s *Service) Snapshots() snapshots.Service {
-	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitSnapshotted, Info: s.Info, ValueStart: s.Values().Start, Unfinished: &s.saving}
+	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitSnapshotted, Info: s.Info, ValueStart: s.Values().start, Unfinished: &s.saving}
 }
 
 // awaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError.

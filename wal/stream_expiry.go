@@ -51,7 +51,7 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	if !expired {
 		return at, nil
 	}
-	err = deleteLog(ctx, w.s, l.id, w.s.undo.ForExpiry(m))
+	err = deleteLog(ctx, w.s, l.id, w.s.trash.forExpiry(m))
 	changelog.Expired(ctx, w.s.cfg.Logger, infoOf(m), err)
 	switch {
 	case errs.Has[*api.HeldError](err):

@@ -23,7 +23,7 @@ type localTopics struct {
 }
 
 func newLocalTopics(s *Service) *localTopics {
-	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.undo.Propose, Stateless: s.cfg.refusesJournals()}
+	c := &catalog.Catalog{Meta: s.meta, Keys: s.keys, ConfigOf: s.configOf, InfoOf: infoOf, Propose: s.trash.propose, Stateless: s.cfg.refusesJournals()}
 	if s.cfg.Journals != nil && !s.cfg.hasJournalBuckets() {
 		c.JournalCopies = s.cfg.Journals.Copies
 	}

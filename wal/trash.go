@@ -9,12 +9,12 @@ import (
 )
 
 // Trash returns the calls on the trash.
-func (s *Service) Trash() *Trash { return s.undo }
+func (s *Service) Trash() *Trash { return s.trash }
 
 // SetTrashNode gives the trash what it needs from the rest of the node. Call it before the first other call.
-func (s *Service) SetTrashNode(n trash.Node) { s.undo.Node = n }
+func (s *Service) SetTrashNode(n trash.Node) { s.trash.node = n }
 
-func newUndo(s *Service) *Trash {
+func newTrash(s *Service) *Trash {
 	stateOf := func(ctx context.Context, m *fsm.Log) (state fragment.LogState, err error) {
 		err = s.meta.RetryStale(ctx, func() (err error) {
 			state, _, err = s.reads.StateOf(ctx, m)
@@ -24,7 +24,7 @@ func newUndo(s *Service) *Trash {
 	}
 	record := func(ctx context.Context, id fragment.LogID) error { return recordRestored(ctx, s, id) }
 	return &Trash{
-		Meta: s.meta, Keys: s.keys, GapWatch: trash.NewGapWatch(), StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals(),
+		meta: s.meta, Keys: s.keys, gaps: trash.NewGapWatch(), StateOf: stateOf, Record: record, InfoOf: infoOf, Stateless: s.cfg.refusesJournals(),
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 // keepTimeout bounds how long the trash delays a change. The change must not fail for the trash's sake.
 const keepTimeout = 5 * time.Second
 
-// TrashOptions says how the trash treats a change.
-type TrashOptions struct {
+// trashOptions says how the trash treats a change.
+type trashOptions struct {
 	// Routine marks a program's trim, or a deletion that the log's own settings ask for. The trash keeps nothing of it.
 	Routine bool
 	// Owner is the token whose share of the trash the change takes, if the caller has no token.
@@ -25,30 +25,30 @@ type TrashOptions struct {
 	Expired bool
 }
 
-// ForExpiry returns the options for the deletion of a stream that has expired. The trash keeps it if it was created
+// forExpiry returns the options for the deletion of a stream that has expired. The trash keeps it if it was created
 // before a recent gap in time, and there is room.
-func (s *Trash) ForExpiry(l *fsm.Log) TrashOptions {
+func (s *Trash) forExpiry(l *fsm.Log) trashOptions {
 	var keep bool
-	s.Meta.View(func(m *fsm.State) {
-		gap := s.GapWatch.Look(m)
+	s.meta.View(func(m *fsm.State) {
+		gap := s.gaps.Look(m)
 		keep = gap.Recent && l.Created < gap.Time && trash.ExpiryRoom(m) > 0
 	})
-	return TrashOptions{Routine: !keep, Expired: keep}
+	return trashOptions{Routine: !keep, Expired: keep}
 }
 
-// Propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
+// propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
 // a trim, the trash keeps the logs as they were.
-func (s *Trash) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
-	return s.ProposeWith(ctx, c, TrashOptions{})
+func (s *Trash) propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	return s.proposeWith(ctx, c, trashOptions{})
 }
 
-// ProposeWith is Propose with options.
-func (s *Trash) ProposeWith(ctx context.Context, c *fsmpb.Command, o TrashOptions) (fsm.Result, error) {
+// proposeWith is propose with options.
+func (s *Trash) proposeWith(ctx context.Context, c *fsmpb.Command, o trashOptions) (fsm.Result, error) {
 	// The state machine decides whether the trash is on, because another node may just have turned it on.
 	if !o.Routine {
-		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: o.owner(ctx)})
+		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: int64(nowMicros()), Owner: o.owner(ctx)})
 	}
-	r, err := s.Meta.Propose(ctx, c)
+	r, err := s.meta.Propose(ctx, c)
 	if err == nil && r.Trash != nil {
 		s.kept(ctx, r.Trash)
 	}
@@ -56,7 +56,7 @@ func (s *Trash) ProposeWith(ctx context.Context, c *fsmpb.Command, o TrashOption
 }
 
 // owner returns whose share of the trash a change takes.
-func (o TrashOptions) owner(ctx context.Context) string {
+func (o trashOptions) owner(ctx context.Context) string {
 	if o.Expired {
 		return trash.ExpiryOwner
 	}
@@ -65,7 +65,7 @@ func (o TrashOptions) owner(ctx context.Context) string {
 
 // kept logs what a command did to the trash, and keeps the positions in the new item.
 func (s *Trash) kept(ctx context.Context, change *fsm.TrashChange) {
-	logger := s.Meta.Logger
+	logger := s.meta.Logger
 	for _, item := range change.Removed {
 		logger.Warn("removed an item from the trash", "name", item.Name(), "item", item.ID, "why", "its owner's share of the trash is full", "token", item.Owner)
 	}
@@ -77,12 +77,12 @@ func (s *Trash) kept(ctx context.Context, change *fsm.TrashChange) {
 		return
 	}
 	logger.Info("kept in the trash", "name", item.Name(), "item", item.ID, "reason", trashReasons[item.Reason])
-	if s.Node.Positions == nil {
+	if s.node.Positions == nil {
 		return
 	}
 	ctx, cancel := retry.Detach(ctx, keepTimeout)
 	defer cancel()
-	if err := s.Node.Positions.Keep(ctx, item); err != nil {
+	if err := s.node.Positions.Keep(ctx, item); err != nil {
 		logger.Warn("keep the positions of groups and cursors in the trash", "name", item.Name(), "item", item.ID, "err", err)
 	}
 }

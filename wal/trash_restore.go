@@ -33,8 +33,8 @@ const (
 	finishTimeout = time.Minute
 )
 
-// restore is one call of RestoreTrash.
-type restore struct {
+// trashRestore is one call of RestoreTrash.
+type trashRestore struct {
 	*Trash
 	item *fsm.TrashItem
 	// copies says that the item stays. A caller that may not purge it must not take it from its owner by a restore.
@@ -50,9 +50,9 @@ func (s *Trash) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Trash
 	if err != nil {
 		return api.TrashRestored{}, err
 	}
-	r := &restore{Trash: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
+	r := &trashRestore{Trash: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
 	defer r.forgetEnds()
-	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
+	s.meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item, auth.From(ctx)) })
 	r.copies = r.answer.Name != q.Name && !r.answer.Item.MayPurge
 	if len(items) > 1 {
 		r.warn("This is the newest of %d states of %q in the trash. wpd trash list shows the others.", len(items), q.Name)
@@ -70,17 +70,17 @@ func (s *Trash) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.Trash
 	defer cancel()
 	if err := r.finish(ctx); err != nil { // not wrapped: a client would take most errors for "nothing was done"
 		err = fmt.Errorf("%w: %q is restored, but a later step failed; repeat the restore to finish it: %v", api.ErrUncertain, r.answer.Name, err)
-		changelog.Restored(ctx, s.Meta.Logger, r.answer.Item, r.answer.Name, err)
+		changelog.Restored(ctx, s.meta.Logger, r.answer.Item, r.answer.Name, err)
 		return api.TrashRestored{}, err
 	}
-	changelog.Restored(ctx, s.Meta.Logger, r.answer.Item, r.answer.Name, nil)
+	changelog.Restored(ctx, s.meta.Logger, r.answer.Item, r.answer.Name, nil)
 	return r.answer, nil
 }
 
 // FinishRestore implements trash.Finisher.
 func (s *Trash) FinishRestore(ctx context.Context, item *fsm.TrashItem) error {
-	r := &restore{Trash: s, item: item, copies: true}
-	s.Meta.View(func(m *fsm.State) { r.answer.Name = restoredAs(m, item) })
+	r := &trashRestore{Trash: s, item: item, copies: true}
+	s.meta.View(func(m *fsm.State) { r.answer.Name = restoredAs(m, item) })
 	if r.answer.Name == "" {
 		return nil
 	}
@@ -90,22 +90,22 @@ func (s *Trash) FinishRestore(ctx context.Context, item *fsm.TrashItem) error {
 		return fmt.Errorf("%w: %q needs item %d of the trash until its restore has finished, which fails; try again, or delete %[2]q: %[4]v",
 			api.ErrUnavailable, r.answer.Name, item.ID, err)
 	}
-	s.Meta.Logger.Info("finished an interrupted restore from the trash", "name", r.answer.Name, "item", item.ID, "warnings", r.answer.Warnings)
+	s.meta.Logger.Info("finished an interrupted restore from the trash", "name", r.answer.Name, "item", item.ID, "warnings", r.answer.Warnings)
 	return nil
 }
 
-func (r *restore) warn(format string, args ...any) {
+func (r *trashRestore) warn(format string, args ...any) {
 	r.answer.Warnings = append(r.answer.Warnings, fmt.Sprintf(format, args...))
 }
 
 // create makes the logs.
-func (r *restore) create(ctx context.Context) error {
+func (r *trashRestore) create(ctx context.Context) error {
 	creator := auth.From(ctx).Creator()
 	if err := r.checkName(creator); err != nil {
 		return err
 	}
 	if r.copies { // otherwise the logs take the place of the item's copies
-		if err := r.Meta.CheckRoom(ctx, logbudget.Unnamed(len(r.item.Logs))); err != nil {
+		if err := r.meta.CheckRoom(ctx, logbudget.Unnamed(len(r.item.Logs))); err != nil {
 			return metadata.Refusal(err)
 		}
 	}
@@ -126,7 +126,7 @@ func (r *restore) create(ctx context.Context) error {
 	}
 	r.rememberEnds(states, ends)
 	r.warnOfOtherTopic()
-	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, r.forkPoints(states, ends))
+	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, nowMicros(), creator, r.forkPoints(states, ends))
 	command.GetRestoreTrash().Groups = r.allowedGroups(auth.From(ctx))
 	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (r *restore) create(ctx context.Context) error {
 		command.GetRestoreTrash().NoJournal = true
 		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless and has no journal_buckets.", r.answer.Name)
 	}
-	done, err := r.Meta.Propose(ctx, command)
+	done, err := r.meta.Propose(ctx, command)
 	if err != nil {
 		return r.refusal(err)
 	}
@@ -151,12 +151,12 @@ func (r *restore) create(ctx context.Context) error {
 
 // joinEarlierAttempt returns taken, unless it is this item that has the name. The command of an attempt that
 // got no answer can be committed while the next attempt is under way.
-func (r *restore) joinEarlierAttempt(ctx context.Context, taken error) error {
+func (r *trashRestore) joinEarlierAttempt(ctx context.Context, taken error) error {
 	if err := r.reload(ctx, nil); err != nil {
 		return err
 	}
 	var name string
-	r.Meta.View(func(m *fsm.State) { name = restoredAs(m, r.item) })
+	r.meta.View(func(m *fsm.State) { name = restoredAs(m, r.item) })
 	if name != r.answer.Name {
 		return taken
 	}
@@ -165,7 +165,7 @@ func (r *restore) joinEarlierAttempt(ctx context.Context, taken error) error {
 
 // riskFromLimits says why the next cycle could remove entries that the restore brings back; "" if it cannot. The
 // copy of a log that lived on has kept what that log's size limit has removed since the change.
-func (r *restore) riskFromLimits() string {
+func (r *trashRestore) riskFromLimits() string {
 	l := r.item.Logs[0].Log
 	livedOn := r.item.Reason != fsm.TrashDeleted && r.item.Logs[0].Tail == 0
 	switch {
@@ -180,16 +180,16 @@ func (r *restore) riskFromLimits() string {
 // mayHaveExpired reports whether the next cycle could remove entries that nobody could read while the trash had
 // them. It reads no index, so it takes a log to be as old as its creation, and a fork or an import to be of any age.
 func mayHaveExpired(l *fsm.Log) bool {
-	if a, err := streams.ParseAttributes(l.Config.Attributes); err == nil && a.ExpiresAt != nil && *a.ExpiresAt <= now() {
+	if a, err := streams.ParseAttributes(l.Config.Attributes); err == nil && a.ExpiresAt != nil && *a.ExpiresAt <= nowMicros() {
 		return true
 	}
 	if l.Config.RetentionAge == 0 {
 		return false
 	}
-	return l.Fork != nil || l.Import != nil || now()-l.Created > l.Config.RetentionAge
+	return l.Fork != nil || l.Import != nil || nowMicros()-l.Created > l.Config.RetentionAge
 }
 
-func (r *restore) checkName(creator string) (err error) {
+func (r *trashRestore) checkName(creator string) (err error) {
 	name := r.answer.Name
 	if !r.item.Whole() && name == r.item.Name() {
 		return fmt.Errorf("%w: %q is one partition of a topic, and can come back only as a log of its own: give it a new name with --as", api.ErrInvalid, name)
@@ -199,7 +199,7 @@ func (r *restore) checkName(creator string) (err error) {
 			return err
 		}
 	}
-	r.Meta.View(func(m *fsm.State) { err = m.CheckRestore(r.item, name, creator) })
+	r.meta.View(func(m *fsm.State) { err = m.CheckRestore(r.item, name, creator) })
 	return r.refusal(err)
 }
 
@@ -215,7 +215,7 @@ func (e nameTaken) Error() string {
 
 func (nameTaken) Unwrap() error { return api.ErrExists }
 
-func (r *restore) refusal(err error) error {
+func (r *trashRestore) refusal(err error) error {
 	switch {
 	case errors.Is(err, fsm.ErrExists):
 		return nameTaken{r.answer.Name, r.item.ID}
@@ -227,19 +227,19 @@ func (r *restore) refusal(err error) error {
 
 // awaitUploaded waits until the bucket has the item's entries that were acknowledged from journals. A fork
 // may share no others.
-func (r *restore) awaitUploaded(ctx context.Context) error {
+func (r *trashRestore) awaitUploaded(ctx context.Context) error {
 	request := uint64(math.MaxUint64) // which no chain has served
 	if r.lateChain(request) == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
-	if _, err := r.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
+	if _, err := r.meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
 		return metadata.Harmless(metadata.Refusal(err))
 	}
-	r.Meta.View(func(m *fsm.State) { request = m.Collection().CutsRequested })
+	r.meta.View(func(m *fsm.State) { request = m.Collection().CutsRequested })
 	for {
-		changed := r.Meta.Changed()
+		changed := r.meta.Changed()
 		late := r.lateChain(request)
 		if late == nil {
 			return nil
@@ -253,8 +253,8 @@ func (r *restore) awaitUploaded(ctx context.Context) error {
 }
 
 // lateChain returns a journal chain with an open extent of the item that has not served a request for cuts, or nil.
-func (r *restore) lateChain(request uint64) (late *fsm.Chain) {
-	r.Meta.View(func(m *fsm.State) {
+func (r *trashRestore) lateChain(request uint64) (late *fsm.Chain) {
+	r.meta.View(func(m *fsm.State) {
 		for _, l := range r.item.Logs {
 			if _, c, ok := m.Attached(l.Log); ok && c.Kind == fsm.KindJournal && c.CutsDone < request {
 				late = c
@@ -266,7 +266,7 @@ func (r *restore) lateChain(request uint64) (late *fsm.Chain) {
 }
 
 // lastStates reads the state of each log of the item.
-func (r *restore) lastStates(ctx context.Context) ([]fragment.LogState, error) {
+func (r *trashRestore) lastStates(ctx context.Context) ([]fragment.LogState, error) {
 	states := make([]fragment.LogState, len(r.item.Logs))
 	g, each := errgroup.WithContext(ctx)
 	g.SetLimit(endsAtOnce)
@@ -283,7 +283,7 @@ func (r *restore) lastStates(ctx context.Context) ([]fragment.LogState, error) {
 }
 
 // forkPoints returns the ends of the item's logs, with their times.
-func (r *restore) forkPoints(states []fragment.LogState, ends []fragment.LSN) []*fsmpb.ForkLog {
+func (r *trashRestore) forkPoints(states []fragment.LogState, ends []fragment.LSN) []*fsmpb.ForkLog {
 	points := make([]*fsmpb.ForkLog, len(states))
 	for p, l := range r.item.Logs {
 		last := states[p].Time
@@ -300,12 +300,12 @@ func (r *restore) forkPoints(states []fragment.LogState, ends []fragment.LSN) []
 
 // reload gets the item again after the states were read, and returns their error unless the item is gone. If a log
 // has moved on meanwhile, its state may be that of a later extent. The item then has the end of its own.
-func (r *restore) reload(ctx context.Context, failed error) error {
-	if err := r.Meta.Confirm(ctx); err != nil {
+func (r *trashRestore) reload(ctx context.Context, failed error) error {
+	if err := r.meta.Confirm(ctx); err != nil {
 		return err
 	}
 	var item *fsm.TrashItem
-	r.Meta.View(func(m *fsm.State) { item, _ = m.TrashItem(r.item.ID) })
+	r.meta.View(func(m *fsm.State) { item, _ = m.TrashItem(r.item.ID) })
 	if item == nil {
 		return r.refusal(fsm.ErrNotFound)
 	}
@@ -317,7 +317,7 @@ func (r *restore) reload(ctx context.Context, failed error) error {
 }
 
 // endsOf returns where each log of the item ends. tails are those of tailsBetweenCommits.
-func (r *restore) endsOf(states []fragment.LogState, tails []fragment.LSN) []fragment.LSN {
+func (r *trashRestore) endsOf(states []fragment.LogState, tails []fragment.LSN) []fragment.LSN {
 	ends := make([]fragment.LSN, len(states))
 	for p, l := range r.item.Logs {
 		state := states[p]
@@ -337,10 +337,10 @@ func endOf(l fsm.TrashedLog, state fragment.LogState) fragment.LSN {
 }
 
 // warnOfOtherTopic warns if clients may have positions in other records under the new name.
-func (r *restore) warnOfOtherTopic() {
+func (r *trashRestore) warnOfOtherTopic() {
 	ownName := r.answer.Name == r.item.Name()
 	wasOther := ownName && r.item.Reason != fsm.TrashDeleted
-	r.Meta.View(func(m *fsm.State) {
+	r.meta.View(func(m *fsm.State) {
 		for other := range m.Trash() {
 			deleted := other.Reason == fsm.TrashDeleted && other.Name() == r.answer.Name
 			if deleted && (!ownName || other.ID > r.item.ID) {
@@ -354,7 +354,7 @@ func (r *restore) warnOfOtherTopic() {
 }
 
 // warnOfDepth tells of the limits that a long series of restores meets.
-func (r *restore) warnOfDepth(depth int) {
+func (r *trashRestore) warnOfDepth(depth int) {
 	switch {
 	case depth >= metadata.RestoreDepthMax:
 		r.warn("%q shares entries of %d earlier logs, so it takes no new entries until its oldest ones are trimmed.", r.answer.Name, depth)
@@ -365,9 +365,9 @@ func (r *restore) warnOfDepth(depth int) {
 }
 
 // warnOfTerm tells of the first restored log whose name has had a higher term than the item.
-func (r *restore) warnOfTerm(logs []*fsm.Log) {
+func (r *trashRestore) warnOfTerm(logs []*fsm.Log) {
 	var known map[int]uint64
-	r.Meta.View(func(m *fsm.State) { known = fsm.KnownTerms(m, r.answer.Name) })
+	r.meta.View(func(m *fsm.State) { known = fsm.KnownTerms(m, r.answer.Name) })
 	for p, l := range logs {
 		switch kept := r.item.Logs[p].Term(); {
 		case l.Term() < known[p]:
@@ -381,11 +381,11 @@ func (r *restore) warnOfTerm(logs []*fsm.Log) {
 }
 
 // finish writes a checkpoint, stores the states, restores the positions and releases the item. It can be repeated.
-func (r *restore) finish(ctx context.Context) error {
+func (r *trashRestore) finish(ctx context.Context) error {
 	depth := 0
 	var logs []*fsm.Log
 	for p := range r.item.Logs {
-		l, err := r.Meta.Log(r.item.Restored + fragment.LogID(p))
+		l, err := r.meta.Log(r.item.Restored + fragment.LogID(p))
 		if err != nil {
 			return err
 		}
@@ -399,16 +399,16 @@ func (r *restore) finish(ctx context.Context) error {
 		return err
 	}
 	// Chains record only the partitions that are written to. A recovery from the bucket would find the others empty.
-	if r.Node.Checkpoint != nil {
-		if err := r.Node.Checkpoint(ctx); err != nil {
+	if r.node.Checkpoint != nil {
+		if err := r.node.Checkpoint(ctx); err != nil {
 			return err
 		}
 	}
 	if err := r.recordStates(ctx, logs); err != nil {
 		return err
 	}
-	if r.Node.Positions != nil {
-		positions, err := r.Node.Positions.Restore(ctx, r.item)
+	if r.node.Positions != nil {
+		positions, err := r.node.Positions.Restore(ctx, r.item)
 		if err != nil {
 			return err
 		}
@@ -421,6 +421,6 @@ func (r *restore) finish(ctx context.Context) error {
 	if r.copies {
 		command = fsm.NewFinishRestore(r.item)
 	}
-	_, err := r.Meta.Propose(ctx, command)
+	_, err := r.meta.Propose(ctx, command)
 	return err
 }

@@ -21,13 +21,13 @@ func TestMayHaveExpired(t *testing.T) {
 		log  fsm.Log
 		want bool
 	}{
-		{"no limit", fsm.Log{Created: now() - 2*day}, false},
-		{"younger than its limit", fsm.Log{Config: forADay, Created: now()}, false},
-		{"older than its limit", fsm.Log{Config: forADay, Created: now() - 2*day}, true},
-		{"a new fork has old entries", fsm.Log{Config: forADay, Created: now(), Fork: &fragment.Fork{}}, true},
-		{"so has a new import", fsm.Log{Config: forADay, Created: now(), Import: &fragment.Import{}}, true},
-		{"a stream that has expired", fsm.Log{Config: expiring(now() - day)}, true},
-		{"a stream that will expire", fsm.Log{Config: expiring(now() + day)}, false},
+		{"no limit", fsm.Log{Created: nowMicros() - 2*day}, false},
+		{"younger than its limit", fsm.Log{Config: forADay, Created: nowMicros()}, false},
+		{"older than its limit", fsm.Log{Config: forADay, Created: nowMicros() - 2*day}, true},
+		{"a new fork has old entries", fsm.Log{Config: forADay, Created: nowMicros(), Fork: &fragment.Fork{}}, true},
+		{"so has a new import", fsm.Log{Config: forADay, Created: nowMicros(), Import: &fragment.Import{}}, true},
+		{"a stream that has expired", fsm.Log{Config: expiring(nowMicros() - day)}, true},
+		{"a stream that will expire", fsm.Log{Config: expiring(nowMicros() + day)}, false},
 	} {
 		require.Equal(t, c.want, mayHaveExpired(&c.log), c.name)
 	}

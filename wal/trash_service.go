@@ -22,15 +22,15 @@ import (
 	"github.com/wpd-io/wpd/wal/trash"
 )
 
-// pageMax keeps a page of items within one message.
-const pageMax = 500
+// trashPageMax keeps a page of items within one message.
+const trashPageMax = 500
 
 // Trash implements logservice.Trash. Safe for concurrent use.
 type Trash struct {
-	Meta     *metadata.Client
-	Keys     *encryption.Keys
-	Node     trash.Node // may be zero; set before the first call
-	GapWatch *trash.GapWatch
+	meta *metadata.Client
+	Keys *encryption.Keys
+	node trash.Node // may be zero; set before the first call
+	gaps *trash.GapWatch
 	// StateOf returns the state of a log at the end of what the bucket has of its extents.
 	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
 	// Record attaches a log, which puts its state into the bucket. Errors: *api.ElsewhereError.
@@ -45,14 +45,14 @@ type Trash struct {
 	ends map[logEnd]fragment.LogState
 }
 
-func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
+func nowMicros() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
-func duration(m fragment.Micros) time.Duration { return time.Duration(m) * time.Microsecond }
+func durationOf(m fragment.Micros) time.Duration { return time.Duration(m) * time.Microsecond }
 
 // TrashWindow implements logservice.Trash.
 func (s *Trash) TrashWindow(ctx context.Context) (window time.Duration, _ error) {
-	s.Meta.CatchUp(ctx)
-	s.Meta.View(func(m *fsm.State) { window = duration(m.TrashWindow()) })
+	s.meta.CatchUp(ctx)
+	s.meta.View(func(m *fsm.State) { window = durationOf(m.TrashWindow()) })
 	return window, nil
 }
 
@@ -65,26 +65,26 @@ func (s *Trash) SetTrashWindow(ctx context.Context, window time.Duration) error 
 	if err != nil {
 		return err
 	}
-	_, err = s.Meta.Propose(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds())))
+	_, err = s.meta.Propose(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds())))
 	err = metadata.Refusal(err)
-	changelog.TrashWindowSet(ctx, s.Meta.Logger, old, window, err)
+	changelog.TrashWindowSet(ctx, s.meta.Logger, old, window, err)
 	return err
 }
 
 // ListTrash implements logservice.Trash. It leaves out the items that the caller may not see.
 func (s *Trash) ListTrash(ctx context.Context, r logservice.TrashListing) ([]api.TrashItem, error) {
 	if r.AllowStale {
-		s.Meta.CatchUp(ctx)
-	} else if err := s.Meta.ConfirmListing(ctx); err != nil {
+		s.meta.CatchUp(ctx)
+	} else if err := s.meta.ConfirmListing(ctx); err != nil {
 		return nil, err
 	}
 	return s.page(auth.From(ctx), r.Prefix, r.After), nil
 }
 
 func (s *Trash) page(caller *auth.Call, prefix string, after uint64) (page []api.TrashItem) {
-	s.Meta.View(func(m *fsm.State) {
+	s.meta.View(func(m *fsm.State) {
 		for item := range m.Trash() {
-			if len(page) == pageMax {
+			if len(page) == trashPageMax {
 				return
 			}
 			if uint64(item.ID) > after && strings.HasPrefix(item.Name(), prefix) && caller.Sees(item.Name()) {
@@ -121,20 +121,20 @@ func restoredAs(m *fsm.State, item *fsm.TrashItem) string {
 
 // named returns the items of a name, the oldest first. Unless id is 0, it returns only that one. Errors: api.ErrNotFound.
 func (s *Trash) named(ctx context.Context, name string, id uint64) (items []*fsm.TrashItem, err error) {
-	if err := s.Meta.Writable(); err != nil {
+	if err := s.meta.Writable(); err != nil {
 		return nil, err
 	}
-	if err := s.Meta.Confirm(ctx); err != nil {
+	if err := s.meta.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	s.Meta.View(func(m *fsm.State) {
+	s.meta.View(func(m *fsm.State) {
 		for item := range m.Trash() {
 			if item.Name() == name && (id == 0 || id == uint64(item.ID)) {
 				items = append(items, item)
 			}
 		}
 		if len(items) == 0 {
-			err = missing(m, name, id)
+			err = missingItem(m, name, id)
 		}
 	})
 	return items, err
@@ -146,7 +146,7 @@ type notInTrash string
 func (e notInTrash) Error() string { return string(e) }
 func (notInTrash) Unwrap() error   { return api.ErrNotFound }
 
-func missing(m *fsm.State, name string, id uint64) error {
+func missingItem(m *fsm.State, name string, id uint64) error {
 	switch {
 	case m.TrashWindow() == 0:
 		return notInTrash(fmt.Sprintf("the trash has no %.300q, and is off: wpd trash window 24h turns it on for later changes", name))
@@ -167,14 +167,14 @@ func (s *Trash) PurgeTrash(ctx context.Context, name string, id uint64) (int, er
 
 // EmptyTrash implements logservice.Trash.
 func (s *Trash) EmptyTrash(ctx context.Context) (int, error) {
-	if err := s.Meta.Writable(); err != nil {
+	if err := s.meta.Writable(); err != nil {
 		return 0, err
 	}
-	if err := s.Meta.Confirm(ctx); err != nil {
+	if err := s.meta.Confirm(ctx); err != nil {
 		return 0, err
 	}
 	var items []*fsm.TrashItem
-	s.Meta.View(func(m *fsm.State) { items = slices.Collect(m.Trash()) })
+	s.meta.View(func(m *fsm.State) { items = slices.Collect(m.Trash()) })
 	return s.purge(ctx, items, "the trash was emptied")
 }
 
@@ -184,15 +184,15 @@ func (s *Trash) purge(ctx context.Context, items []*fsm.TrashItem, why string) (
 			return 0, err
 		}
 	}
-	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger, items, why, changelog.Caller(ctx)...)
+	n, err := trash.Purge(ctx, s.meta, s.meta.Logger, items, why, changelog.Caller(ctx)...)
 	return n, metadata.Refusal(err)
 }
 
 // Gaps implements retention.Trash.
-func (s *Trash) Gaps() *trash.GapWatch { return s.GapWatch }
+func (s *Trash) Gaps() *trash.GapWatch { return s.gaps }
 
 // TrimExpired implements retention.Trash.
 func (s *Trash) TrimExpired(ctx context.Context, x fsm.Expiry) error {
-	_, err := s.ProposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), TrashOptions{Expired: true})
+	_, err := s.proposeWith(ctx, fsm.NewTrim(x.Log, x.Before, x.Before), trashOptions{Expired: true})
 	return err
 }

@@ -75,7 +75,7 @@ func hasCommitted(item *fsm.TrashItem, source *fsm.Log, o fragment.OpenTxn, rest
 
 // sourceOf returns the item whose unfinished restore has made a fork, and the fork's source in it; nil if there is none.
 func (s *Trash) sourceOf(m *fsm.Log) (found *fsm.TrashItem, source *fsm.Log) {
-	s.Meta.View(func(state *fsm.State) {
+	s.meta.View(func(state *fsm.State) {
 		for item, p := range state.TrashSharing(m.Fork.Ancestors[0].Log) {
 			if item.Restored != 0 && item.Restored+fragment.LogID(p) == m.ID {
 				found, source = item, item.Logs[p].Log
@@ -86,7 +86,7 @@ func (s *Trash) sourceOf(m *fsm.Log) (found *fsm.TrashItem, source *fsm.Log) {
 }
 
 // rememberEnds keeps the states from which the fork points were taken, until forgetEnds.
-func (r *restore) rememberEnds(states []fragment.LogState, ends []fragment.LSN) {
+func (r *trashRestore) rememberEnds(states []fragment.LogState, ends []fragment.LSN) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ends == nil {
@@ -101,7 +101,7 @@ func (r *restore) rememberEnds(states []fragment.LogState, ends []fragment.LSN) 
 	}
 }
 
-func (r *restore) forgetEnds() {
+func (r *trashRestore) forgetEnds() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, key := range r.remembered {
@@ -110,7 +110,7 @@ func (r *restore) forgetEnds() {
 }
 
 // recordStates returns once the bucket has the state of each restored log that begins with one.
-func (r *restore) recordStates(ctx context.Context, logs []*fsm.Log) error {
+func (r *trashRestore) recordStates(ctx context.Context, logs []*fsm.Log) error {
 	exact := make([]bool, len(logs))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(endsAtOnce)
@@ -141,9 +141,9 @@ func (r *restore) recordStates(ctx context.Context, logs []*fsm.Log) error {
 	return nil
 }
 
-func (r *restore) recordState(ctx context.Context, id fragment.LogID) error {
+func (r *trashRestore) recordState(ctx context.Context, id fragment.LogID) error {
 	for {
-		l, err := r.Meta.Log(id)
+		l, err := r.meta.Log(id)
 		if err != nil {
 			return err
 		}

@@ -27,19 +27,19 @@ const (
 )
 
 // tailsBetweenCommits returns tails of the logs that the item follows, which split no commit; nil if it needs none.
-func (r *restore) tailsBetweenCommits(ctx context.Context) ([]fragment.LSN, error) {
+func (r *trashRestore) tailsBetweenCommits(ctx context.Context) ([]fragment.LSN, error) {
 	var living []*fsm.Log
-	r.Meta.View(func(m *fsm.State) {
+	r.meta.View(func(m *fsm.State) {
 		for _, copied := range r.item.Logs {
 			if l, ok := m.Log(copied.ID); ok && copied.Tail == 0 && m.UsesTransactions() {
 				living = append(living, l)
 			}
 		}
 	})
-	if len(living) < len(r.item.Logs) || r.Node.Tails == nil {
+	if len(living) < len(r.item.Logs) || r.node.Tails == nil {
 		return nil, nil
 	}
-	tails, err := r.Node.Tails(ctx, living)
+	tails, err := r.node.Tails(ctx, living)
 	if err != nil { // not wrapped: the error is about a living log, and not about the item
 		return nil, fmt.Errorf("%w: find where %q ends: %v", api.ErrUnavailable, r.item.Name(), err)
 	}
@@ -48,7 +48,7 @@ func (r *restore) tailsBetweenCommits(ctx context.Context) ([]fragment.LSN, erro
 
 // endTransactions deals with the transactions that are open where the item ends. A fork counts them as aborted,
 // unless the item has their commit.
-func (r *restore) endTransactions(ctx context.Context, states []fragment.LogState, ends []fragment.LSN) error {
+func (r *trashRestore) endTransactions(ctx context.Context, states []fragment.LogState, ends []fragment.LSN) error {
 	if r.item.Reason != fsm.TrashDeleted {
 		r.warnOfOpenAtEnd(states, ends)
 		return nil
@@ -78,7 +78,7 @@ func (r *restore) endTransactions(ctx context.Context, states []fragment.LogStat
 // abortDeleted aborts the undecided transactions of deleted logs, which would otherwise commit without that part.
 // It returns those that the restored logs do not show.
 // A caller that only copies the item may not end the transactions of its owner.
-func (r *restore) abortDeleted(ctx context.Context, states []fragment.LogState) ([]trash.EndedTxn, error) {
+func (r *trashRestore) abortDeleted(ctx context.Context, states []fragment.LogState) ([]trash.EndedTxn, error) {
 	type key struct {
 		producer int64
 		serial   uint64
@@ -96,14 +96,14 @@ func (r *restore) abortDeleted(ctx context.Context, states []fragment.LogState) 
 		}
 	}
 	ended := make([]trash.EndedTxn, len(open))
-	if r.copies || r.Node.AbortDeleted == nil {
+	if r.copies || r.node.AbortDeleted == nil {
 		return ended, nil
 	}
 	g, each := errgroup.WithContext(ctx)
 	g.SetLimit(abortsAtOnce)
 	for i, o := range open {
 		g.Go(func() (err error) {
-			ended[i], err = r.Node.AbortDeleted(each, logs[i], o)
+			ended[i], err = r.node.AbortDeleted(each, logs[i], o)
 			return err
 		})
 	}
@@ -145,7 +145,7 @@ func idsOf(ctx context.Context, all []trash.EndedTxn) string {
 
 // warnOfOpenAtEnd is for logs that have lived on, and take the markers. A state from beyond the end does
 // not tell what was open there, so then the warning is given for every log that has had transactions.
-func (r *restore) warnOfOpenAtEnd(states []fragment.LogState, ends []fragment.LSN) {
+func (r *trashRestore) warnOfOpenAtEnd(states []fragment.LogState, ends []fragment.LSN) {
 	for p, state := range states {
 		grown := state.End > ends[p]
 		if len(state.Txns.AllOpen()) > 0 || grown && state.Txns != nil {

@@ -24,40 +24,40 @@ type valueLogs interface {
 	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
 }
 
-// valueSpans is safe for concurrent use.
-type valueSpans struct {
-	Meta *metadata.Client
-	Logs valueLogs
-	// Pending is the result of SelectPending, kept from call to call.
-	Pending *fsm.Selection
+// ValueSpans is safe for concurrent use.
+type ValueSpans struct {
+	meta *metadata.Client
+	logs valueLogs
+	// pending is the result of selectPending, kept from call to call.
+	pending *fsm.Selection
 }
 
-// SelectPending selects the logs that Expire or SearchAll must look at.
-func SelectPending() *fsm.Selection {
+// selectPending selects the logs that Expire or SearchAll must look at.
+func selectPending() *fsm.Selection {
 	return fsm.Select(func(l *fsm.Log) bool {
-		return l.UnknownValuesFrom() != 0 || slices.ContainsFunc(l.ValueSpans, unfinished)
+		return l.UnknownValuesFrom() != 0 || slices.ContainsFunc(l.ValueSpans, isUnfinishedSpan)
 	})
 }
 
 // SetValueSpan implements logservice.Appends. The caller vouches that the log has reached x.Last.
-func (s valueSpans) SetValueSpan(ctx context.Context, x largevalue.Span) error {
+func (s ValueSpans) SetValueSpan(ctx context.Context, x largevalue.Span) error {
 	command := fsm.NewCloseValueSpan(x.Log, x.Value, x.First, x.Last)
 	if x.Open {
 		command = fsm.NewOpenValueSpan(x.Log, x.Value, x.First, fragment.Micros(time.Now().UnixMicro()))
 	}
-	_, err := s.Meta.Propose(ctx, command)
+	_, err := s.meta.Propose(ctx, command)
 	return metadata.Harmless(metadata.Refusal(err))
 }
 
-// TrimPoint returns the LSN to propose for a trim before an LSN. The metadata apply the spans. A trim past a
+// trimPoint returns the LSN to propose for a trim before an LSN. The metadata apply the spans. A trim past a
 // hold is refused even if it would end earlier, so that the answer does not depend on the entries.
-func (s valueSpans) TrimPoint(ctx context.Context, log fragment.LogID, before fragment.LSN) (fragment.LSN, error) {
-	start, err := s.Start(ctx, log, before)
+func (s ValueSpans) trimPoint(ctx context.Context, log fragment.LogID, before fragment.LSN) (fragment.LSN, error) {
+	start, err := s.start(ctx, log, before)
 	if err != nil || start == before {
 		return start, err
 	}
-	s.Meta.CatchUp(ctx)
-	m, err := s.Meta.Log(log)
+	s.meta.CatchUp(ctx)
+	m, err := s.meta.Log(log)
 	if err != nil {
 		return 0, err
 	}
@@ -67,31 +67,31 @@ func (s valueSpans) TrimPoint(ctx context.Context, log fragment.LogID, before fr
 	return start, nil
 }
 
-// Start is largevalue.Start, but reads nothing if no value can lie before lsn. It first searches for unknown values.
-func (s valueSpans) Start(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
-	m, err := s.Meta.Log(log)
+// start is largevalue.Start, but reads nothing if no value can lie before lsn. It first searches for unknown values.
+func (s ValueSpans) start(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error) {
+	m, err := s.meta.Log(log)
 	if err != nil || lsn <= m.Start() || fsm.Internal(m.Name) {
 		return lsn, err
 	}
 	if err := s.search(ctx, log, time.Time{}); err != nil {
 		return 0, err
 	}
-	return largevalue.Start(ctx, s.Logs, log, lsn)
+	return largevalue.Start(ctx, s.logs, log, lsn)
 }
 
-// OpenSpans returns the spans of a log's unfinished values, as this node knows them.
-func (s valueSpans) OpenSpans(log fragment.LogID) []fsm.ValueSpan {
-	m, err := s.Meta.Log(log)
+// openSpans returns the spans of a log's unfinished values, as this node knows them.
+func (s ValueSpans) openSpans(log fragment.LogID) []fsm.ValueSpan {
+	m, err := s.meta.Log(log)
 	if err != nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(m.ValueSpans), func(x fsm.ValueSpan) bool { return !unfinished(x) })
+	return slices.DeleteFunc(slices.Clone(m.ValueSpans), func(x fsm.ValueSpan) bool { return !isUnfinishedSpan(x) })
 }
 
-func unfinished(x fsm.ValueSpan) bool { return x.Open() && x.Value != fsm.UnknownValues }
+func isUnfinishedSpan(x fsm.ValueSpan) bool { return x.Open() && x.Value != fsm.UnknownValues }
 
-// Close closes the open spans of programs that append no more. Each may have stored its final entry before tail.
-func (s valueSpans) Close(ctx context.Context, log fragment.LogID, open []fsm.ValueSpan, tail fragment.LSN) error {
+// closeSpans closes the open spans of programs that append no more. Each may have stored its final entry before tail.
+func (s ValueSpans) closeSpans(ctx context.Context, log fragment.LogID, open []fsm.ValueSpan, tail fragment.LSN) error {
 	for _, x := range open {
 		closed := largevalue.Span{Log: log, Value: x.Value, First: x.First}
 		if x.First < tail {
@@ -106,13 +106,13 @@ func (s valueSpans) Close(ctx context.Context, log fragment.LogID, open []fsm.Va
 
 // Expire closes the spans that were not renewed for largevalue.IdleMax. A program that still appends
 // its value opens the span again, and gets an error if a trim has cut the value meanwhile.
-func (s valueSpans) Expire(ctx context.Context) error {
+func (s ValueSpans) Expire(ctx context.Context) error {
 	cutoff := fragment.Micros(time.Now().Add(-largevalue.IdleMax).UnixMicro())
 	idle := map[fragment.LogID][]fsm.ValueSpan{}
-	s.Meta.View(func(st *fsm.State) {
-		for l := range s.Pending.Logs(st) {
+	s.meta.View(func(st *fsm.State) {
+		for l := range s.pending.Logs(st) {
 			for _, x := range l.ValueSpans {
-				if unfinished(x) && x.Renewed < cutoff {
+				if isUnfinishedSpan(x) && x.Renewed < cutoff {
 					idle[l.ID] = append(idle[l.ID], x)
 				}
 			}
@@ -120,9 +120,9 @@ func (s valueSpans) Expire(ctx context.Context) error {
 	})
 	var failures []error
 	for log, open := range idle {
-		tail, _, err := s.Logs.Tail(ctx, log, api.Level{Linearizable: true, Uploaded: true})
+		tail, _, err := s.logs.Tail(ctx, log, api.Level{Linearizable: true, Uploaded: true})
 		if err == nil {
-			err = s.Close(ctx, log, open, tail)
+			err = s.closeSpans(ctx, log, open, tail)
 		}
 		if err != nil && !errors.Is(err, api.ErrDeleted) {
 			failures = append(failures, fmt.Errorf("expire the unfinished large values of log %d: %w", log, err))

@@ -21,10 +21,10 @@ const (
 )
 
 // SearchAll goes on with the search of each log that has the span of fsm.UnknownValues.
-func (s valueSpans) SearchAll(ctx context.Context) error {
+func (s ValueSpans) SearchAll(ctx context.Context) error {
 	var logs []*fsm.Log
-	s.Meta.View(func(st *fsm.State) {
-		for l := range s.Pending.Logs(st) {
+	s.meta.View(func(st *fsm.State) {
+		for l := range s.pending.Logs(st) {
 			if l.UnknownValuesFrom() != 0 {
 				logs = append(logs, l)
 			}
@@ -50,9 +50,9 @@ func (s valueSpans) SearchAll(ctx context.Context) error {
 
 // search records the spans of a log's unknown values. It begins no step after until, unless that is zero.
 // Several nodes may search at once, which only repeats work.
-func (s valueSpans) search(ctx context.Context, log fragment.LogID, until time.Time) error {
+func (s ValueSpans) search(ctx context.Context, log fragment.LogID, until time.Time) error {
 	for until.IsZero() || time.Now().Before(until) {
-		m, err := s.Meta.Log(log)
+		m, err := s.meta.Log(log)
 		if err != nil || m.UnknownValuesFrom() == 0 {
 			return err
 		}
@@ -63,15 +63,15 @@ func (s valueSpans) search(ctx context.Context, log fragment.LogID, until time.T
 	return nil
 }
 
-func (s valueSpans) searchStep(ctx context.Context, m *fsm.Log) error {
-	tail, _, err := s.Logs.Tail(ctx, m.ID, api.Level{Linearizable: true})
+func (s ValueSpans) searchStep(ctx context.Context, m *fsm.Log) error {
+	tail, _, err := s.logs.Tail(ctx, m.ID, api.Level{Linearizable: true})
 	if err != nil {
 		return err
 	}
 	from := max(m.UnknownValuesFrom(), m.Start())
 	step, cancel := context.WithTimeout(ctx, searchStepTime)
 	defer cancel()
-	spans, next, err := largevalue.Search(step, s.Logs, m.ID, from, tail)
+	spans, next, err := largevalue.Search(step, s.logs, m.ID, from, tail)
 	switch {
 	case err != nil && (step.Err() == nil || ctx.Err() != nil):
 		return err

@@ -26,9 +26,9 @@ const ScratchPrefix = "scratch/"
 // full fragment.
 const RawObjectBytesMax = 8 << 20
 
-// headBytes is the size of the head that makes each object unique. A store, or a layer in front of it, may compare
+// rawHeadBytes is the size of the head that makes each object unique. A store, or a layer in front of it, may compare
 // objects.
-const headBytes = 64
+const rawHeadBytes = 64
 
 // RawLimit creates objects under a prefix, no key twice. Safe for concurrent use.
 type RawLimit struct {
@@ -98,10 +98,10 @@ func (l *RawLimit) Run(ctx context.Context, r RawRun) (RawResult, error) {
 
 func (l *RawLimit) create(ctx context.Context, bytes int) error {
 	n := l.made.Add(1)
-	head := make([]byte, headBytes)
+	head := make([]byte, rawHeadBytes)
 	binary.LittleEndian.PutUint64(head, uint64(n))
 	copy(head[8:], l.prefix)
-	head = head[:min(headBytes, bytes)]
+	head = head[:min(rawHeadBytes, bytes)]
 	if err := l.bucket.Create(ctx, l.key(n), head, l.body[:bytes-len(head)]); err != nil {
 		return fmt.Errorf("raw limit: %w", err)
 	}

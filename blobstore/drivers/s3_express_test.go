@@ -199,7 +199,7 @@ func TestExpressRetriesFailedRenewal(t *testing.T) {
 	testExpress(t, func(t *testing.T, x *expressRig) {
 		require.NoError(t, x.put())
 		asked := x.answer(10, fakes3.IsCreateSession, http.StatusInternalServerError, "InternalError")
-		x.stream(fakes3.SessionLife + 10*time.Second)
+		x.stream(fakes3.ExpressSessionLife + 10*time.Second)
 		require.EqualValues(t, 11, asked.Load())
 		require.Empty(t, x.Refusals())
 		require.NoError(t, x.bucket.Close())
@@ -238,11 +238,11 @@ func TestExpressFollowsReplacedKeys(t *testing.T) {
 		require.NoError(t, x.put())
 		write("SECOND")
 		time.Sleep(certs.ReloadEvery)
-		x.stream(fakes3.SessionLife + time.Minute) // the new key is not valid yet
+		x.stream(fakes3.ExpressSessionLife + time.Minute) // the new key is not valid yet
 		refused := len(x.Refusals())
 		require.Positive(t, refused)
 		x.SetAccessKey("SECOND")
-		x.stream(fakes3.SessionLife + time.Minute)
+		x.stream(fakes3.ExpressSessionLife + time.Minute)
 		require.Len(t, x.Refusals(), refused)
 	})
 }
@@ -251,7 +251,7 @@ func TestExpressCloseEndsRenewal(t *testing.T) {
 	testExpress(t, func(t *testing.T, x *expressRig) {
 		require.NoError(t, x.put())
 		running := x.delaySessions(time.Hour)
-		time.Sleep(fakes3.SessionLife / 2)
+		time.Sleep(fakes3.ExpressSessionLife / 2)
 		x.stream(expressPut)
 		require.EqualValues(t, 1, running.Load())
 		start := time.Now()
@@ -261,7 +261,7 @@ func TestExpressCloseEndsRenewal(t *testing.T) {
 		require.Empty(t, x.log.String())
 
 		x.Intercept(nil)
-		time.Sleep(fakes3.SessionLife)
+		time.Sleep(fakes3.ExpressSessionLife)
 		require.ErrorContains(t, x.put(), "closed")
 		require.Equal(t, 1, x.Sessions())
 	})

@@ -103,7 +103,7 @@ func (d *diskDir) CreateTemp() (Temp, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("open O_TMPFILE", err)
 	}
-	localdisk.GiveUnnamed(d.fd, fd, d.disk.root.Held().Root.Name())
+	localdisk.InheritOwnerUnnamed(d.fd, fd, d.disk.root.Held().Root.Name())
 	return &diskTemp{fd: fd}, nil
 }
 

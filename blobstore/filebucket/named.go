@@ -36,8 +36,8 @@ func (n *namedTemps) open() error {
 	if err := root.Mkdir(tempsName, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("cannot be written: %w", err)
 	}
-	localdisk.Give(filepath.Join(root.Name(), tempsName))
-	f, err := localdisk.GiveFile(root.OpenFile(filepath.Join(tempsName, lockName), os.O_CREATE|os.O_RDWR, fileMode))
+	localdisk.InheritOwner(filepath.Join(root.Name(), tempsName))
+	f, err := localdisk.InheritOwnerOfFile(root.OpenFile(filepath.Join(tempsName, lockName), os.O_CREATE|os.O_RDWR, fileMode))
 	if err != nil {
 		return fmt.Errorf("lock temporary files: %w", err)
 	}
@@ -109,7 +109,7 @@ type namedTemp struct {
 func (n *namedTemps) create() (Temp, error) {
 	dir := n.root.Held()
 	path := filepath.Join(tempsName, unique())
-	f, err := localdisk.GiveFile(dir.Root.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode))
+	f, err := localdisk.InheritOwnerOfFile(dir.Root.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fileMode))
 	if err != nil {
 		// Not wrapped: the caller would take fs.ErrExist or fs.ErrNotExist to be about the object.
 		return nil, fmt.Errorf("create %s: %v", filepath.Join(dir.Root.Name(), path), err)

@@ -145,7 +145,7 @@ func makeDurable(dir string) error {
 		if err := os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		localdisk.Give(dir)
+		localdisk.InheritOwner(dir)
 	}
 	if err := syncDir(up); err != nil && (missing || !harmless(err)) {
 		return fmt.Errorf("fsync %s: %w", up, err)
@@ -175,7 +175,7 @@ func (d *disk) Mkdir(path string) error {
 	defer d.making.Unlock()
 	err := d.mkdir(path)
 	if err == nil || errors.Is(err, fs.ErrExist) {
-		localdisk.Give(path)
+		localdisk.InheritOwner(path)
 	}
 	return err
 }

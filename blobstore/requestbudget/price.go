@@ -23,16 +23,16 @@ type Prices struct {
 	Write                      float64 // per GiB written
 }
 
-// lists are the public prices of each provider's first region, by the scheme of a bucket's
+// priceLists are the public prices of each provider's first region, by the scheme of a bucket's
 // URL. docs/operations/cost.md has the same ones.
-var lists = map[string]Prices{
+var priceLists = map[string]Prices{
 	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023, 0},
 	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018, 0},
 	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020, 0},
 }
 
-// express is the list of a directory bucket, whose name ends in --x-s3.
-var express = Prices{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11, 0.0032}
+// expressPrices is the list of a directory bucket, whose name ends in --x-s3.
+var expressPrices = Prices{"Amazon S3 Express One Zone, 2025", 0.00113, 0.00003, 0.00113, 0, 0.11, 0.0032}
 
 // FlagSet is a *pflag.FlagSet. Nodes link this package, and should link no command-line library.
 type FlagSet interface {
@@ -52,12 +52,12 @@ func PricesOf(bucket string, overrides []string) (*Prices, error) {
 	if u, err := url.Parse(bucket); err == nil {
 		scheme = u.Scheme
 	}
-	p, known := lists[scheme]
+	p, known := priceLists[scheme]
 	for _, s := range overrides {
 		kind, price, changed := strings.Cut(s, "=")
 		if !changed {
-			if p, known = lists[s]; !known {
-				return nil, fmt.Errorf("--prices: no provider %q: want one of %s", s, strings.Join(slices.Sorted(maps.Keys(lists)), ", "))
+			if p, known = priceLists[s]; !known {
+				return nil, fmt.Errorf("--prices: no provider %q: want one of %s", s, strings.Join(slices.Sorted(maps.Keys(priceLists)), ", "))
 			}
 			continue
 		}
@@ -120,18 +120,18 @@ func PricesOrS3(bucket string) (p *Prices, assumed bool) {
 	if p, _ = PricesOf(bucket, nil); p != nil { // only an override can be wrong
 		return p, false
 	}
-	return new(lists["s3"]), true
+	return new(priceLists["s3"]), true
 }
 
 // PricesOrExpress returns the list prices of a journal bucket. For one without any it assumes those of S3 Express One Zone.
 func PricesOrExpress(bucket string) (p *Prices, assumed bool) {
 	if u, err := url.Parse(bucket); err == nil && isExpress(u) {
-		return new(express), false
+		return new(expressPrices), false
 	}
 	if p, _ = PricesOf(bucket, nil); p != nil { // only an override can be wrong
 		return p, false
 	}
-	return new(express), true
+	return new(expressPrices), true
 }
 
 // isExpress reports whether a URL names a directory bucket of S3, or an access point of one.

@@ -76,14 +76,14 @@ func TestPricesDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operations/cost.md")
 	require.NoError(t, err)
 	for scheme, row := range map[string]string{"s3": "S3 Standard", "azblob": "Azure Blob, Hot, LRS", "gs": "GCS Standard, one region"} {
-		p := lists[scheme]
+		p := priceLists[scheme]
 		require.Equal(t, p.Create, p.List, "one column has both")
 		require.Contains(t, string(page), fmt.Sprintf("| %s | %v | %v | free | %.3f |", row, p.Create, p.Read, p.Storage))
 		require.Contains(t, p.Source, strings.TrimPrefix(row, "Amazon "))
 		require.Zero(t, p.Delete)
 	}
-	require.Contains(t, string(page), fmt.Sprintf("| %v | %.5f | free | %.3f, and %v per GB written |", express.Create, express.Read, express.Storage, express.Write))
-	for _, text := range sizing(lists["s3"]) {
+	require.Contains(t, string(page), fmt.Sprintf("| %v | %.5f | free | %.3f, and %v per GB written |", expressPrices.Create, expressPrices.Read, expressPrices.Storage, expressPrices.Write))
+	for _, text := range sizing(priceLists["s3"]) {
 		assert.True(t, strings.Contains(string(page), text), "the page lacks: %s", text)
 	}
 }

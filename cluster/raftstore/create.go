@@ -24,7 +24,7 @@ func makeBolt(dir string, syncDir func(string) error) error {
 	}
 	db, err := bbolt.Open(name+".tmp", 0o600, &bbolt.Options{Timeout: boltLockTimeout}) // it syncs what it writes
 	if err == nil {
-		localdisk.Give(name + ".tmp")
+		localdisk.InheritOwner(name + ".tmp")
 		err = db.Close()
 	}
 	if err == nil {

@@ -30,7 +30,7 @@ func (s snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, 
 	}
 	// Both files already exist, though empty, and the directory still has its temporary name.
 	temporary := filepath.Join(s.dir, sink.ID()+".tmp")
-	localdisk.GiveAll(temporary)
+	localdisk.InheritOwnerAll(temporary)
 	if err := noteFailure(s.writeFailed, s.syncDir(temporary)); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}

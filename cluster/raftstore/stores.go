@@ -129,7 +129,7 @@ func (s *Stores) open() error {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
 	synced := snapshotStore{snaps, filepath.Join(s.dir, "snapshots"), s.writeFailed, s.options.SyncDir}
-	localdisk.Give(synced.dir)
+	localdisk.InheritOwner(synced.dir)
 	s.Snapshots = inDirStore{synced, s.options.CheckDir}
 	return nil
 }

@@ -36,7 +36,7 @@ func writeSums(dir string, noSync bool, syncDir func(string) error) error {
 	write := WriteSynced
 	if noSync {
 		write = func(name string, b []byte) error {
-			defer localdisk.Give(name)
+			defer localdisk.InheritOwner(name)
 			return os.WriteFile(name, b, 0o600)
 		}
 	}
@@ -111,7 +111,7 @@ func describe(dir string) (string, error) {
 
 // WriteSynced writes a file and syncs it, but not its directory.
 func WriteSynced(name string, b []byte) error {
-	f, err := localdisk.GiveFile(os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
+	f, err := localdisk.InheritOwnerOfFile(os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
 	if err != nil {
 		return err
 	}

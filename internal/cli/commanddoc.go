@@ -17,22 +17,22 @@ const (
 	generated = `<!-- Generated from the help by "go generate ./cmd/wpd". Do not edit. -->`
 )
 
-// SharedFlags are flags that many commands take. The pages describe them once.
-type SharedFlags struct {
+// flagSection are flags that many commands take. The pages describe them once.
+type flagSection struct {
 	Title string // as it stands in a sentence, for example "connection flags"
 	Flags *pflag.FlagSet
 	// Page describes the flags, and is relative to the pages. If it is empty, the index describes them.
 	Page string
 }
 
-// CommandPages returns the text of each page by its file name.
-func CommandPages(root *cobra.Command, shared []SharedFlags) map[string]string {
+// commandPages returns the text of each page by its file name.
+func commandPages(root *cobra.Command, shared []flagSection) map[string]string {
 	common := commonFlags(root, shared)
-	pages := map[string]string{indexPage: index(root, shared, common)}
+	pages := map[string]string{indexPage: indexOfPages(root, shared, common)}
 	for _, cmd := range documented(root) {
 		var b strings.Builder
 		fmt.Fprintf(&b, "# %s\n\n%s\n", cmd.CommandPath(), generated)
-		describe(&b, cmd, newFlagWriter(shared, common))
+		describeCommand(&b, cmd, newFlagWriter(shared, common))
 		fmt.Fprintf(&b, "\nThe [list of commands](%s) has the exit codes and the flags that every command takes.\n", indexPage)
 		pages[pageOf(cmd)] = b.String()
 	}
@@ -52,7 +52,7 @@ func anchor(heading string) string {
 	return "#" + strings.ReplaceAll(strings.ToLower(heading), " ", "-")
 }
 
-func index(root *cobra.Command, shared []SharedFlags, common []flagHelp) string {
+func indexOfPages(root *cobra.Command, shared []flagSection, common []flagHelp) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Commands\n\n%s\n\n", generated)
 	b.WriteString("These pages have the text of `wpd COMMAND --help`. [Configuration](../configuration.md) has the syntax of sizes, durations and times.\n" +
@@ -86,11 +86,11 @@ func index(root *cobra.Command, shared []SharedFlags, common []flagHelp) string 
 	return b.String()
 }
 
-// describe writes the help of a command, and then a section for each of its subcommands.
-func describe(b *strings.Builder, cmd *cobra.Command, flags *flagWriter) {
+// describeCommand writes the help of a command, and then a section for each of its subcommands.
+func describeCommand(b *strings.Builder, cmd *cobra.Command, flags *flagWriter) {
 	fmt.Fprintf(b, "\n%s.\n", prose(cmd.Short))
 	subcommands := documented(cmd)
-	b.WriteString("\n" + codeBlock(usage(cmd)))
+	b.WriteString("\n" + codeBlock(usageForms(cmd)))
 	if len(cmd.Aliases) > 0 {
 		fmt.Fprintf(b, "\nAlso named `%s`.\n", strings.Join(cmd.Aliases, "`, `"))
 	}
@@ -109,12 +109,12 @@ func describe(b *strings.Builder, cmd *cobra.Command, flags *flagWriter) {
 	}
 	for _, sub := range subcommands {
 		fmt.Fprintf(b, "\n## %s\n", sub.CommandPath())
-		describe(b, sub, flags)
+		describeCommand(b, sub, flags)
 	}
 }
 
-// usage returns the forms of a command. One that has subcommands and no flags of its own only prints its help.
-func usage(cmd *cobra.Command) (lines []string) {
+// usageForms returns the forms of a command. One that has subcommands and no flags of its own only prints its help.
+func usageForms(cmd *cobra.Command) (lines []string) {
 	if !cmd.HasAvailableSubCommands() || cmd.LocalNonPersistentFlags().HasAvailableFlags() {
 		lines = append(lines, cmd.UseLine())
 	}
@@ -124,8 +124,8 @@ func usage(cmd *cobra.Command) (lines []string) {
 	return lines
 }
 
-// KeepLines makes blocks that Markdown leaves alone of indented lines.
-func KeepLines(text string) string {
+// keepLines makes blocks that Markdown leaves alone of indented lines.
+func keepLines(text string) string {
 	var b strings.Builder
 	within := false
 	for line := range strings.Lines(text) {

@@ -19,11 +19,11 @@ const (
 // flagWriter writes the flags of the commands on one page. It describes a flag once, and afterwards refers to that place.
 // Two flags count as the same only if their help is the same.
 type flagWriter struct {
-	shared []SharedFlags
+	shared []flagSection
 	places map[flagHelp]string // a link to where each flag is described
 }
 
-func newFlagWriter(shared []SharedFlags, common []flagHelp) *flagWriter {
+func newFlagWriter(shared []flagSection, common []flagHelp) *flagWriter {
 	w := &flagWriter{shared: shared, places: make(map[flagHelp]string)}
 	for _, f := range common {
 		w.places[f] = fmt.Sprintf("[the list of commands](%s%s)", indexPage, anchor(commonTitle))
@@ -64,7 +64,7 @@ func (w *flagWriter) write(b *strings.Builder, cmd *cobra.Command) {
 }
 
 // splitFlags returns links to the sets of which cmd has every flag, and its other flags. It leaves out those of every command.
-func splitFlags(cmd *cobra.Command, shared []SharedFlags) (own []flagHelp, sets []string) {
+func splitFlags(cmd *cobra.Command, shared []flagSection) (own []flagHelp, sets []string) {
 	ofEveryCommand := visible(cmd.Root().PersistentFlags())
 	own = without(slices.Concat(visible(cmd.LocalFlags()), visible(cmd.InheritedFlags())), ofEveryCommand)
 	for _, s := range shared {
@@ -85,7 +85,7 @@ func splitFlags(cmd *cobra.Command, shared []SharedFlags) (own []flagHelp, sets 
 
 // commonFlags returns the flags that the index describes, sorted by name. Commands refer to them by name,
 // so no name occurs twice.
-func commonFlags(root *cobra.Command, shared []SharedFlags) []flagHelp {
+func commonFlags(root *cobra.Command, shared []flagSection) []flagHelp {
 	var common []flagHelp
 	pages := make(map[flagHelp]int)
 	for _, topLevel := range documented(root) {
@@ -102,7 +102,7 @@ func commonFlags(root *cobra.Command, shared []SharedFlags) []flagHelp {
 }
 
 // flagsOfPage returns each flag of cmd and its subcommands once, except those of shared sets.
-func flagsOfPage(cmd *cobra.Command, shared []SharedFlags) []flagHelp {
+func flagsOfPage(cmd *cobra.Command, shared []flagSection) []flagHelp {
 	all, _ := splitFlags(cmd, shared)
 	for _, sub := range documented(cmd) {
 		all = append(all, without(flagsOfPage(sub, shared), all)...)

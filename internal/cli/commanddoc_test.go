@@ -33,7 +33,7 @@ func TestPages(t *testing.T) {
 	connection := pflag.NewFlagSet("", pflag.ContinueOnError)
 	connection.String("addr", "", "the address")
 
-	pages := CommandPages(root, []SharedFlags{{Title: "connection flags", Flags: connection}})
+	pages := commandPages(root, []flagSection{{Title: "connection flags", Flags: connection}})
 	require.Equal(t, []string{"README.md", "log.md"}, slices.Sorted(maps.Keys(pages)))
 	require.Contains(t, pages["README.md"], "| [`wpd log`](log.md) | Do it | [list](log.md#wpd-log-list) |")
 	require.Contains(t, pages["README.md"], "## Connection flags\n\n| flag | meaning |\n|---|---|\n| `--addr string` | the address |")
@@ -62,7 +62,7 @@ func TestRepeatedFlagsAreDescribedOnce(t *testing.T) {
 		root.AddCommand(command(fmt.Sprint("a", i), "yes", "do not ask"), command(fmt.Sprint("b", i), "yes", "agree"))
 	}
 
-	pages := CommandPages(root, nil)
+	pages := commandPages(root, nil)
 	require.Equal(t, 1, strings.Count(pages["log.md"], "clean by key"))
 	require.Contains(t, pages["log.md"], "For `--compact` and `--zone`, see [`wpd log create`](#wpd-log-create).")
 	require.Contains(t, pages["log.md"], "| `--compact` | print less |", "the same name with another meaning is described")
@@ -74,5 +74,5 @@ func TestRepeatedFlagsAreDescribedOnce(t *testing.T) {
 }
 
 func TestKeepLines(t *testing.T) {
-	require.Equal(t, "a\nb\n\n      c\n      d\n\ne", KeepLines("a\nb\n  c\n  d\ne"))
+	require.Equal(t, "a\nb\n\n      c\n      d\n\ne", keepLines("a\nb\n  c\n  d\ne"))
 }

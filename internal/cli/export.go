@@ -25,17 +25,17 @@ import (
 )
 
 const (
-	// flushTimeout is the most that a collector can delay the exit.
-	flushTimeout = 2 * time.Second
-	// warnEvery limits the warnings about a collector that stays down.
-	warnEvery = time.Minute
+	// traceFlushTimeout is the most that a collector can delay the exit.
+	traceFlushTimeout = 2 * time.Second
+	// traceWarnEvery limits the warnings about a collector that stays down.
+	traceWarnEvery = time.Minute
 )
 
 // traceProvider exports spans in the background. When its queue is full it drops them, so an
 // append never waits for the collector.
 type traceProvider struct {
 	*sdktrace.TracerProvider
-	settings settings
+	settings traceSettings
 
 	mu     sync.Mutex
 	warn   func(error)
@@ -45,12 +45,12 @@ type traceProvider struct {
 // startTraceExport returns nil if the environment asks for no traces. Its errors name a wrong variable.
 // Warnings, and the spans of the console exporter, go to stderr. It connects to nothing yet.
 func startTraceExport(ctx context.Context, stderr io.Writer) (*traceProvider, error) {
-	s, err := readSettings(os.Getenv)
+	s, err := readTraceSettings(os.Getenv)
 	if err != nil || s.exporter == exporterNone {
 		return nil, err
 	}
 	// The SDK reports to these process-wide hooks. Its log would quote headers, and what it
-	// would say of the variables, readSettings has checked.
+	// would say of the variables, readTraceSettings has checked.
 	otel.SetLogger(logr.Discard())
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(error) {}))
 	// No process attributes: the command line may hold secrets.
@@ -74,7 +74,7 @@ func startTraceExport(ctx context.Context, stderr io.Writer) (*traceProvider, er
 }
 
 // open makes the exporter, which reads headers, certificates and timeouts from the environment itself.
-func (s settings) open(ctx context.Context, stderr io.Writer) (sdktrace.SpanExporter, error) {
+func (s traceSettings) open(ctx context.Context, stderr io.Writer) (sdktrace.SpanExporter, error) {
 	switch {
 	case s.exporter == exporterConsole:
 		return stdouttrace.New(stdouttrace.WithWriter(stderr))
@@ -97,18 +97,18 @@ func (p *traceProvider) LogTo(log *slog.Logger) {
 func (p *traceProvider) failed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.warn != nil && time.Since(p.warned) >= warnEvery {
+	if p.warn != nil && time.Since(p.warned) >= traceWarnEvery {
 		p.warned = time.Now()
 		p.warn(err)
 	}
 }
 
-// Close exports the remaining spans, for at most flushTimeout. A failure is only a warning.
+// Close exports the remaining spans, for at most traceFlushTimeout. A failure is only a warning.
 func (p *traceProvider) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), traceFlushTimeout)
 	defer cancel()
 	if err := p.Shutdown(ctx); err != nil {
-		p.failed(fmt.Errorf("gave up after %v: %w", flushTimeout, err))
+		p.failed(fmt.Errorf("gave up after %v: %w", traceFlushTimeout, err))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -27,7 +27,7 @@ func writeManPages(root *cobra.Command, dir string) error {
 		return err
 	}
 	each(root, func(cmd *cobra.Command) {
-		cmd.Long = KeepLines(cmd.Long)
+		cmd.Long = keepLines(cmd.Long)
 		cmd.DisableAutoGenTag = true // with it, no two builds give the same pages
 	})
 	header := &doc.GenManHeader{Section: "1", Source: "wpd " + release.ReadBuild().Version, Manual: "wpd"}

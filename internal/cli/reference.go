@@ -25,7 +25,7 @@ func writeReference(root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	for name, text := range CommandPages(root, sharedFlags()) {
+	for name, text := range commandPages(root, sharedFlags()) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
@@ -34,13 +34,13 @@ func writeReference(root *cobra.Command, dir string) error {
 }
 
 // sharedFlags lists larger sets before the sets that they include.
-func sharedFlags() []SharedFlags {
+func sharedFlags() []flagSection {
 	flagsOf := func(add func(*cobra.Command)) *pflag.FlagSet {
 		cmd := &cobra.Command{}
 		add(cmd)
 		return cmd.Flags()
 	}
-	return []SharedFlags{
+	return []flagSection{
 		{Title: "flags of all settings", Flags: flagsOf(config.New().AddFlags), Page: "../configuration.md#settings"},
 		{Title: "connection flags", Flags: flagsOf(connect.AddFlags)},
 		{Title: "credential flags", Flags: flagsOf(connect.AddCredentialFlags)},

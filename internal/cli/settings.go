@@ -28,8 +28,8 @@ const (
 	protocolGRPC     = "grpc"
 )
 
-// settings is what the environment asks for.
-type settings struct {
+// traceSettings is what the environment asks for.
+type traceSettings struct {
 	exporter    string
 	protocol    string
 	endpoint    string // the full URL
@@ -37,23 +37,23 @@ type settings struct {
 	samplerName string
 }
 
-func (s settings) target() string { return cmp.Or(s.endpoint, "stderr") }
+func (s traceSettings) target() string { return cmp.Or(s.endpoint, "stderr") }
 
-// environment reads variables and collects what is wrong with them. The SDK alone would fall
+// traceEnvironment reads variables and collects what is wrong with them. The SDK alone would fall
 // back to a default without a word. An empty variable counts as unset.
-type environment struct {
+type traceEnvironment struct {
 	getenv func(string) string
 	errs   []error
 }
 
-func (e *environment) get(name string) string { return strings.TrimSpace(e.getenv(name)) }
+func (e *traceEnvironment) get(name string) string { return strings.TrimSpace(e.getenv(name)) }
 
-func (e *environment) wrong(name, want string) {
+func (e *traceEnvironment) wrong(name, want string) {
 	e.errs = append(e.errs, fmt.Errorf("%s is %.200q; want %s", name, e.get(name), want))
 }
 
 // otlp returns the name of an exporter's variable: the one for traces if that is set.
-func (e *environment) otlp(option string) string {
+func (e *traceEnvironment) otlp(option string) string {
 	if name := "OTEL_EXPORTER_OTLP_TRACES_" + option; e.get(name) != "" {
 		return name
 	}
@@ -61,7 +61,7 @@ func (e *environment) otlp(option string) string {
 }
 
 // word returns one of the values. The first is the default.
-func (e *environment) word(name string, values ...string) string {
+func (e *traceEnvironment) word(name string, values ...string) string {
 	v := cmp.Or(strings.ToLower(e.get(name)), values[0])
 	if !slices.Contains(values, v) {
 		e.wrong(name, output.OneOf(values))
@@ -69,14 +69,14 @@ func (e *environment) word(name string, values ...string) string {
 	return v
 }
 
-func (e *environment) number(name, unit string, least, most int) {
+func (e *traceEnvironment) number(name, unit string, least, most int) {
 	if n, err := strconv.Atoi(cmp.Or(e.get(name), strconv.Itoa(least))); err != nil || n < least || n > most {
 		e.wrong(name, fmt.Sprintf("a number of %s from %d to %d", unit, least, most))
 	}
 }
 
 // pairs checks a list of key=value. The error quotes nothing, because headers hold secrets.
-func (e *environment) pairs(name string, validKey func(string) bool) {
+func (e *traceEnvironment) pairs(name string, validKey func(string) bool) {
 	if e.get(name) == "" {
 		return
 	}
@@ -89,15 +89,15 @@ func (e *environment) pairs(name string, validKey func(string) bool) {
 	}
 }
 
-// readSettings checks nothing more once it is clear that no traces are wanted: the variables
+// readTraceSettings checks nothing more once it is clear that no traces are wanted: the variables
 // may be meant for other programs.
-func readSettings(getenv func(string) string) (settings, error) {
-	e := &environment{getenv: getenv}
+func readTraceSettings(getenv func(string) string) (traceSettings, error) {
+	e := &traceEnvironment{getenv: getenv}
 	asked := e.get("OTEL_TRACES_EXPORTER") != "" || e.get(e.otlp("ENDPOINT")) != ""
 	if !asked || strings.EqualFold(e.get("OTEL_TRACES_EXPORTER"), exporterNone) || e.word("OTEL_SDK_DISABLED", "false", "true") == "true" {
-		return settings{exporter: exporterNone}, nil
+		return traceSettings{exporter: exporterNone}, nil
 	}
-	s := settings{exporter: e.word("OTEL_TRACES_EXPORTER", exporterOTLP, exporterConsole, exporterNone)}
+	s := traceSettings{exporter: e.word("OTEL_TRACES_EXPORTER", exporterOTLP, exporterConsole, exporterNone)}
 	s.sampler, s.samplerName = e.sampler()
 	e.pairs("OTEL_RESOURCE_ATTRIBUTES", func(key string) bool { return key != "" })
 	const millisecondsMax, spansMax = 3_600_000, 1 << 20
@@ -116,7 +116,7 @@ func readSettings(getenv func(string) string) (settings, error) {
 	return s, errors.Join(e.errs...)
 }
 
-func (e *environment) endpoint(protocol string) string {
+func (e *traceEnvironment) endpoint(protocol string) string {
 	name, example := e.otlp("ENDPOINT"), "http://localhost:4318"
 	if protocol == protocolGRPC {
 		example = "http://localhost:4317"
@@ -141,7 +141,7 @@ func (e *environment) endpoint(protocol string) string {
 	return u.String()
 }
 
-func (e *environment) sampler() (sdktrace.Sampler, string) {
+func (e *traceEnvironment) sampler() (sdktrace.Sampler, string) {
 	name := e.word("OTEL_TRACES_SAMPLER", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio", "always_on", "always_off", "traceidratio")
 	root, parentBased := strings.CutPrefix(name, "parentbased_")
 	sampler := sdktrace.AlwaysSample()
@@ -161,7 +161,7 @@ func (e *environment) sampler() (sdktrace.Sampler, string) {
 	return sampler, name
 }
 
-func (e *environment) certificates() {
+func (e *traceEnvironment) certificates() {
 	if name := e.otlp("CERTIFICATE"); e.get(name) != "" {
 		if pem, err := os.ReadFile(e.get(name)); err != nil {
 			e.errs = append(e.errs, fmt.Errorf("%s: %w", name, err))

@@ -8,13 +8,13 @@ import (
 )
 
 // read reads variables such as "TRACES_EXPORTER=otlp". "*" stands for EXPORTER_OTLP. Nothing connects.
-func read(variables string) (settings, error) {
+func read(variables string) (traceSettings, error) {
 	env := map[string]string{}
 	for v := range strings.FieldsSeq(variables) {
 		name, value, _ := strings.Cut(v, "=")
 		env["OTEL_"+strings.Replace(name, "*", "EXPORTER_OTLP", 1)] = value
 	}
-	return readSettings(func(name string) string { return env[name] })
+	return readTraceSettings(func(name string) string { return env[name] })
 }
 
 func TestOffUnlessAsked(t *testing.T) {

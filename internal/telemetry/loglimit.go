@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// interval is the least time between two messages of one LogLimiter.
-const interval = time.Second
+// logInterval is the least time between two messages of one LogLimiter.
+const logInterval = time.Second
 
 // LogLimiter allows one message a second and counts the others. The zero value is
 // ready to use. It is safe for concurrent use.
@@ -25,7 +25,7 @@ func (l *LogLimiter) Allow() (skipped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if now.Sub(l.last) < interval {
+	if now.Sub(l.last) < logInterval {
 		l.skipped++
 		return 0, false
 	}

@@ -4,11 +4,11 @@ package telemetry
 
 import "time"
 
-// CPU is 0: this system does not tell.
-func CPU() time.Duration { return 0 }
+// ProcessCPU is 0: this system does not tell.
+func ProcessCPU() time.Duration { return 0 }
 
-// RSS is 0: this system does not tell.
-func RSS() (now, peak int64) { return 0, 0 }
+// ProcessRSS is 0: this system does not tell.
+func ProcessRSS() (now, peak int64) { return 0, 0 }
 
 // ResetPeakRSS does nothing here.
 func ResetPeakRSS() {}

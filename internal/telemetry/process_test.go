@@ -12,11 +12,11 @@ import (
 )
 
 func TestProcess(t *testing.T) {
-	before := telemetry.CPU()
-	for telemetry.CPU() == before { // time passes while we look
+	before := telemetry.ProcessCPU()
+	for telemetry.ProcessCPU() == before { // time passes while we look
 		runtime.Gosched()
 	}
-	now, peak := telemetry.RSS()
+	now, peak := telemetry.ProcessRSS()
 	require.Positive(t, now)
 	require.GreaterOrEqual(t, peak, now)
 
@@ -24,7 +24,7 @@ func TestProcess(t *testing.T) {
 	for i := range b {
 		b[i] = 1
 	}
-	_, grown := telemetry.RSS()
+	_, grown := telemetry.ProcessRSS()
 	require.GreaterOrEqual(t, grown, int64(len(b)))
 	runtime.KeepAlive(b)
 }

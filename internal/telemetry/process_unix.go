@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// CPU is the processor time that this process has used, in user and system
+// ProcessCPU is the processor time that this process has used, in user and system
 // mode.
-func CPU() time.Duration {
+func ProcessCPU() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		return 0
@@ -20,9 +20,9 @@ func CPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// RSS is the memory that the process has resident, in bytes, and the most that
+// ProcessRSS is the memory that the process has resident, in bytes, and the most that
 // it ever had, or had since ResetPeakRSS.
-func RSS() (now, peak int64) {
+func ProcessRSS() (now, peak int64) {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		var u syscall.Rusage
@@ -42,6 +42,6 @@ func RSS() (now, peak int64) {
 	return now, peak
 }
 
-// ResetPeakRSS makes the peak of RSS count from now, where the system can do
+// ResetPeakRSS makes the peak of ProcessRSS count from now, where the system can do
 // that; elsewhere it is that of the process.
 func ResetPeakRSS() { _ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }

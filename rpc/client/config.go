@@ -109,7 +109,7 @@ func isAddr(addr string) bool {
 	return err == nil && len(addr) <= addrBytesMax
 }
 
-var framePool = &rpc.FramePool{BufferPool: mem.DefaultBufferPool()}
+var framePool = &rpc.DataFramePool{BufferPool: mem.DefaultBufferPool()}
 
 // connect makes a connection to a node, which connects when it is used.
 func connect(c *Config, addr string, dial rpc.Dialer, opts ...grpc.DialOption) (*grpc.ClientConn, error) {

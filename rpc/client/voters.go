@@ -14,8 +14,8 @@ import (
 // trailsMax is how many Raft indexes a healthy node may be behind the leader.
 const trailsMax = 256
 
-// Votes reports whether a node is a voter.
-func Votes(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole() == "voter" }
+// IsVoter reports whether a node is a voter.
+func IsVoter(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole() == "voter" }
 
 // VoterProblem says why a node cannot be counted on; it is empty for a healthy node. A lease
 // outlives its node by seconds, so the node must have renewed it within the given time.
@@ -48,7 +48,7 @@ func problemBesideVerdict(n *adminv1.Node, within time.Duration) string {
 // CountVoters returns the number of voters, and of the healthy ones other than the node named except.
 func CountVoters(nodes []*adminv1.Node, within time.Duration, except string) (voters, healthy int) {
 	for _, n := range nodes {
-		if !Votes(n) {
+		if !IsVoter(n) {
 			continue
 		}
 		if voters++; n.GetNodeId() != except && VoterProblem(n, within) == "" {
@@ -63,7 +63,7 @@ func CountVoters(nodes []*adminv1.Node, within time.Duration, except string) (vo
 func MajorityWithout(nodes []*adminv1.Node, within time.Duration, except string) bool {
 	voters, voting := 0, 0
 	for _, n := range nodes {
-		if !Votes(n) {
+		if !IsVoter(n) {
 			continue
 		}
 		voters++

@@ -23,8 +23,8 @@ import (
 	"github.com/wpd-io/wpd/wal/retries"
 )
 
-// patience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
-const patience = 30 * time.Second
+// streamPatience bounds an open, and the wait for the next answer of a stream. It outlasts a take-over by far.
+const streamPatience = 30 * time.Second
 
 // streamSetConfig is what the streams of a node share.
 type streamSetConfig struct {
@@ -39,13 +39,13 @@ type streamSetConfig struct {
 type streamSet struct {
 	cfg     streamSetConfig
 	budget  *inflight.Budget // of NodeBytes; its holders are logs
-	watcher watcher
+	watcher streamWatcher
 }
 
 // newStreamSet returns streamSet that need no closing.
 func newStreamSet(c streamSetConfig) *streamSet {
 	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
-	return &streamSet{cfg: c, budget: budget, watcher: watcher{fences: c.Logs}}
+	return &streamSet{cfg: c, budget: budget, watcher: streamWatcher{fences: c.Logs}}
 }
 
 // streamOpened says what is stored when a stream begins.
@@ -140,7 +140,7 @@ func (x *streamSet) openProducer(ctx context.Context, r api.OpenRequest) (o api.
 
 // persist repeats a call through a take-over.
 func persist(ctx context.Context, call func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
 	return retries.OpenStream.Do(func(int) error { return call(limited) }, func(n int, err error) error {
 		switch {
@@ -149,6 +149,6 @@ func persist(ctx context.Context, call func(context.Context) error) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
-		return fmt.Errorf("%w for %v: %v", api.ErrUnavailable, patience, err)
+		return fmt.Errorf("%w for %v: %v", api.ErrUnavailable, streamPatience, err)
 	})
 }

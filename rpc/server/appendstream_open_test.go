@@ -43,7 +43,7 @@ func TestOpenAndResumeOutlastATakeOver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		failForAWhile := func(c streamCall, err error) {
 			w.fail(c, err)
-			time.AfterFunc(patience/3, func() { w.fail(c, nil) })
+			time.AfterFunc(streamPatience/3, func() { w.fail(c, nil) })
 		}
 		began := time.Now()
 		failForAWhile(callOpenProducer, api.ErrMoved)
@@ -52,7 +52,7 @@ func TestOpenAndResumeOutlastATakeOver(t *testing.T) {
 			failForAWhile(c, api.ErrUnavailable)
 			w.resume(resume)
 		}
-		require.GreaterOrEqual(t, time.Since(began), 4*patience/3, "each fault has held up a call")
+		require.GreaterOrEqual(t, time.Since(began), 4*streamPatience/3, "each fault has held up a call")
 	})
 }
 
@@ -66,7 +66,7 @@ func TestOpenGivesUp(t *testing.T) {
 	}{
 		"a deleted log":     {fault: api.ErrDeleted, caller: time.Hour, want: api.ErrDeleted},
 		"a busy node":       {fault: busy, caller: time.Hour, want: busy},
-		"a lasting outage":  {fault: api.ErrUncertain, caller: time.Hour, after: patience, want: api.ErrUnavailable},
+		"a lasting outage":  {fault: api.ErrUncertain, caller: time.Hour, after: streamPatience, want: api.ErrUnavailable},
 		"the caller leaves": {fault: api.ErrMoved, caller: time.Second, after: time.Second, want: errImpatient},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -59,19 +59,19 @@ func (s *appendStream) endIdle(ctx context.Context, cause error) error {
 	return cause
 }
 
-func (s *appendStream) add(b *batch, c appendClient) {
+func (s *appendStream) add(b *flightBatch, c appendClient) {
 	b.span = c.Trace()
 	b.span.Describe(s.session.Log, b.data.Count(), b.data.Len())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.flight) == 0 {
-		s.stall.Reset(patience)
+		s.stall.Reset(streamPatience)
 	}
 	s.flight = append(s.flight, b)
 }
 
 // attempt sends a batch once. It waits while the log's writer has no room.
-func (s *appendStream) attempt(ctx context.Context, b *batch) {
+func (s *appendStream) attempt(ctx context.Context, b *flightBatch) {
 	if b.sent {
 		b.data = b.data.Unstamped() // the service owns the bytes of the earlier attempt
 	}
@@ -87,7 +87,7 @@ func (s *appendStream) attempt(ctx context.Context, b *batch) {
 }
 
 // settle records the answer to an attempt, which the service has taken or not. It does not block.
-func (s *appendStream) settle(b *batch, ack api.Ack, err error, taken bool) {
+func (s *appendStream) settle(b *flightBatch, ack api.Ack, err error, taken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.outstanding--
@@ -121,7 +121,7 @@ func (s *appendStream) answerStoredLocked() {
 		s.streams.budget.Free(uint64(s.session.Log), b.cost)
 		b.span.Answer(b.ack, nil)
 		wake(s.answered)
-		s.stall.Reset(patience)
+		s.stall.Reset(streamPatience)
 	}
 	if len(s.flight) == 0 {
 		s.stall.Stop()
@@ -165,7 +165,7 @@ func (s *appendStream) resend(ctx, leave context.Context) error {
 			return err
 		}
 	}
-	for _, b := range slices.DeleteFunc(open, func(b *batch) bool { return b.stored }) {
+	for _, b := range slices.DeleteFunc(open, func(b *flightBatch) bool { return b.stored }) {
 		s.attempt(ctx, b)
 	}
 	return nil
@@ -173,7 +173,7 @@ func (s *appendStream) resend(ctx, leave context.Context) error {
 
 // awaitAttempts waits until every attempt has its answer, and returns a copy of flight. Until the next attempt, the
 // caller may read the batches without the lock.
-func (s *appendStream) awaitAttempts(ctx context.Context) ([]*batch, error) {
+func (s *appendStream) awaitAttempts(ctx context.Context) ([]*flightBatch, error) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		if s.outstanding == 0 {

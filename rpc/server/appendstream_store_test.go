@@ -64,7 +64,7 @@ func TestResendEndsAfterALongOutage(t *testing.T) {
 		w.fail(callAppend, api.ErrUnavailable)
 		c := w.run(w.open())
 		c.send(1)
-		time.Sleep(patience - time.Second)
+		time.Sleep(streamPatience - time.Second)
 		require.True(t, c.running())
 		time.Sleep(2 * time.Second)
 		require.ErrorIs(t, c.end(), api.ErrUncertain)
@@ -242,7 +242,7 @@ func TestRefusalIsUncertainIfItsCopyCannotBeFenced(t *testing.T) {
 				obstacle(w)
 				epoch := w.now().producer.Epoch
 				second.fail(errStreamRefused)
-				time.Sleep(patience)
+				time.Sleep(streamPatience)
 				require.ErrorIs(t, c.end(), api.ErrUncertain)
 				require.Empty(t, resumeOf(c.end()))
 				require.Equal(t, epoch, w.now().producer.Epoch)

@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/wal/logcall"
 )
 
-// costMin is what a batch counts for at least, so that the limits on bytes bound the number of batches too.
-const costMin = 4 << 10
+// flightCostMin is what a batch counts for at least, so that the limits on bytes bound the number of batches too.
+const flightCostMin = 4 << 10
 
 // appendClient is the front end's side of a stream.
 type appendClient interface {
@@ -57,25 +57,25 @@ type appendStream struct {
 	resumed bool
 	window  *inflight.Budget // of the batches that were received and are not answered
 
-	incoming chan *batch             // from receive to store
+	incoming chan *flightBatch       // from receive to store
 	stop     context.CancelCauseFunc // ends the receiving; the batches in flight still get their answers
 	attempts chan struct{}           // wakes store
 	answered chan struct{}           // wakes Run
 	stall    *time.Timer             // runs while flight is not empty
 
 	mu          sync.Mutex
-	flight      []*batch // begins with the oldest batch that is not known to be stored
-	outstanding int      // attempts without an answer
-	failed      bool     // an attempt has failed, so no new batch is taken until that is mended
-	acked       uint64   // the last sequence before flight; 0: none yet
-	lastStored  uint64   // the producer's last sequence that is known to be stored
-	doubtful    uint64   // the last sequence of any attempt whose outcome is unknown
+	flight      []*flightBatch // begins with the oldest batch that is not known to be stored
+	outstanding int            // attempts without an answer
+	failed      bool           // an attempt has failed, so no new batch is taken until that is mended
+	acked       uint64         // the last sequence before flight; 0: none yet
+	lastStored  uint64         // the producer's last sequence that is known to be stored
+	doubtful    uint64         // the last sequence of any attempt whose outcome is unknown
 	progress    time.Time
 	answers     []streamAnswer // to be sent
 }
 
-// batch is a batch between its arrival and its answer.
-type batch struct {
+// flightBatch is a batch between its arrival and its answer.
+type flightBatch struct {
 	first, last uint64 // sequences
 	ifTail      fragment.LSN
 	over        logcall.Oversized
@@ -98,13 +98,13 @@ func (x *streamSet) newStream(s streamSession, o streamOpened, resumed bool) *ap
 	o.Resume = x.encode(s)
 	return &appendStream{
 		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes, 0),
-		incoming: make(chan *batch), attempts: make(chan struct{}, 1), answered: make(chan struct{}, 1), progress: time.Now(),
+		incoming: make(chan *flightBatch), attempts: make(chan struct{}, 1), answered: make(chan struct{}, 1), progress: time.Now(),
 		lastStored: o.Last,
 	}
 }
 
 var (
-	errStalled = fmt.Errorf("%w: the log has answered no batch for %v", api.ErrUncertain, patience)
+	errStalled = fmt.Errorf("%w: the log has answered no batch for %v", api.ErrUncertain, streamPatience)
 	errAborted = fmt.Errorf("%w: the stream was aborted", api.ErrUncertain)
 )
 
@@ -116,7 +116,7 @@ func (s *appendStream) Run(ctx, leave context.Context, c appendClient) error {
 	taking, stop := context.WithCancelCause(leave)
 	defer stop(nil)
 	s.stop = stop
-	s.stall = time.AfterFunc(patience, func() { abort(errStalled) })
+	s.stall = time.AfterFunc(streamPatience, func() { abort(errStalled) })
 	s.stall.Stop()
 	defer s.streams.watcher.add(s)()
 
@@ -224,7 +224,7 @@ func (s *appendStream) checkSequence(have, next uint64) error {
 }
 
 // encode does not compress: the log recognises a repeat by its bytes, which another node must be able to make again.
-func (s *appendStream) encode(in streamBatch) (*batch, error) {
+func (s *appendStream) encode(in streamBatch) (*flightBatch, error) {
 	if in.Refusal != nil {
 		return nil, in.Refusal
 	}
@@ -241,11 +241,11 @@ func (s *appendStream) encode(in streamBatch) (*batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &batch{first: in.Sequence, last: data.LastSeq(), ifTail: over.IfTail(in.IfTail), over: over, cost: max(data.Len(), costMin), data: data}, nil
+	return &flightBatch{first: in.Sequence, last: data.LastSeq(), ifTail: over.IfTail(in.IfTail), over: over, cost: max(data.Len(), flightCostMin), data: data}, nil
 }
 
 // admit waits until store takes a batch. The memory that all streams share comes last.
-func (s *appendStream) admit(ctx context.Context, c appendClient, b *batch) error {
+func (s *appendStream) admit(ctx context.Context, c appendClient, b *flightBatch) error {
 	if err := c.Charge(ctx, b.data.Len()); err != nil {
 		return err
 	}

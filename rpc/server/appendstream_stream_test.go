@@ -87,7 +87,7 @@ func TestUnreadAnswersHoldUpOnlyTheirStream(t *testing.T) {
 		for _, a := range w.take(1, 2, 3, 4) {
 			a.store()
 		}
-		time.Sleep(2 * patience)
+		time.Sleep(2 * streamPatience)
 		w.take()
 
 		other := w.run(w.resume(deaf.stream.Opened.Resume))
@@ -119,7 +119,7 @@ func TestBatchAboveTheLimitsGoesAlone(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
 		c.send(1)
-		c.batches <- streamBatch{Sequence: 2, Entries: entries(1, 2*nodeBatches*costMin)}
+		c.batches <- streamBatch{Sequence: 2, Entries: entries(1, 2*nodeBatches*flightCostMin)}
 		c.send(3)
 		for sequence := uint64(1); sequence <= 3; sequence++ {
 			w.take(sequence)[0].store()
@@ -155,15 +155,15 @@ func TestBatchThatIsNotAdmittedEndsTheStream(t *testing.T) {
 func TestStreamEndsWhenTheLogAnswersNothing(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		c := w.run(w.open())
-		time.Sleep(2 * patience)
+		time.Sleep(2 * streamPatience)
 		require.True(t, c.running(), "an idle stream does not stall")
 
 		c.send(1, 2)
 		sent := w.take(1, 2)
-		time.Sleep(patience - time.Second)
+		time.Sleep(streamPatience - time.Second)
 		sent[0].store()
 		c.read(1)
-		time.Sleep(patience - time.Second)
+		time.Sleep(streamPatience - time.Second)
 		c.send(3)
 		require.True(t, c.running(), "an answer restarts the wait")
 		time.Sleep(time.Second)

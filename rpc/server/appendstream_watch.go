@@ -21,8 +21,8 @@ const (
 	cutOffMax = 10 * time.Second
 )
 
-// watcher ends the streams that are fenced. One goroutine checks all of a node together, while there are any.
-type watcher struct {
+// streamWatcher ends the streams that are fenced. One goroutine checks all of a node together, while there are any.
+type streamWatcher struct {
 	fences logservice.FenceChecker
 
 	mu      sync.Mutex
@@ -31,7 +31,7 @@ type watcher struct {
 }
 
 // add watches a stream until remove is called.
-func (w *watcher) add(s *appendStream) (remove func()) {
+func (w *streamWatcher) add(s *appendStream) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.streams) == 0 {
@@ -41,7 +41,7 @@ func (w *watcher) add(s *appendStream) (remove func()) {
 	return func() { w.remove(s) }
 }
 
-func (w *watcher) startLocked() {
+func (w *streamWatcher) startLocked() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { w.run(ctx) })
@@ -52,7 +52,7 @@ func (w *watcher) startLocked() {
 	}
 }
 
-func (w *watcher) remove(s *appendStream) {
+func (w *streamWatcher) remove(s *appendStream) {
 	w.mu.Lock()
 	delete(w.streams, s)
 	last := len(w.streams) == 0
@@ -63,7 +63,7 @@ func (w *watcher) remove(s *appendStream) {
 	}
 }
 
-func (w *watcher) run(ctx context.Context) {
+func (w *streamWatcher) run(ctx context.Context) {
 	checked := time.Now()
 	for retry.Sleep(ctx, streamWatchEvery) == nil {
 		w.mu.Lock()
@@ -88,7 +88,7 @@ func (w *watcher) run(ctx context.Context) {
 }
 
 // check stops the streams whose claims have failed for good. An error says that this node cannot check any.
-func (w *watcher) check(ctx context.Context, all []*appendStream) error {
+func (w *streamWatcher) check(ctx context.Context, all []*appendStream) error {
 	for streams := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(streams))
 		for i, s := range streams {

@@ -82,7 +82,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 }
 
 func (w *world) config() streamSetConfig {
-	return streamSetConfig{Logs: w, Cluster: "east", StreamBytes: streamBatches * costMin, NodeBytes: nodeBatches * costMin}
+	return streamSetConfig{Logs: w, Cluster: "east", StreamBytes: streamBatches * flightCostMin, NodeBytes: nodeBatches * flightCostMin}
 }
 
 func (w *world) Incarnation() uint64 { return w.now().incarnation }

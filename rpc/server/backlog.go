@@ -59,8 +59,8 @@ func (b *backlog) add(c *call, n int) (w readPause, late []*call) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	buffer := n
-	if n > rpc.FrameBytes/4 {
-		buffer = rpc.FrameBytes // see rpc.FramePool
+	if n > rpc.DataFrameBytes/4 {
+		buffer = rpc.DataFrameBytes // see rpc.DataFramePool
 	}
 	b.setLocked(c, c.buffered.bytes+n, c.buffered.cost+frameCost+buffer)
 	p := b.accountLocked(c)

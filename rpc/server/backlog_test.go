@@ -15,8 +15,8 @@ const mib = 1 << 20
 
 // fills adds frames to a call until it has sent n bytes, and returns who had to end.
 func fills(b *backlog, c *call, n int) (late []*call) {
-	for ; n > 0; n -= rpc.FrameBytes {
-		_, more := b.add(c, min(n, rpc.FrameBytes))
+	for ; n > 0; n -= rpc.DataFrameBytes {
+		_, more := b.add(c, min(n, rpc.DataFrameBytes))
 		late = append(late, more...)
 	}
 	return late
@@ -65,11 +65,11 @@ func TestBacklogHolds(t *testing.T) {
 	b := newBacklog(8 * mib) // 11 MiB in all
 	var queued, incomplete call
 	require.Empty(t, b.move(&queued, 0, true))
-	w, _ := b.add(&queued, rpc.FrameBytes)
+	w, _ := b.add(&queued, rpc.DataFrameBytes)
 	require.Equal(t, readPause{}, w, "there is hardly anything")
 	require.Empty(t, fills(b, &queued, 3*mib))
 
-	w, _ = b.add(&queued, rpc.FrameBytes)
+	w, _ = b.add(&queued, rpc.DataFrameBytes)
 	require.True(t, w.most > 0 && w.most <= takenWait, "%+v", w)
 	for range 2 {
 		select {
@@ -82,13 +82,13 @@ func TestBacklogHolds(t *testing.T) {
 	require.Empty(t, b.move(&queued, 10_000, true))
 	<-w.taken
 
-	w, _ = b.add(&incomplete, rpc.FrameBytes) // of a message that nobody has yet
+	w, _ = b.add(&incomplete, rpc.DataFrameBytes) // of a message that nobody has yet
 	require.True(t, w.most > 0 && w.most < frameWait && w.taken == nil, "%+v", w)
 	require.Empty(t, fills(b, &incomplete, pieceBytes))
-	w, _ = b.add(&incomplete, rpc.FrameBytes)
+	w, _ = b.add(&incomplete, rpc.DataFrameBytes)
 	require.True(t, w.most > frameWait && w.taken != nil, "it has a message: %+v", w)
 	incomplete.buffered.until = time.Now()
-	w, _ = b.add(&incomplete, rpc.FrameBytes)
+	w, _ = b.add(&incomplete, rpc.DataFrameBytes)
 	require.LessOrEqual(t, w.most, time.Duration(0), "it has waited long enough, and others of its connection too")
 	b.end(&incomplete)
 	<-w.taken
@@ -118,7 +118,7 @@ func TestBacklogAddsUp(t *testing.T) {
 			b.end(c)
 			calls[i] = &call{}
 		default:
-			_, late = b.add(c, r.IntN(rpc.FrameBytes+1))
+			_, late = b.add(c, r.IntN(rpc.DataFrameBytes+1))
 		}
 		for _, x := range late {
 			at := slices.Index(calls, x)

@@ -109,7 +109,7 @@ func New(c Config) (*Server, error) {
 		grpc.InTapHandle(s.tap),
 		grpc.ReadBufferSize(0), // see conn
 		grpc.WriteBufferSize(writeBufferBytes),
-		experimental.BufferPool(&rpc.FramePool{BufferPool: mem.DefaultBufferPool()}),
+		experimental.BufferPool(&rpc.DataFramePool{BufferPool: mem.DefaultBufferPool()}),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(l.Streams+spareStreams(l))),
 		grpc.MaxHeaderListSize(rpc.HeaderBytesMax),

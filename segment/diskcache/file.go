@@ -115,7 +115,7 @@ var osDisk = disk{
 	mkdir:  localdisk.MkdirAll,
 	remove: (*os.Root).Remove,
 	create: func(dir *os.Root, name string) (io.WriteCloser, error) {
-		return localdisk.GiveFile(dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
+		return localdisk.InheritOwnerOfFile(dir.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
 	},
 }
 

@@ -73,7 +73,7 @@ func (d *directory) make(syncDir func(path string) error) (*localdisk.Handle, er
 	h, err := d.handle()
 	if errors.Is(err, fs.ErrNotExist) {
 		create := func() error { return d.base.Held().Root.MkdirAll(d.below, 0o700) }
-		if err := localdisk.GiveDirs(d.path, create); err != nil {
+		if err := localdisk.InheritOwnerOfDirs(d.path, create); err != nil {
 			return nil, fmt.Errorf("create %s: %w", d.path, err)
 		}
 		h, err = d.handle()

@@ -40,7 +40,7 @@ func (s *Store) openExisting(epoch fragment.Epoch) (*disk, error) {
 }
 
 func (s *Store) openDisk(dir *localdisk.Handle, epoch fragment.Epoch, flag int) (*disk, error) {
-	f, err := localdisk.GiveFile(dir.Root.OpenFile(fileName(epoch), os.O_RDWR|flag, 0o600))
+	f, err := localdisk.InheritOwnerOfFile(dir.Root.OpenFile(fileName(epoch), os.O_RDWR|flag, 0o600))
 	if err != nil {
 		return nil, fmt.Errorf("in %s: %w", s.opts.Dir, err)
 	}

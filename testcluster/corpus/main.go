@@ -98,7 +98,7 @@ func (x target) keep(ctx context.Context, fuzzFor time.Duration) error {
 func run(ctx context.Context, dir, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir = dir
-	c.Env = append(os.Environ(), testenv.Setting)
+	c.Env = append(os.Environ(), testenv.FullSetting)
 	var stderr strings.Builder
 	c.Stderr = &stderr
 	out, err := c.Output()

@@ -120,12 +120,12 @@ type failure struct {
 	Code, Message string
 }
 
-func failExpress(status int, code, message string) *failure {
+func newFailure(status int, code, message string) *failure {
 	return &failure{status: status, Code: code, Message: message}
 }
 
 func unsupported(what string) *failure {
-	return failExpress(http.StatusNotImplemented, "NotImplemented", "directory buckets do not support "+what)
+	return newFailure(http.StatusNotImplemented, "NotImplemented", "directory buckets do not support "+what)
 }
 
 // ServeHTTP implements [http.Handler].
@@ -155,9 +155,9 @@ func (s *Express) serve(w http.ResponseWriter, r *http.Request) *failure {
 	s.mu.Unlock()
 	switch {
 	case bucket != ExpressBucket:
-		return failExpress(http.StatusNotFound, "NoSuchBucket", "there is only "+ExpressBucket)
+		return newFailure(http.StatusNotFound, "NoSuchBucket", "there is only "+ExpressBucket)
 	case inactive:
-		return failExpress(http.StatusServiceUnavailable, "ServiceUnavailable", "the bucket is becoming active")
+		return newFailure(http.StatusServiceUnavailable, "ServiceUnavailable", "the bucket is becoming active")
 	case IsCreateSession(r):
 		return s.createSession(w, r)
 	}

@@ -60,7 +60,7 @@ func (s *Express) list(w http.ResponseWriter, r *http.Request) *failure {
 	case q.Has("start-after"):
 		return unsupported("StartAfter")
 	case prefix != "" && !strings.HasSuffix(prefix, "/"):
-		return failExpress(http.StatusBadRequest, "InvalidRequest", "a prefix must end in the delimiter")
+		return newFailure(http.StatusBadRequest, "InvalidRequest", "a prefix must end in the delimiter")
 	}
 	p, f := s.nextPage(prefix, q.Get("continuation-token"))
 	if f == nil {
@@ -76,7 +76,7 @@ func (s *Express) nextPage(prefix, token string) (page, *failure) {
 	if token == "" {
 		left = s.shuffled(prefix)
 	} else if !known {
-		return page{}, failExpress(http.StatusBadRequest, "InvalidArgument", "unknown continuation token")
+		return page{}, newFailure(http.StatusBadRequest, "InvalidArgument", "unknown continuation token")
 	}
 	n := min(len(left.Contents), s.opts.PageKeys)
 	p := page{XMLName: left.XMLName, IsTruncated: n < len(left.Contents)}

@@ -18,7 +18,7 @@ const hashHeader = "X-Amz-Content-Sha256"
 func (s *Express) put(w http.ResponseWriter, r *http.Request, key string) *failure {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return failExpress(http.StatusRequestTimeout, "RequestTimeout", err.Error())
+		return newFailure(http.StatusRequestTimeout, "RequestTimeout", err.Error())
 	}
 	if f := checkBody(r, body); f != nil {
 		return f
@@ -43,7 +43,7 @@ func (s *Express) put(w http.ResponseWriter, r *http.Request, key string) *failu
 func (s *Express) delay(r *http.Request, key string) *failure {
 	if r.Header.Get("If-None-Match") == "*" {
 		if !s.beginWrite(key) {
-			return failExpress(http.StatusConflict, "ConditionalRequestConflict", "another write of the key is in flight")
+			return newFailure(http.StatusConflict, "ConditionalRequestConflict", "another write of the key is in flight")
 		}
 		defer s.endWrite(key)
 	}
@@ -66,7 +66,7 @@ func checkBody(r *http.Request, body []byte) *failure {
 		return unsupported("Content-MD5")
 	}
 	if hash := r.Header.Get(hashHeader); hash != "UNSIGNED-PAYLOAD" && hash != fmt.Sprintf("%x", sha256.Sum256(body)) {
-		return failExpress(http.StatusBadRequest, "XAmzContentSHA256Mismatch", "the body has another hash")
+		return newFailure(http.StatusBadRequest, "XAmzContentSHA256Mismatch", "the body has another hash")
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ import (
 const (
 	// ExpressSecret is the secret of every access key.
 	ExpressSecret = "secret"
-	// SessionLife is how long a session is valid.
-	SessionLife = 5 * time.Minute
+	// ExpressSessionLife is how long a session is valid.
+	ExpressSessionLife = 5 * time.Minute
 
 	tokenHeader = "X-Amz-S3session-Token"
 )
@@ -63,14 +63,14 @@ func (s *Express) SetAccessKey(id string) {
 
 func (s *Express) createSession(w http.ResponseWriter, r *http.Request) *failure {
 	if r.Header.Get(tokenHeader) != "" {
-		return failExpress(http.StatusForbidden, "AccessDenied", "a session cannot create another")
+		return newFailure(http.StatusForbidden, "AccessDenied", "a session cannot create another")
 	}
 	if f := s.verifyAccessKey(r); f != nil {
 		return f
 	}
 	created := session{
 		AccessKeyID: rand.Text(), SecretAccessKey: rand.Text(), SessionToken: rand.Text(),
-		Expiration: time.Now().Add(SessionLife).UTC().Truncate(time.Second), encryption: encryptionOf(r),
+		Expiration: time.Now().Add(ExpressSessionLife).UTC().Truncate(time.Second), encryption: encryptionOf(r),
 	}
 	s.mu.Lock()
 	s.sessions[created.SessionToken] = created
@@ -98,11 +98,11 @@ func (s *Express) authorize(r *http.Request) *failure {
 	s.mu.Unlock()
 	switch {
 	case !known || !time.Now().Before(used.Expiration):
-		return failExpress(http.StatusForbidden, "AccessDenied", "the session has ended")
+		return newFailure(http.StatusForbidden, "AccessDenied", "the session has ended")
 	case r.Header.Get("X-Amz-Security-Token") != "":
-		return failExpress(http.StatusBadRequest, "InvalidRequest", "a request of a session has no security token")
+		return newFailure(http.StatusBadRequest, "InvalidRequest", "a request of a session has no security token")
 	case encryptionOf(r) != "" && encryptionOf(r) != used.encryption:
-		return failExpress(http.StatusBadRequest, "InvalidRequest", "the encryption differs from that of the session")
+		return newFailure(http.StatusBadRequest, "InvalidRequest", "the encryption differs from that of the session")
 	}
 	return verify(r, used.AccessKeyID, used.SecretAccessKey)
 }
@@ -120,18 +120,18 @@ var authorization = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=([^/]+)/(\S
 func verify(r *http.Request, id, secret string) *failure {
 	fields := authorization.FindStringSubmatch(r.Header.Get("Authorization"))
 	if fields == nil || fields[1] != id {
-		return failExpress(http.StatusForbidden, "AccessDenied", "the access key is missing or unknown")
+		return newFailure(http.StatusForbidden, "AccessDenied", "the access key is missing or unknown")
 	}
 	date := r.Header.Get("X-Amz-Date")
 	day, _, _ := strings.Cut(date, "T")
 	scope := []string{day, region, "s3express", "aws4_request"}
 	if want := strings.Join(scope, "/"); fields[2] != want {
-		return failExpress(http.StatusBadRequest, "AuthorizationHeaderMalformed", fmt.Sprintf("signed for %s, want %s", fields[2], want))
+		return newFailure(http.StatusBadRequest, "AuthorizationHeaderMalformed", fmt.Sprintf("signed for %s, want %s", fields[2], want))
 	}
 	signed := strings.Split(fields[3], ";")
 	for name := range r.Header {
 		if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") && !slices.Contains(signed, name) {
-			return failExpress(http.StatusForbidden, "AccessDenied", name+" is not signed")
+			return newFailure(http.StatusForbidden, "AccessDenied", name+" is not signed")
 		}
 	}
 	key := []byte("AWS4" + secret)
@@ -140,7 +140,7 @@ func verify(r *http.Request, id, secret string) *failure {
 	}
 	text := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", date, fields[2], sha256.Sum256([]byte(canonical(r, signed))))
 	if fields[4] != hex.EncodeToString(mac(key, text)) {
-		return failExpress(http.StatusForbidden, "SignatureDoesNotMatch", "the signature is wrong")
+		return newFailure(http.StatusForbidden, "SignatureDoesNotMatch", "the signature is wrong")
 	}
 	return nil
 }

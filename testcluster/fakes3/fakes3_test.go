@@ -238,7 +238,7 @@ func TestExpressRefusesAndRecords(t *testing.T) {
 		require.Equal(t, "200", c.do(http.MethodPut, "/k", ""))
 		require.Equal(t, "412 PreconditionFailed", c.do(http.MethodPut, "/k", "", ifAbsent))
 		require.Equal(t, "400 BadDigest", c.do(http.MethodPut, "/damaged", "a", crc32c))
-		time.Sleep(fakes3.SessionLife)
+		time.Sleep(fakes3.ExpressSessionLife)
 		require.Equal(t, "403 AccessDenied", c.do(http.MethodPut, "/late", ""))
 
 		require.Equal(t, []string{"k"}, s.Keys())

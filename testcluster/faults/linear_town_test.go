@@ -39,7 +39,7 @@ type histories struct {
 func live(t *testing.T, seed uint64, logs, followers int) (hs histories) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		seals := sim.RecoveryWatch(blobtest.NewMem())
+		seals := sim.WatchChains(blobtest.NewMem())
 		c := testcluster.New(t, 3, testcluster.WithSeed(seed), testcluster.WithLinks(peers, store), testcluster.WithStore(seals),
 			testcluster.WithConfig(func(_ int, c *node.Config) { c.Log = wal.Settings{Window: 4, CutFragments: 64} }))
 		via := dial(c, "client", clientCount)

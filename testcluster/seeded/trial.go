@@ -40,7 +40,7 @@ func try(ctx context.Context, tree, check string) (trial, error) {
 		"-run=" + anchored(test), pkg}, flags...)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = tree
-	cmd.Env = append(os.Environ(), testenv.Setting)
+	cmd.Env = append(os.Environ(), testenv.FullSetting)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.StdoutPipe()

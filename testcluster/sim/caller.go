@@ -222,7 +222,7 @@ func (c *caller) deleteErased(ctx context.Context, r *recoveredCluster) error {
 		}
 		log, err := r.Client().Log(ctx, x.name)
 		if err == nil {
-			err = resumeRecovered(ctx, log)
+			err = resumeRetention(ctx, log)
 		}
 		if err == nil {
 			err = r.Client().Delete(ctx, x.name)

@@ -55,10 +55,10 @@ type copier struct {
 }
 
 type takenCopy struct {
-	copyBucket
+	bucketCopy
 	kind   string
 	at     time.Duration
-	checks []checkRecovery
+	checks []recoveryCheck
 }
 
 func newCopier(w *world, journalCopies int) *copier {
@@ -91,9 +91,9 @@ func (c *copier) backUpAtRandom(ctx context.Context, rnd *rand.Rand) {
 }
 
 // begin notes what was promised so far.
-func (c *copier) begin(kind string, checks ...checkRecovery) takenCopy {
+func (c *copier) begin(kind string, checks ...recoveryCheck) takenCopy {
 	return takenCopy{
-		copyBucket: copyBucket{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
+		bucketCopy: bucketCopy{Ledger: c.w.ledger, Moment: c.w.ledger.Now(), DataDir: c.w.TempDir()},
 		kind:       kind, at: time.Since(c.w.start), checks: append(slices.Clone(checks), c.w.relay.promise()),
 	}
 }
@@ -114,7 +114,7 @@ func (c *copier) keep(taken takenCopy, bucket *blobtest.Mem) {
 
 // copyCluster keeps what a kill of all nodes would leave now: once with the journals, and once without.
 // Some of the former also get the metadata of a running node, however far behind it is.
-func (c *copier) copyCluster(rnd *rand.Rand, checks ...checkRecovery) {
+func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveryCheck) {
 	synctest.Wait() // no other goroutine runs until this one sleeps, so all copies are of one moment
 	c.w.logf("the bucket and the journals are copied")
 	whole := c.begin(withJournals, checks...)
@@ -196,7 +196,7 @@ func (c *copier) backUp(ctx context.Context, n *node.Node) error {
 }
 
 // recoverAll ends the cluster, and recovers and checks each copy.
-func (c *copier) recoverAll(checks ...checkRecovery) {
+func (c *copier) recoverAll(checks ...recoveryCheck) {
 	// A recovery takes no journals of a node that holds its data directory.
 	for _, i := range c.w.All() {
 		c.w.Node(i).Kill()
@@ -212,7 +212,7 @@ func (c *copier) recoverAll(checks ...checkRecovery) {
 	}
 }
 
-func (c *copier) recover(taken takenCopy, checks []checkRecovery) error {
+func (c *copier) recover(taken takenCopy, checks []recoveryCheck) error {
 	ctx, cancel := context.WithTimeout(c.w.Context(), recoveryTime)
 	defer cancel()
 	report, err := taken.Recover(ctx, slices.Concat(taken.checks, checks)...)

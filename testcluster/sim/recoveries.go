@@ -1,6 +1,6 @@
 // MERGED Package recoveries checks what the random tests recover.
 //
-// A [copyBucket] of a cluster is recovered, started, and compared with the original's history. A [recoveryStore]
+// A [bucketCopy] of a cluster is recovered, started, and compared with the original's history. A [ChainWatch]
 // knows which logs depend on journals, and which chains were sealed from them. It watches what is
 // created in the bucket, because collection may delete the evidence later.
 
@@ -16,34 +16,34 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// recoveryStore is a store that notes the objects of chains. Safe for concurrent use.
-type recoveryStore struct {
+// ChainWatch is a store that notes the objects of chains. Safe for concurrent use.
+type ChainWatch struct {
 	blobstore.Raw
 
 	mu       sync.Mutex
 	writers  map[fragment.Epoch]fragment.Opening // of journal chains
 	journals map[fragment.Epoch]bool
 	memory   map[fragment.Epoch]bool
-	chains   map[fragment.Epoch]map[uint64]object // the first object under each number
+	chains   map[fragment.Epoch]map[uint64]chainObject // the first object under each number
 }
 
-// object is what Exposed needs of a chain's object.
-type object struct {
+// chainObject is what Exposed needs of a chain's object.
+type chainObject struct {
 	seal     bool
 	attached []fragment.Attached
 }
 
-// RecoveryWatch wraps a store that has no chains yet.
-func RecoveryWatch(raw blobstore.Raw) *recoveryStore {
-	return &recoveryStore{
+// WatchChains wraps a store that has no chains yet.
+func WatchChains(raw blobstore.Raw) *ChainWatch {
+	return &ChainWatch{
 		Raw: raw, writers: make(map[fragment.Epoch]fragment.Opening),
 		journals: make(map[fragment.Epoch]bool), memory: make(map[fragment.Epoch]bool),
-		chains: make(map[fragment.Epoch]map[uint64]object),
+		chains: make(map[fragment.Epoch]map[uint64]chainObject),
 	}
 }
 
 // Create implements blobstore.Raw.
-func (s *recoveryStore) Create(ctx context.Context, key string, parts [][]byte) error {
+func (s *ChainWatch) Create(ctx context.Context, key string, parts [][]byte) error {
 	if err := s.Raw.Create(ctx, key, parts); err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (s *recoveryStore) Create(ctx context.Context, key string, parts [][]byte) 
 	return nil
 }
 
-func (s *recoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
+func (s *ChainWatch) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o, err := fragment.Decode(bytes.Join(parts, nil))
@@ -61,10 +61,10 @@ func (s *recoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) err
 		return err
 	}
 	if s.chains[epoch] == nil {
-		s.chains[epoch] = make(map[uint64]object)
+		s.chains[epoch] = make(map[uint64]chainObject)
 	}
 	if _, collected := s.chains[epoch][n]; !collected {
-		s.chains[epoch][n] = object{seal: o.Head.Kind == fragment.KindSeal, attached: o.Directory.Attached}
+		s.chains[epoch][n] = chainObject{seal: o.Head.Kind == fragment.KindSeal, attached: o.Directory.Attached}
 	}
 	writer, journaled := s.writers[epoch]
 	switch d := o.Directory; {
@@ -81,7 +81,7 @@ func (s *recoveryStore) note(epoch fragment.Epoch, n uint64, parts [][]byte) err
 
 // Exposed returns the logs that may have entries only in journals, each with its chain: the last
 // attach record of such a log is on a journal chain without a seal.
-func (s *recoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
+func (s *ChainWatch) Exposed() map[fragment.LogID]fragment.Epoch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[fragment.LogID]fragment.Attachment)
@@ -110,7 +110,7 @@ func (s *recoveryStore) Exposed() map[fragment.LogID]fragment.Epoch {
 }
 
 // HasHole reports whether the upload of a chain's object has overtaken that of an earlier one.
-func (s *recoveryStore) HasHole(epoch fragment.Epoch) bool {
+func (s *ChainWatch) HasHole(epoch fragment.Epoch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n := range s.chains[epoch] {
@@ -123,7 +123,7 @@ func (s *recoveryStore) HasHole(epoch fragment.Epoch) bool {
 
 // Chains returns how many chains got entries from their journals at a seal, and how many from
 // the memory of a writer that sealed its own chain.
-func (s *recoveryStore) Chains() (fromJournals, fromMemory int) {
+func (s *ChainWatch) Chains() (fromJournals, fromMemory int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.journals), len(s.memory)

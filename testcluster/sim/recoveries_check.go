@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-func (r *recoveredCluster) check(ctx context.Context, checks []checkRecovery) (err error) {
+func (r *recoveredCluster) check(ctx context.Context, checks []recoveryCheck) (err error) {
 	if r.logs, err = r.read(ctx); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (r *recoveredCluster) check(ctx context.Context, checks []checkRecovery) (e
 }
 
 // OneMoment reports whether the copy promises to hold the causes of all that it holds.
-func (c copyBucket) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
+func (c bucketCopy) OneMoment() bool { return c.Backup == nil || c.Backup.OneMoment }
 
 func (r *recoveredCluster) checkCauses() error {
 	if !r.OneMoment() {

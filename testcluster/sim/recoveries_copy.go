@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// copyBucket is what is left of a cluster after a disaster, and what its recovery must bring back.
-type copyBucket struct {
+// bucketCopy is what is left of a cluster after a disaster, and what its recovery must bring back.
+type bucketCopy struct {
 	Bucket        blobstore.Raw
 	Keys          node.EncryptionConfig
 	DataDir       string // for the recovered node
@@ -35,20 +35,20 @@ type copyBucket struct {
 	Backup *backup.Report
 }
 
-// recoveredCluster is the cluster that was recovered from a copyBucket. It has one node.
+// recoveredCluster is the cluster that was recovered from a bucketCopy. It has one node.
 type recoveredCluster struct {
 	*node.Node
-	copyBucket
+	bucketCopy
 	Report *adopt.Report
 
 	logs []testcluster.Contents // those of the ledger, as the node had them at its start
 }
 
-// A checkRecovery compares a recovered cluster with a part of the history that the ledger does not know.
-type checkRecovery func(context.Context, *recoveredCluster) error
+// A recoveryCheck compares a recovered cluster with a part of the history that the ledger does not know.
+type recoveryCheck func(context.Context, *recoveredCluster) error
 
 // Recover recovers the copy, starts a node on it, and checks that node. It uses the copy up.
-func (c copyBucket) Recover(ctx context.Context, checks ...checkRecovery) (*adopt.Report, error) {
+func (c bucketCopy) Recover(ctx context.Context, checks ...recoveryCheck) (*adopt.Report, error) {
 	store := blobstore.New(c.Bucket, blobstore.Options{})
 	report, err := c.run(ctx, store, false)
 	if errs.Has[*recovery.JournalLossError](err) && len(c.MayLose) > 0 {
@@ -61,11 +61,11 @@ func (c copyBucket) Recover(ctx context.Context, checks ...checkRecovery) (*adop
 	if err != nil {
 		return nil, fmt.Errorf("start the recovered node: %w", err)
 	}
-	r := &recoveredCluster{Node: n, copyBucket: c, Report: report}
+	r := &recoveredCluster{Node: n, bucketCopy: c, Report: report}
 	return report, errors.Join(r.check(ctx, checks), n.Close())
 }
 
-func (c copyBucket) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
+func (c bucketCopy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *adopt.Report, err error) {
 	r, err := node.OpenRecovery(ctx, node.RecoverConfig{
 		Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, JournalStores: c.JournalStores, AcceptJournalLoss: acceptLoss,
 	})
@@ -94,7 +94,7 @@ func (c copyBucket) run(ctx context.Context, store *blobstore.Bucket, acceptLoss
 }
 
 // checkReport allows only losses for lack of journals: a log's end, and what a hole in its chain stands for.
-func (c copyBucket) checkReport(report *adopt.Report) error {
+func (c bucketCopy) checkReport(report *adopt.Report) error {
 	for _, lost := range report.Lost {
 		notUploaded := lost.To == 0 || slices.Contains(c.WithHole, lost.ID)
 		if !notUploaded || !slices.Contains(c.MayLose, lost.ID) {

@@ -43,8 +43,8 @@ func (r *recoveredCluster) operate(ctx context.Context) error {
 	return r.verify(ctx)
 }
 
-// resumeRecovered resumes the retention of one log, so that it can be trimmed or deleted.
-func resumeRecovered(ctx context.Context, log *wpd.Log) error {
+// resumeRetention resumes the retention of one log, so that it can be trimmed or deleted.
+func resumeRetention(ctx context.Context, log *wpd.Log) error {
 	if err := log.Release(ctx, wpd.RecoveryHold); !errors.Is(err, wpd.ErrNotFound) {
 		return err
 	}

@@ -121,7 +121,7 @@ func (r *relay) round(ctx context.Context, in, out *wpd.Writer, cursor *wpd.Curs
 }
 
 // promise returns the check of the cursor in a copy that begins now.
-func (r *relay) promise() checkRecovery {
+func (r *relay) promise() recoveryCheck {
 	committed := wpd.LSN(r.committed.Load())
 	return func(ctx context.Context, recovered *recoveredCluster) error {
 		at, err := relayPosition(ctx, recovered.Client())

@@ -60,7 +60,7 @@ func (w *world) deploy(live func(*deployment)) {
 	d := &deployment{world: w}
 	d.stateless = true
 	d.records = newRecords(d.bucket)
-	d.seals = RecoveryWatch(d.records)
+	d.seals = WatchChains(d.records)
 	if d.zones != nil {
 		d.zones.deployment = d
 	}

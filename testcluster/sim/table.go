@@ -95,7 +95,7 @@ func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
 	if err != nil {
 		return err
 	}
-	if err := resumeRecovered(ctx, log); err != nil {
+	if err := resumeRetention(ctx, log); err != nil {
 		return err
 	}
 	tail, err := log.Tail(ctx, wpd.Linearizable())

@@ -94,7 +94,7 @@ type world struct {
 	relay      *relay
 	copier     *copier
 	bucket     *blobtest.Mem
-	seals      *recoveryStore
+	seals      *ChainWatch
 	cloud      *cloudmodel.Store // nil unless the seed runs on the cloud profile
 	zones      *zones            // nil unless the nodes have journal buckets
 	ruined     sync.Map          // by epoch, the node's directory in which a fault has damaged the chain's journal
@@ -114,7 +114,7 @@ func newWorld(t testcluster.TB, seed uint64, result *Result) *world {
 	bucket := blobtest.NewMem()
 	return &world{
 		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
-		bucket: bucket, seals: RecoveryWatch(bucket),
+		bucket: bucket, seals: WatchChains(bucket),
 	}
 }
 

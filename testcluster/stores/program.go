@@ -92,7 +92,7 @@ func programOf(k Kind) (program, error) {
 func find(k Kind) (program, string, error) {
 	p, path, err := locate(k)
 	if err == nil && !testenv.Full() && !Required() && os.Getenv(s3Env) == "" {
-		err = fmt.Errorf("%s is an external server: runs with %s or %s=required", p.name, testenv.Setting, wantEnv)
+		err = fmt.Errorf("%s is an external server: runs with %s or %s=required", p.name, testenv.FullSetting, wantEnv)
 	}
 	return p, path, err
 }

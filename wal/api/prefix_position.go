@@ -135,7 +135,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 
 // Decode is the inverse of Encode. Errors: ErrInvalid, also for a position of another scope.
 func (s PrefixScope) Decode(text string) (PrefixPosition, error) {
-	d := newDecoder(text)
+	d := newPositionDecoder(text)
 	version := d.number()
 	if !d.failed && version != positionVersion && version != passedVersion {
 		return PrefixPosition{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", ErrInvalid, version)
@@ -161,33 +161,33 @@ func (s PrefixScope) Decode(text string) (PrefixPosition, error) {
 	return p, nil
 }
 
-// decoder reads zeros once it has failed.
-type decoder struct {
+// positionDecoder reads zeros once it has failed.
+type positionDecoder struct {
 	rest   []byte
 	failed bool
 }
 
-// newDecoder returns one that has failed already unless the text has its checksum.
-func newDecoder(text string) *decoder {
+// newPositionDecoder returns one that has failed already unless the text has its checksum.
+func newPositionDecoder(text string) *positionDecoder {
 	if len(text) > positionCharsMax {
-		return &decoder{failed: true}
+		return &positionDecoder{failed: true}
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	end := len(b) - checksumBytes
 	if err != nil || end < 0 || binary.LittleEndian.Uint32(b[end:]) != fragment.Checksum(b[:end]) {
-		return &decoder{failed: true}
+		return &positionDecoder{failed: true}
 	}
-	return &decoder{rest: b[:end]}
+	return &positionDecoder{rest: b[:end]}
 }
 
-func (d *decoder) require(ok bool) {
+func (d *positionDecoder) require(ok bool) {
 	if !ok {
 		d.failed = true
 		d.rest = nil
 	}
 }
 
-func (d *decoder) number() uint64 {
+func (d *positionDecoder) number() uint64 {
 	n, length := binary.Uvarint(d.rest)
 	d.require(length > 0)
 	if d.failed {
@@ -197,7 +197,7 @@ func (d *decoder) number() uint64 {
 	return n
 }
 
-func (d *decoder) position(version uint64) (p PrefixPosition) {
+func (d *positionDecoder) position(version uint64) (p PrefixPosition) {
 	if version == passedVersion {
 		p.Passed = d.passed()
 	}
@@ -212,7 +212,7 @@ func (d *decoder) position(version uint64) (p PrefixPosition) {
 	return p
 }
 
-func (d *decoder) passed() map[fragment.LogID]fragment.LSN {
+func (d *positionDecoder) passed() map[fragment.LogID]fragment.LSN {
 	passed := make(map[fragment.LogID]fragment.LSN)
 	var previous fragment.LogID
 	for left := d.number(); left > 0 && !d.failed; left-- {
@@ -224,7 +224,7 @@ func (d *decoder) passed() map[fragment.LogID]fragment.LSN {
 	return passed
 }
 
-func (d *decoder) point() (p PrefixPoint) {
+func (d *positionDecoder) point() (p PrefixPoint) {
 	p.Epoch = fragment.Epoch(d.number())
 	p.Log = fragment.LogID(d.number())
 	p.Base = fragment.LogID(d.number())

@@ -9,9 +9,9 @@ import (
 
 // ReadBuffer is memory for the batches of one chunk, which is used again after Free. A ReadBuffer that is
 // never freed is ordinary garbage, so its holder may also keep the bytes. Not safe for concurrent use.
-type ReadBuffer struct{ memory *memory }
+type ReadBuffer struct{ memory *bufferMemory }
 
-type memory struct {
+type bufferMemory struct {
 	bytes   []byte
 	batches []fragment.Batch
 }
@@ -20,13 +20,13 @@ type memory struct {
 // eighth larger than what was asked for.
 const classBits = 3
 
-// pools has the memory of freed buffers. Fresh memory is not in the processor's cache, and brings the
+// bufferPools has the memory of freed buffers. Fresh memory is not in the processor's cache, and brings the
 // next garbage collection closer.
-var pools [bits.UintSize << classBits]sync.Pool
+var bufferPools [bits.UintSize << classBits]sync.Pool
 
 func poolFor(size int) *sync.Pool {
 	shift := max(bits.Len(uint(size))-1-classBits, 0)
-	return &pools[shift<<classBits+size>>shift]
+	return &bufferPools[shift<<classBits+size>>shift]
 }
 
 // NewReadBuffer returns a buffer of size bytes, which may hold anything.
@@ -36,9 +36,9 @@ func NewReadBuffer(size int) *ReadBuffer {
 
 // NewReadBufferWith is NewReadBuffer with the function that allocates if no freed buffer fits.
 func NewReadBufferWith(size int, allocate func(size int) []byte) *ReadBuffer {
-	m, _ := poolFor(size).Get().(*memory)
+	m, _ := poolFor(size).Get().(*bufferMemory)
 	if m == nil || cap(m.bytes) < size {
-		m = &memory{bytes: allocate(size)}
+		m = &bufferMemory{bytes: allocate(size)}
 	}
 	m.bytes = m.bytes[:size]
 	return &ReadBuffer{memory: m}

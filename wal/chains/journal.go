@@ -45,7 +45,7 @@ type journals struct {
 	room     *semaphore.Weighted
 	backlog  *fairqueue.Queue // as large as room, since entries are acknowledged before their upload
 	inUse    func()           // reports room to Config.OnJournalBuffer
-	failures keeperFailures
+	failures memberFailures
 
 	admitting sync.Mutex // makes the check of the bucket's headroom and a reservation one step
 
@@ -78,7 +78,7 @@ func (j *journals) openFailed(err error) error {
 // replication is the journal of one chain. It implements segment.Journal.
 type replication struct {
 	*journal.Sender
-	members []keeper
+	members []journalMember
 	pool    journal.Buckets // nil unless the members are buckets
 
 	warnedSlow time.Time // only tendJournals uses it
@@ -119,11 +119,11 @@ func (s *Set) SlotFor(m *fsm.Log) Slot {
 }
 
 // candidates lists the nodes of the cluster.
-func (s *Set) candidates() (nodes []keeper) {
+func (s *Set) candidates() (nodes []journalMember) {
 	s.meta.View(func(m *fsm.State) {
 		for n := range m.Nodes() {
 			if !n.Removed {
-				nodes = append(nodes, keeper{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
+				nodes = append(nodes, journalMember{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
 			}
 		}
 	})
@@ -140,7 +140,7 @@ func (s *Set) candidates() (nodes []keeper) {
 }
 
 // chooseMembers returns the members that a new journal chain would get, or why there can be none.
-func (s *Set) chooseMembers() ([]keeper, error) {
+func (s *Set) chooseMembers() ([]journalMember, error) {
 	if s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
@@ -155,9 +155,9 @@ func (s *Set) chooseMembers() ([]keeper, error) {
 		return nil, failed
 	}
 	if s.usesBuckets() {
-		return chooseBucketKeepers(s.cfg.Journals.Buckets.Status())
+		return chooseBucketMembers(s.cfg.Journals.Buckets.Status())
 	}
-	return chooseKeepers(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
+	return chooseMembers(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
 }
 
 // grant gets the epoch of a new chain, and the members of a journal chain.
@@ -217,7 +217,7 @@ func (s *Set) membersOf(c *Chain) []journal.Member {
 }
 
 // noteFailure keeps a member out of new chains for a while.
-func (s *Set) noteFailure(n keeper, cause error) {
+func (s *Set) noteFailure(n journalMember, cause error) {
 	if s.usesBuckets() {
 		s.cfg.Journals.Buckets.Failed(n.Identity, cause)
 		return
@@ -285,7 +285,7 @@ func (s *Set) tendJournals(c *Chain) {
 		}
 		s.checkSpeed(c, status)
 		next, err := s.chooseMembers()
-		if err != nil || !betterKeepers(next, working) || s.uploadsAreLate() {
+		if err != nil || !betterMembers(next, working) || s.uploadsAreLate() {
 			best = time.Now()
 		} else if time.Since(best) >= journalReplace && c.Alive() {
 			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.Epoch)
@@ -295,11 +295,11 @@ func (s *Set) tendJournals(c *Chain) {
 }
 
 // noteFailures records the members that have failed since the last call, and returns those that work.
-func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []keeper) {
+func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []journalMember) {
 	nodes := s.candidates()
 	for i, m := range status {
 		n := c.journal.members[i]
-		if at := slices.IndexFunc(nodes, func(x keeper) bool { return x.Identity == n.Identity }); at >= 0 {
+		if at := slices.IndexFunc(nodes, func(x journalMember) bool { return x.Identity == n.Identity }); at >= 0 {
 			n = nodes[at]
 		}
 		was := failed[i]

@@ -17,9 +17,9 @@ func (r *replication) uploaded(began time.Time) {
 	r.uploads = r.uploads.With(began)
 }
 
-func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) keeperSpeed {
+func (s *Set) speedOf(c *Chain, status []journal.MemberStatus) memberSpeed {
 	r := c.journal
-	speed := keeperSpeed{Members: r.members}
+	speed := memberSpeed{Members: r.members}
 	speed.Commits, speed.Writes = r.Timings()
 	speed.Pace = max(s.cfg.FlushInterval, s.cfg.Budget.Every())
 	for i, m := range status {

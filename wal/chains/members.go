@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/segment/journal"
 )
 
-// keeper is a node of the cluster, or a journal bucket.
-type keeper struct {
+// journalMember is a node of the cluster, or a journal bucket.
+type journalMember struct {
 	Identity string
 	Boot     uint64
 	Zone     string
@@ -23,7 +23,7 @@ type keeper struct {
 	Slow     bool   // the leader has found it sick in a way that delays a journal
 }
 
-func (n keeper) String() string {
+func (n journalMember) String() string {
 	if n.URL != "" {
 		return "journal bucket " + n.URL
 	}
@@ -36,20 +36,20 @@ func slowsJournals(cause health.Cause) bool {
 	return cause != health.Bucket && cause != health.CacheDisk
 }
 
-// chooseKeepers returns the members of a new chain, the writer first. nodes must be in a fixed order
+// chooseMembers returns the members of a new chain, the writer first. nodes must be in a fixed order
 // and include the writer. It prefers nodes that are up, then those that are not slow, then further
 // zones, then those that follow the writer in nodes, which spreads the journals evenly. A node that
 // is down is chosen only if there is no other, and catches up when it returns.
-func chooseKeepers(nodes []keeper, writer string, copies int) ([]keeper, error) {
-	at := slices.IndexFunc(nodes, func(n keeper) bool { return n.Identity == writer })
+func chooseMembers(nodes []journalMember, writer string, copies int) ([]journalMember, error) {
+	at := slices.IndexFunc(nodes, func(n journalMember) bool { return n.Identity == writer })
 	if at < 0 || len(nodes) < copies {
 		return nil, fmt.Errorf("journals need %d nodes, the cluster has %d; a single node needs journal_copies 1", copies, len(nodes))
 	}
-	chosen, rest := []keeper{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
+	chosen, rest := []journalMember{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
 	for len(chosen) < copies {
 		best := 0
 		for i := range rest {
-			if betterKeepers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
+			if betterMembers(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
 				best = i
 			}
 		}
@@ -69,16 +69,16 @@ func soManyDo(n int) string {
 	return fmt.Sprintf("%d do", n)
 }
 
-// betterKeepers reports whether a has more nodes that are up than b. If they have as many, it compares how
+// betterMembers reports whether a has more nodes that are up than b. If they have as many, it compares how
 // many of those are not slow, and then in how many zones these are.
-func betterKeepers(a, b []keeper) bool {
+func betterMembers(a, b []journalMember) bool {
 	x, y := scoreOf(a), scoreOf(b)
 	return cmp.Or(x.up-y.up, x.quick-y.quick, x.zones-y.zones) > 0
 }
 
-type score struct{ up, quick, zones int }
+type memberScore struct{ up, quick, zones int }
 
-func scoreOf(nodes []keeper) (s score) {
+func scoreOf(nodes []journalMember) (s memberScore) {
 	var seen []string
 	for _, n := range nodes {
 		if !n.Up {
@@ -97,35 +97,35 @@ func scoreOf(nodes []keeper) (s score) {
 	return s
 }
 
-// keeperFailures remembers the nodes whose journals have failed. A restart of a node clears its
+// memberFailures remembers the nodes whose journals have failed. A restart of a node clears its
 // record. The zero value is ready. Safe for concurrent use.
-type keeperFailures struct {
+type memberFailures struct {
 	mu    sync.Mutex
-	nodes map[string]failure
+	nodes map[string]memberFailure
 }
 
-type failure struct {
+type memberFailure struct {
 	boot uint64
 	journal.Avoidance
 }
 
 // Add records that a node's journal has failed.
-func (f *keeperFailures) Add(n keeper) {
+func (f *memberFailures) Add(n journalMember) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.nodes == nil {
-		f.nodes = make(map[string]failure)
+		f.nodes = make(map[string]memberFailure)
 	}
 	next := f.nodes[n.Identity]
 	if next.boot != n.Boot {
-		next = failure{boot: n.Boot}
+		next = memberFailure{boot: n.Boot}
 	}
 	next.Add()
 	f.nodes[n.Identity] = next
 }
 
 // Recent reports whether a node is to be avoided now.
-func (f *keeperFailures) Recent(n keeper) bool {
+func (f *memberFailures) Recent(n journalMember) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old, ok := f.nodes[n.Identity]

@@ -6,22 +6,22 @@ import (
 	"github.com/wpd-io/wpd/segment/journal"
 )
 
-// keeperOfBucket returns the keeper that stands for a journal bucket. Each counts as a zone.
-func keeperOfBucket(b journal.BucketStatus) keeper {
-	return keeper{Identity: b.ID, Zone: b.ID, URL: b.URL, Up: b.Err == nil}
+// memberOfBucket returns the keeper that stands for a journal bucket. Each counts as a zone.
+func memberOfBucket(b journal.BucketStatus) journalMember {
+	return journalMember{Identity: b.ID, Zone: b.ID, URL: b.URL, Up: b.Err == nil}
 }
 
-// chooseBucketKeepers returns the members of a new chain: the buckets that work, if they are a majority. Two of
+// chooseBucketMembers returns the members of a new chain: the buckets that work, if they are a majority. Two of
 // three make a chain of two. It commits with both, as a chain of three does while one is down.
-func chooseBucketKeepers(buckets []journal.BucketStatus) ([]keeper, error) {
-	var chosen []keeper
+func chooseBucketMembers(buckets []journal.BucketStatus) ([]journalMember, error) {
+	var chosen []journalMember
 	var problems []error
 	for _, b := range buckets {
 		if b.Err != nil {
 			problems = append(problems, fmt.Errorf("%s: %w", b.URL, b.Err))
 			continue
 		}
-		chosen = append(chosen, keeperOfBucket(b))
+		chosen = append(chosen, memberOfBucket(b))
 	}
 	if need := journal.Quorum(len(buckets)); len(chosen) < need {
 		return nil, fmt.Errorf("%d of %d journal buckets must work, and %s: %w", need, len(buckets), soManyDo(len(chosen)), journal.JoinProblems(problems))

@@ -24,7 +24,7 @@ func bucketsOf(letters string) (buckets []journal.BucketStatus) {
 
 // chosenBuckets returns the ids of the chosen buckets, or the error.
 func chosenBuckets(letters string) (ids string) {
-	chosen, err := chooseBucketKeepers(bucketsOf(letters))
+	chosen, err := chooseBucketMembers(bucketsOf(letters))
 	if err != nil {
 		return err.Error()
 	}
@@ -46,10 +46,10 @@ func TestChooseBucketsNeedsAMajority(t *testing.T) {
 }
 
 func TestChainOfTwoBucketsIsReplaced(t *testing.T) {
-	two, err := chooseBucketKeepers(bucketsOf("aBc"))
+	two, err := chooseBucketMembers(bucketsOf("aBc"))
 	require.NoError(t, err)
-	three, err := chooseBucketKeepers(bucketsOf("abc"))
+	three, err := chooseBucketMembers(bucketsOf("abc"))
 	require.NoError(t, err)
-	require.True(t, betterKeepers(three, two))
-	require.False(t, betterKeepers(three, three))
+	require.True(t, betterMembers(three, two))
+	require.False(t, betterMembers(three, three))
 }

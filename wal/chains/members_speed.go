@@ -19,10 +19,10 @@ const (
 	slowReportedFor = 10 * time.Minute
 )
 
-// keeperSpeed compares a journal chain with a bucket chain. The chain's own uploads show how long that would take, so the
+// memberSpeed compares a journal chain with a bucket chain. The chain's own uploads show how long that would take, so the
 // comparison needs no request and assumes no latency.
-type keeperSpeed struct {
-	Members []keeper
+type memberSpeed struct {
+	Members []journalMember
 	Writes  []journal.Timings // of each member; empty for one that has failed
 	Commits journal.Timings
 	Uploads journal.Timings
@@ -37,7 +37,7 @@ func mostlyAbove(t journal.Timings, limit time.Duration) bool {
 }
 
 // holdingUp returns the slow members, unless the others can commit without them.
-func (s keeperSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow []int) {
+func (s memberSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow []int) {
 	quick := 0
 	for i, writes := range s.Writes {
 		if isSlow(writes) {
@@ -54,14 +54,14 @@ func (s keeperSpeed) holdingUp(isSlow func(writes journal.Timings) bool) (slow [
 
 // TooSlow returns the members because of which the chain's logs would certainly be faster on a bucket chain, each
 // with the reason. All their sampled writes were slow, and an upload during that time was not.
-func (s keeperSpeed) TooSlow() map[keeper]error {
+func (s memberSpeed) TooSlow() map[journalMember]error {
 	newest := s.Uploads.Newest()
 	upload := max(s.Uploads.Median(), newest.Took)
 	slow := s.holdingUp(func(writes journal.Timings) bool {
 		alwaysSlow := writes.CountAbove(muchSlowerThan(upload)+s.Pace) == journal.TimingsMax
 		return alwaysSlow && newest.Began.After(writes[0].Began)
 	})
-	reasons := make(map[keeper]error)
+	reasons := make(map[journalMember]error)
 	for _, i := range slow {
 		reasons[s.Members[i]] = fmt.Errorf("it is slow: a write took %v, and one to the main bucket %v", rounded(s.Writes[i].Median()), rounded(upload))
 	}
@@ -69,7 +69,7 @@ func (s keeperSpeed) TooSlow() map[keeper]error {
 }
 
 // Problem says why most commits take much longer than on a bucket chain; "" if they do not.
-func (s keeperSpeed) Problem() string {
+func (s memberSpeed) Problem() string {
 	// When the whole network slows down, the last uploads show it before the median of all does.
 	lastThree := s.Uploads[max(len(s.Uploads)-3, 0):]
 	upload := max(s.Uploads.Median(), lastThree.Median())

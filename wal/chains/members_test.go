@@ -24,12 +24,12 @@ func TestChoose(t *testing.T) {
 		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 does"},
 		{"a1 b2", "a", "journals need 3 nodes, the cluster has 2; a single node needs journal_copies 1"},
 	} {
-		var nodes []keeper
+		var nodes []journalMember
 		for word := range strings.FieldsSeq(c.nodes) {
 			word, slow := strings.CutSuffix(word, "~")
-			nodes = append(nodes, keeper{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word), Slow: slow})
+			nodes = append(nodes, journalMember{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word), Slow: slow})
 		}
-		chosen, err := chooseKeepers(nodes, c.writer, 3)
+		chosen, err := chooseMembers(nodes, c.writer, 3)
 		got := ""
 		for _, n := range chosen {
 			got += n.Identity
@@ -43,14 +43,14 @@ func TestChoose(t *testing.T) {
 
 func TestFailuresBackOff(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var f keeperFailures
-		n := keeper{Identity: "a", Boot: 1}
+		var f memberFailures
+		n := journalMember{Identity: "a", Boot: 1}
 		for _, pause := range []time.Duration{journal.AvoidMin, 2 * journal.AvoidMin, 4 * journal.AvoidMin} {
 			f.Add(n)
 			f.Add(n)
 			time.Sleep(pause - time.Second)
 			require.True(t, f.Recent(n))
-			require.False(t, f.Recent(keeper{Identity: "a", Boot: 2}))
+			require.False(t, f.Recent(journalMember{Identity: "a", Boot: 2}))
 			time.Sleep(time.Second)
 			require.False(t, f.Recent(n))
 		}

@@ -15,16 +15,16 @@ type PendingChunk interface {
 	Wait(ctx context.Context) (fragment.LSN, error)
 }
 
-// AppendChunks starts the append of one chunk, as wpd.Writer.AppendAsync does. It must copy the chunk.
+// AppendChunk starts the append of one chunk, as wpd.Writer.AppendAsync does. It must copy the chunk.
 // It must block while too much is in flight, because only that bounds the memory of a stream.
-type AppendChunks func(chunk []byte) PendingChunk
+type AppendChunk func(chunk []byte) PendingChunk
 
 // Splitter cuts the bytes that it is given into chunks, and appends each without waiting for the
 // earlier ones. No chunk is empty. After an append has failed or ctx has ended, it appends nothing
 // more, and every call returns that error. Not safe for concurrent use.
 type Splitter struct {
 	ctx     context.Context
-	append  AppendChunks
+	append  AppendChunk
 	chunk   []byte         // the bytes that are not appended yet; its capacity is a chunk's size
 	pending []PendingChunk // the appends whose outcome was not seen yet, oldest first
 	sum     Sum
@@ -33,7 +33,7 @@ type Splitter struct {
 }
 
 // NewSplitter returns a Splitter that makes chunks of chunkBytes, which must be positive.
-func NewSplitter(ctx context.Context, chunkBytes int, appendChunk AppendChunks) *Splitter {
+func NewSplitter(ctx context.Context, chunkBytes int, appendChunk AppendChunk) *Splitter {
 	return &Splitter{ctx: ctx, append: appendChunk, chunk: make([]byte, 0, chunkBytes)}
 }
 
@@ -108,7 +108,7 @@ func (s *Splitter) Finish() (Sum, error) {
 	return s.sum, s.err
 }
 
-// Sum describes the chunks that were passed to AppendChunks so far.
+// Sum describes the chunks that were passed to AppendChunk so far.
 func (s *Splitter) Sum() Sum { return s.sum }
 
 // First returns the LSN of the first chunk, after Finish. It is 0 if there is no chunk, or if its

@@ -9,14 +9,14 @@ import (
 	"github.com/wpd-io/wpd/wal/topics"
 )
 
-// Kafka is a log's idempotent Kafka producers, as of its assigned tail. The zero value is empty.
+// kafkaTable is a log's idempotent Kafka producers, as of its assigned tail. The zero value is empty.
 // Not safe for concurrent use.
-type Kafka struct {
+type kafkaTable struct {
 	state *fragment.KafkaState // not shared, unlike its producers
 }
 
-// NewKafka returns the table of a log's state.
-func NewKafka(s fragment.LogState) Kafka { return Kafka{cloneKafka(s.Kafka)} }
+// newKafkaTable returns the table of a log's state.
+func newKafkaTable(s fragment.LogState) kafkaTable { return kafkaTable{cloneKafka(s.Kafka)} }
 
 func cloneKafka(s *fragment.KafkaState) *fragment.KafkaState {
 	if s == nil {
@@ -26,10 +26,10 @@ func cloneKafka(s *fragment.KafkaState) *fragment.KafkaState {
 }
 
 // State returns a copy of the table; nil if no such producer ever wrote.
-func (k *Kafka) State() *fragment.KafkaState { return cloneKafka(k.state) }
+func (k *kafkaTable) State() *fragment.KafkaState { return cloneKafka(k.state) }
 
 // Has reports whether the table knows a producer.
-func (k *Kafka) Has(id int64) bool {
+func (k *kafkaTable) Has(id int64) bool {
 	_, known := k.state.Find(id)
 	return known
 }
@@ -37,7 +37,7 @@ func (k *Kafka) Has(id int64) bool {
 // Check applies Kafka's rules to a batch of count records. With neither an ack nor an error,
 // the batch is the producer's next. An ack is that of the stored original.
 // Errors: *api.FencedError, *api.SequenceError, topics.ErrUnknownProducer.
-func (k *Kafka) Check(p topics.Producer, count int) (api.Ack, error) {
+func (k *kafkaTable) Check(p topics.Producer, count int) (api.Ack, error) {
 	i, known := k.state.Find(p.ID)
 	switch {
 	case !known && p.Sequence != 0:
@@ -64,7 +64,7 @@ func (k *Kafka) Check(p topics.Producer, count int) (api.Ack, error) {
 }
 
 // Change returns the change that storing a batch at an ack makes. It does not apply it.
-func (k *Kafka) Change(p topics.Producer, at api.Ack) *fragment.KafkaState {
+func (k *kafkaTable) Change(p topics.Producer, at api.Ack) *fragment.KafkaState {
 	var kept []fragment.KafkaBatch
 	if i, known := k.state.Find(p.ID); known && k.state.Producers[i].Epoch == p.Epoch {
 		kept = k.state.Producers[i].Batches
@@ -77,7 +77,7 @@ func (k *Kafka) Change(p topics.Producer, at api.Ack) *fragment.KafkaState {
 
 // Apply applies the result of Change. It reports whether a producer that has not expired was
 // forgotten to make room.
-func (k *Kafka) Apply(change *fragment.KafkaState) (evicted bool) {
+func (k *kafkaTable) Apply(change *fragment.KafkaState) (evicted bool) {
 	p := change.Producers[0]
 	if i, known := k.state.Find(p.ID); known {
 		k.state.Producers[i] = p

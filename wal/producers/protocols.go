@@ -24,7 +24,7 @@ import (
 // that of a new log. Not safe for concurrent use.
 type ProtocolState struct {
 	stream *fragment.StreamState // nil: there is none
-	kafka  Kafka
+	kafka  kafkaTable
 	txns   *fragment.TxnState // nil: there never was a transaction
 }
 
@@ -41,7 +41,7 @@ func (c *ProtocolChange) Closes() bool { return c.Stream != nil && c.Stream.Clos
 // Load replaces the state with a stored one.
 func (s *ProtocolState) Load(stored fragment.LogState) {
 	s.stream = stored.Stream
-	s.kafka = NewKafka(stored)
+	s.kafka = newKafkaTable(stored)
 	s.txns = stored.Txns
 }
 
@@ -55,7 +55,7 @@ func (s *ProtocolState) Store(record *fragment.LogState) {
 // Merge adds the stream and the Kafka producers of a record, which the chain has taken.
 func (s *ProtocolState) Merge(record fragment.LogState) {
 	s.stream = s.stream.Merge(record.Stream)
-	s.kafka = NewKafka(fragment.LogState{Kafka: s.kafka.State().Merge(record.Kafka)})
+	s.kafka = newKafkaTable(fragment.LogState{Kafka: s.kafka.State().Merge(record.Kafka)})
 }
 
 // CheckPost applies the rules of package streams to a post at the log's tail, and returns ProtocolChange.Stream for it.
@@ -63,7 +63,7 @@ func (s *ProtocolState) CheckPost(p *streams.Post, tail fragment.LSN) (streams.R
 	return streams.Decide(s.stream, tail, p)
 }
 
-// CheckKafka applies Kafka's rules to a batch of count records. See Kafka.Check.
+// CheckKafka applies Kafka's rules to a batch of count records. See kafkaTable.Check.
 func (s *ProtocolState) CheckKafka(p topics.Producer, count int) (api.Ack, error) {
 	return s.kafka.Check(p, count)
 }

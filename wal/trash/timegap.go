@@ -50,9 +50,9 @@ type GapWatch struct {
 }
 
 // NewGapWatch returns the GapWatch of a node that starts now.
-func NewGapWatch() *GapWatch { return newWatch(func() time.Time { return time.Now().Round(0) }) }
+func NewGapWatch() *GapWatch { return newGapWatch(func() time.Time { return time.Now().Round(0) }) }
 
-func newWatch(wall func() time.Time) *GapWatch {
+func newGapWatch(wall func() time.Time) *GapWatch {
 	started := wall()
 	return &GapWatch{wall: wall, started: started, lastMono: time.Now(), lastWall: started}
 }

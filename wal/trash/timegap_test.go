@@ -50,7 +50,7 @@ func (w *world) requireGap(watch *GapWatch) {
 	w.do(w.state.NewRestartTrashWindow(gap.Time))
 	recorded := TimeGap{Time: gap.Time, Recent: true}
 	require.Equal(w.t, recorded, watch.Look(w.state))
-	require.Equal(w.t, recorded, newWatch(w.wall).Look(w.state), "another process")
+	require.Equal(w.t, recorded, newGapWatch(w.wall).Look(w.state), "another process")
 }
 
 func (w *world) requireNoGap(watch *GapWatch) {
@@ -60,7 +60,7 @@ func (w *world) requireNoGap(watch *GapWatch) {
 
 func TestClockJumpsAheadAndBack(t *testing.T) {
 	w := newWorld(t)
-	watch := newWatch(w.wall)
+	watch := newGapWatch(w.wall)
 	w.offset = time.Minute
 	w.requireNoGap(watch)
 	w.offset = year
@@ -72,14 +72,14 @@ func TestClockJumpsAheadAndBack(t *testing.T) {
 func TestOnlyALongPauseIsAGap(t *testing.T) {
 	w := newWorld(t)
 	w.offset = day
-	w.requireNoGap(newWatch(w.wall))
+	w.requireNoGap(newGapWatch(w.wall))
 	w.offset = 2 * day
-	w.requireGap(newWatch(w.wall))
+	w.requireGap(newGapWatch(w.wall))
 }
 
 func TestGapWithinARestartedWindowDoesNotExtendIt(t *testing.T) {
 	w := newWorld(t)
-	watch := newWatch(w.wall)
+	watch := newGapWatch(w.wall)
 	w.offset = time.Hour
 	w.requireGap(watch)
 	w.offset += time.Hour
@@ -92,7 +92,7 @@ func TestNoGapWhileTheTrashIsOff(t *testing.T) {
 	w := newWorld(t)
 	w.do(fsm.NewSetTrashWindow(0))
 	w.offset = year
-	w.requireNoGap(newWatch(w.wall))
+	w.requireNoGap(newGapWatch(w.wall))
 }
 
 func TestExpiryTimeStaysBeforeARecentGap(t *testing.T) {
@@ -100,11 +100,11 @@ func TestExpiryTimeStaysBeforeARecentGap(t *testing.T) {
 	expiryTime := func(watch *GapWatch) time.Time { return time.UnixMicro(int64(watch.ExpiryTime(w.state))) }
 	stopped := w.wall()
 	w.offset = year
-	watch := newWatch(w.wall)
+	watch := newGapWatch(w.wall)
 	w.requireGap(watch)
 	require.WithinDuration(t, stopped, expiryTime(watch), time.Minute)
-	require.Zero(t, newWatch(w.wall).ExpiryTime(w.state), "it does not know when the gap began")
+	require.Zero(t, newGapWatch(w.wall).ExpiryTime(w.state), "it does not know when the gap began")
 
 	w.offset += aftermath + time.Minute
-	require.WithinDuration(t, w.wall(), expiryTime(newWatch(w.wall)), time.Minute)
+	require.WithinDuration(t, w.wall(), expiryTime(newGapWatch(w.wall)), time.Minute)
 }

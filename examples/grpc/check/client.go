@@ -130,10 +130,10 @@ func (c *client) now() status {
 	return c.status
 }
 
-func (c *client) history() Client {
+func (c *client) history() clientHistory {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return Client{Name: c.name, Term: c.term, Input: slices.Clone(c.input), Output: slices.Clone(c.output)}
+	return clientHistory{Name: c.name, Term: c.term, Input: slices.Clone(c.input), Output: slices.Clone(c.output)}
 }
 
 // randomWords returns n words out of so few that each occurs often.

@@ -9,29 +9,29 @@ import (
 	"strings"
 )
 
-// History is all that is known of one run.
-type History struct {
+// history is all that is known of one run.
+type history struct {
 	Log       []string // the data of all entries, from LSN 1 on
-	Clients   []Client
-	Snapshots []Snapshot
+	Clients   []clientHistory
+	Snapshots []savedSnapshot
 }
 
-// Client is one process. No two lines of input are equal, even among different clients.
-type Client struct {
+// clientHistory is one process. No two lines of input are equal, even among different clients.
+type clientHistory struct {
 	Name   string
 	Term   uint64 // 0 for a replica
 	Input  []string
 	Output []string
 }
 
-// Snapshot is a snapshot as the log had it.
-type Snapshot struct {
+// savedSnapshot is a snapshot as the log had it.
+type savedSnapshot struct {
 	Next int // the first LSN that it does not include
 	Data []byte
 }
 
 // Check returns the first violation of the contract in examples/grpc/README.md.
-func (h History) Check() error {
+func (h history) Check() error {
 	if err := h.checkLog(); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (h History) Check() error {
 }
 
 // checkLog requires that the log is a prefix of each primary's input, one after the other in the order of their terms.
-func (h History) checkLog() error {
+func (h history) checkLog() error {
 	type origin struct{ client, line int }
 	origins := make(map[string]origin)
 	for client, c := range h.Clients {
@@ -88,7 +88,7 @@ func wordOf(data string) string {
 }
 
 // countAfterEach returns for each entry the count of its word once it is applied.
-func (h History) countAfterEach() []int {
+func (h history) countAfterEach() []int {
 	state := make(map[string]int)
 	counts := make([]int, len(h.Log))
 	for i, data := range h.Log {
@@ -100,7 +100,7 @@ func (h History) countAfterEach() []int {
 }
 
 // checkOutput requires that a client has passed each entry once, with the state of a replay.
-func (h History) checkOutput(c Client, counts []int) error {
+func (h history) checkOutput(c clientHistory, counts []int) error {
 	next := 1
 	acked := 0
 	event := "applied"
@@ -141,7 +141,7 @@ func (h History) checkOutput(c Client, counts []int) error {
 }
 
 // storedOf returns how many lines of a client's input the log has. checkLog has shown that they are a prefix.
-func (h History) storedOf(c Client) int {
+func (h history) storedOf(c clientHistory) int {
 	stored := 0
 	for _, data := range h.Log {
 		if stored < len(c.Input) && data == c.Input[stored] {
@@ -151,7 +151,7 @@ func (h History) storedOf(c Client) int {
 	return stored
 }
 
-func (h History) checkSnapshot(s Snapshot) error {
+func (h history) checkSnapshot(s savedSnapshot) error {
 	if s.Next < 1 || s.Next > len(h.Log)+1 {
 		return fmt.Errorf("the log has %d entries", len(h.Log))
 	}

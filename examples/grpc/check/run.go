@@ -38,7 +38,7 @@ type run struct {
 	nextTerm    uint64
 	stopFeeding func() // of the primary
 
-	history History // without its clients
+	history history // without its clients
 	kills   int
 	counts  map[string]int // of what took effect
 }
@@ -204,7 +204,7 @@ func (r *run) awaitReplica() error {
 
 // verify checks the history so far. Output is taken before the log, and input after it, because the clients go on.
 func (r *run) verify() error {
-	var clients []Client
+	var clients []clientHistory
 	for _, c := range r.clients {
 		clients = append(clients, c.history())
 	}
@@ -256,7 +256,7 @@ func (r *run) readSnapshot() error {
 	if err != nil {
 		return err
 	}
-	r.history.Snapshots = append(r.history.Snapshots, Snapshot{Next: int(s.Info().Next), Data: data})
+	r.history.Snapshots = append(r.history.Snapshots, savedSnapshot{Next: int(s.Info().Next), Data: data})
 	return nil
 }
 

@@ -18,57 +18,57 @@ import (
 	"sync"
 )
 
-// Give passes a file or directory that root has just created to the owner of its parent.
+// InheritOwner passes a file or directory that root has just created to the owner of its parent.
 // It leaves symbolic links alone, and files that have several names.
-func Give(path string) {
-	if active() {
-		warn(path, give(path))
+func InheritOwner(path string) {
+	if inheritsOwner() {
+		warnOfOwner(path, give(path))
 	}
 }
 
-// GiveAll is Give for a new directory and all that is in it.
-func GiveAll(dir string) {
-	if !active() {
+// InheritOwnerAll is InheritOwner for a new directory and all that is in it.
+func InheritOwnerAll(dir string) {
+	if !inheritsOwner() {
 		return
 	}
-	Give(dir)
+	InheritOwner(dir)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {
 		if name != "." {
-			Give(filepath.Join(dir, name))
+			InheritOwner(filepath.Join(dir, name))
 		}
 		return err
 	})
-	warn(dir, err)
+	warnOfOwner(dir, err)
 }
 
-// GiveFile takes and returns the results of a call that may create a file, such as os.OpenFile. It calls Give
+// InheritOwnerOfFile takes and returns the results of a call that may create a file, such as os.OpenFile. It calls InheritOwner
 // if the file is empty. A file with content is not new, and keeps its owner.
-func GiveFile(f *os.File, openErr error) (*os.File, error) {
-	if openErr != nil || !active() {
+func InheritOwnerOfFile(f *os.File, openErr error) (*os.File, error) {
+	if openErr != nil || !inheritsOwner() {
 		return f, openErr
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() == 0 {
 		err = give(f.Name())
 	}
-	warn(f.Name(), err)
+	warnOfOwner(f.Name(), err)
 	return f, nil
 }
 
-// MkdirAll is os.MkdirAll, with Give for each directory that it creates.
+// MkdirAll is os.MkdirAll, with InheritOwner for each directory that it creates.
 func MkdirAll(path string, perm fs.FileMode) error {
-	return GiveDirs(path, func() error { return os.MkdirAll(path, perm) })
+	return InheritOwnerOfDirs(path, func() error { return os.MkdirAll(path, perm) })
 }
 
-// GiveDirs runs create, which makes a directory and its parents. It calls Give for those that were missing.
-func GiveDirs(path string, create func() error) error {
-	if !active() {
+// InheritOwnerOfDirs runs create, which makes a directory and its parents. It calls InheritOwner for those that were missing.
+func InheritOwnerOfDirs(path string, create func() error) error {
+	if !inheritsOwner() {
 		return create()
 	}
 	missing := missingDirs(path)
 	err := create()
 	for _, dir := range slices.Backward(missing) {
-		Give(dir)
+		InheritOwner(dir)
 	}
 	return err
 }
@@ -97,16 +97,16 @@ func missingDirs(path string) (missing []string) {
 	return missing
 }
 
-var active = sync.OnceValue(func() bool { return os.Geteuid() == 0 && keepsAccess() })
+var inheritsOwner = sync.OnceValue(func() bool { return os.Geteuid() == 0 && keepsAccess() })
 
-var warning sync.Once
+var ownerWarning sync.Once
 
-// warn reports only the first failure, because a file system that refuses one change refuses all.
-func warn(path string, err error) {
+// warnOfOwner reports only the first failure, because a file system that refuses one change refuses all.
+func warnOfOwner(path string, err error) {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	warning.Do(func() {
+	ownerWarning.Do(func() {
 		slog.Warn("new files stay root's, so their directory's owner may be unable to use them; run wpd as that user", "path", path, "err", err)
 	})
 }

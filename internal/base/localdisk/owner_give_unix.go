@@ -11,16 +11,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GiveUnnamed is Give for an open file that will get its name in an open directory. path is for the warning.
-func GiveUnnamed(dir, file int, path string) {
-	if !active() {
+// InheritOwnerUnnamed is InheritOwner for an open file that will get its name in an open directory. path is for the warning.
+func InheritOwnerUnnamed(dir, file int, path string) {
+	if !inheritsOwner() {
 		return
 	}
 	parent, err := stat(dir)
 	if err == nil && takesFiles(parent) {
 		err = chown(file, parent)
 	}
-	warn(path, err)
+	warnOfOwner(path, err)
 }
 
 // give works on descriptors, so that the directory's owner cannot redirect it to a file elsewhere.

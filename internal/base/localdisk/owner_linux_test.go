@@ -28,7 +28,7 @@ func requireOwner(t *testing.T, uid, gid int, paths ...string) {
 }
 
 func touch(t *testing.T, path string) {
-	f, err := GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600))
+	f, err := InheritOwnerOfFile(os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600))
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
 }
@@ -39,7 +39,7 @@ func TestNewFilesGetTheDirectorysOwner(t *testing.T) {
 	touch(t, "a/b/file")
 	touch(t, "file")
 	require.NoError(t, os.CopyFS("copy", os.DirFS("a")))
-	GiveAll("copy")
+	InheritOwnerAll("copy")
 	requireOwner(t, user, group, "a", "a/b", "a/b/file", "file", "copy", "copy/b", "copy/b/file")
 }
 

@@ -76,7 +76,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // it was read only
-	parts, err := ReadMulti(cmd.Context(), in, headers)
+	parts, err := awaitMulti(cmd.Context(), in, headers)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	return connect.JoinDone(c.commitMulti(ctx, cmd, logs, parts), done)
 }
 
-func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []MultiPart) (err error) {
+func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []multiPart) (err error) {
 	a := wpd.Atomic{ID: c.multi.id, Sequence: c.multi.sequence}
 	for _, p := range parts {
 		c.log = p.Name

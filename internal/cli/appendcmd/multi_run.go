@@ -15,16 +15,16 @@ import (
 	"github.com/wpd-io/wpd/wal/txn"
 )
 
-// MultiPart is the input for one log.
-type MultiPart struct {
+// multiPart is the input for one log.
+type multiPart struct {
 	wpd.Part
 	Name string
 }
 
-// ReadMulti reads the whole input of an atomic append to several logs. It adds the headers to each entry.
+// awaitMulti reads the whole input of an atomic append to several logs. It adds the headers to each entry.
 // A read that waits for input cannot be stopped, so it goes on in the background if ctx ends first.
-func ReadMulti(ctx context.Context, in io.Reader, headers []wpd.Header) ([]MultiPart, error) {
-	var parts []MultiPart
+func awaitMulti(ctx context.Context, in io.Reader, headers []wpd.Header) ([]multiPart, error) {
+	var parts []multiPart
 	var err error
 	done := make(chan struct{})
 	go func() {
@@ -39,7 +39,7 @@ func ReadMulti(ctx context.Context, in io.Reader, headers []wpd.Header) ([]Multi
 	}
 }
 
-func readMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
+func readMulti(in io.Reader, headers []wpd.Header) (parts []multiPart, _ error) {
 	lines := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}
 	var size txn.Size
 	for {
@@ -59,9 +59,9 @@ func readMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) 
 	}
 }
 
-func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *txn.Size) ([]MultiPart, error) {
+func addMultiLine(parts []multiPart, line []byte, headers []wpd.Header, size *txn.Size) ([]multiPart, error) {
 	e, to, err := jsonlines.ParseAddressed(line)
-	i := slices.IndexFunc(parts, func(p MultiPart) bool { return p.Name == to.Log })
+	i := slices.IndexFunc(parts, func(p multiPart) bool { return p.Name == to.Log })
 	switch {
 	case err != nil:
 		return nil, malformed("it is no entry: %w", err)
@@ -71,7 +71,7 @@ func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *tx
 		return nil, malformed(`"if_tail" must be 1 or more, and on the first line for its log`)
 	case i < 0:
 		i = len(parts)
-		parts = append(parts, MultiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
+		parts = append(parts, multiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
 	}
 	e.Headers = slices.Concat(headers, e.Headers)
 	parts[i].Entries = append(parts[i].Entries, e)

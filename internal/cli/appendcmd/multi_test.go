@@ -16,7 +16,7 @@ func TestReadMultiIsInterruptedWhileItsInputIsOpen(t *testing.T) {
 		_, _ = io.WriteString(input, `{"log":"a","data":"x"}`+"\n") // it returns once the line is read
 		interrupt()
 	}()
-	parts, err := ReadMulti(ctx, in, nil)
+	parts, err := awaitMulti(ctx, in, nil)
 	require.ErrorIs(t, err, context.Canceled)
 	require.Empty(t, parts)
 }

@@ -52,7 +52,7 @@ func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 		s.index = topicio.NewKeyIndex(a.topic, a.partitioner.Hash)
 		s.index.Patience = a.Patience
 	}
-	slow := time.AfterFunc(cmdline.NoticeAfter, func() {
+	slow := time.AfterFunc(cmdline.StallNoticeAfter, func() {
 		a.warnOnce("the search for the keys to delete reads the whole topic, and waits for open transactions; --search-keys=false leaves it out")
 	})
 	defer slow.Stop()

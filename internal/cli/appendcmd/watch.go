@@ -45,10 +45,10 @@ func (a *appending) watch(over <-chan struct{}) {
 		case a.Patience > 0 && quiet > a.Patience:
 			a.stop(errStalled)
 			a.giveUp(errStalled)
-		case quiet > cmdline.NoticeAfter && noticed != c.changed:
+		case quiet > cmdline.StallNoticeAfter && noticed != c.changed:
 			noticed = c.changed
 			say.Clear()
-			fmt.Fprintf(a.Streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(cmdline.NoticeAfter))
+			fmt.Fprintf(a.Streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(cmdline.StallNoticeAfter))
 			asking.Go(func() { a.findFullBucket(ctx, causes) })
 		}
 	}

@@ -32,7 +32,7 @@ func newBenchServerCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// A Ctrl-C is for the bench, which ends us when it is done.
-			ctx, cancel := cmdline.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilInputEnds(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
 			defer cancel()
 			return serveQuietly(ctx, cmd.OutOrStdout(), cfg)
 		},

@@ -199,7 +199,7 @@ func newBenchFillCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := cmdline.UntilClosed(cmd.Context(), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilInputEnds(cmd.Context(), cmd.InOrStdin())
 			defer cancel()
 			return c.fillAndWait(ctx, cmd.OutOrStdout())
 		},

@@ -85,12 +85,12 @@ func (r *rawLimit) measureLike(ctx context.Context, window int, round *part) (*r
 }
 
 func (r *rawLimit) measureLarge(ctx context.Context, window int, bytes int64) (*rawPart, error) {
-	cpu := telemetry.CPU()
+	cpu := telemetry.ProcessCPU()
 	large, err := r.limit.Run(ctx, largeRun(window, 2*window, bytes))
 	if err != nil {
 		return nil, err
 	}
-	return &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.CPU() - cpu}, nil
+	return &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.ProcessCPU() - cpu}, nil
 }
 
 // measureReads reads large objects, atOnce at a time, then creates small ones for a while.
@@ -102,12 +102,12 @@ func (r *rawLimit) measureReads(ctx context.Context, atOnce int, bytes int64, sm
 		}
 		r.stocked = true
 	}
-	cpu := telemetry.CPU()
+	cpu := telemetry.ProcessCPU()
 	large, err := r.stock.Read(ctx, atOnce)
 	if err != nil {
 		return nil, err
 	}
-	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.CPU() - cpu}
+	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: telemetry.ProcessCPU() - cpu}
 	p.small, err = r.measureSmall(ctx, smallFor)
 	return p, err
 }

@@ -129,12 +129,12 @@ func (b *bench) loopCPU(ctx context.Context) (time.Duration, error) {
 	if _, err := l.run(ctx, quota{duration: 10 * time.Millisecond}); err != nil {
 		return 0, err
 	}
-	cpu := telemetry.CPU()
+	cpu := telemetry.ProcessCPU()
 	p, err := l.run(ctx, quota{duration: 100 * time.Millisecond})
 	if err != nil {
 		return 0, err
 	}
-	return (telemetry.CPU() - cpu) / time.Duration(max(p.entries, 1)), nil
+	return (telemetry.ProcessCPU() - cpu) / time.Duration(max(p.entries, 1)), nil
 }
 
 // measured adds to a part what the process and the node say. The middle one of
@@ -152,7 +152,7 @@ func (b *bench) measured(ctx context.Context, i, n int, run func(ctx context.Con
 	if err != nil {
 		return nil, err
 	}
-	cpu := telemetry.CPU()
+	cpu := telemetry.ProcessCPU()
 	if i >= 0 {
 		b.times.resume(SinceStart())
 	}
@@ -163,7 +163,7 @@ func (b *bench) measured(ctx context.Context, i, n int, run func(ctx context.Con
 	if err != nil {
 		return nil, err
 	}
-	p.clientCPU = telemetry.CPU() - cpu
+	p.clientCPU = telemetry.ProcessCPU() - cpu
 	after, err := b.at.usage(ctx)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func newBenchAttackCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			// A Ctrl-C is for the bench, which ends us when it is done.
-			ctx, cancel := cmdline.UntilClosed(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilInputEnds(context.WithoutCancel(cmd.Context()), cmd.InOrStdin())
 			defer cancel()
 			cfg.Log = wpd.LogID(log)
 			report, err := siege.Run(ctx, cfg, func() { _, _ = io.WriteString(cmd.OutOrStdout(), attackBegun) })

@@ -329,7 +329,7 @@ func newBenchNodeCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			s.NoteFlags(cmd)
-			ctx, cancel := cmdline.UntilClosed(cmd.Context(), cmd.InOrStdin())
+			ctx, cancel := cmdline.UntilInputEnds(cmd.Context(), cmd.InOrStdin())
 			defer cancel()
 			bucket, err := drivers.Open(ctx, s.Node.Bucket, blobstore.Options{})
 			if err != nil {

@@ -73,9 +73,9 @@ func (e *embedded) reopen(ctx context.Context) error {
 }
 
 func (e *embedded) usage(context.Context) (nodeUsage, error) {
-	_, rss := telemetry.RSS()
+	_, rss := telemetry.ProcessRSS()
 	requests, err := requestsIn(e.asked)
-	return nodeUsage{cpu: telemetry.CPU(), creates: e.node.Logs().Creates(), rss: rss, bucket: e.cfg.bucket, requests: requests, allocated: allocated()}, err
+	return nodeUsage{cpu: telemetry.ProcessCPU(), creates: e.node.Logs().Creates(), rss: rss, bucket: e.cfg.bucket, requests: requests, allocated: allocated()}, err
 }
 
 // allocated is how many bytes this process has allocated so far.

@@ -74,7 +74,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // a link stays a link
 	}
-	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
+	f, err := localdisk.InheritOwnerOfFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -159,7 +159,7 @@ func shortfall(nodes []*adminv1.Node, within time.Duration) string {
 	for _, n := range nodes {
 		if problem := client.VoterProblem(n, within); problem != "" {
 			all = append(all, n.GetNodeId()+" "+problem)
-		} else if !client.Votes(n) {
+		} else if !client.IsVoter(n) {
 			all = append(all, n.GetNodeId()+" is not a voter")
 		}
 	}

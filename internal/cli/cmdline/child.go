@@ -53,9 +53,9 @@ func (c *Child) Wait() error { return c.cmd.Wait() }
 // Stderr is what the process wrote to its standard error, once it has ended.
 func (c *Child) Stderr() string { return strings.TrimSpace(c.stderr.String()) }
 
-// UntilClosed returns a context that ends when in does: how a child finds out
+// UntilInputEnds returns a context that ends when in does: how a child finds out
 // that its parent wants it no more, or is gone.
-func UntilClosed(ctx context.Context, in io.Reader) (context.Context, context.CancelFunc) {
+func UntilInputEnds(ctx context.Context, in io.Reader) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		_, _ = io.Copy(io.Discard, in) // an error is an end, too

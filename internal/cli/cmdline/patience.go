@@ -17,10 +17,10 @@ import (
 const (
 	// PatienceDefault is the default of --patience.
 	PatienceDefault = time.Minute
-	// NoticeAfter is after how long without progress people are told.
-	NoticeAfter = 5 * time.Second
-	// PatienceForWriter is how long a command waits for a log's writer when it can do without the answer.
-	PatienceForWriter = 2 * time.Second
+	// StallNoticeAfter is after how long without progress people are told.
+	StallNoticeAfter = 5 * time.Second
+	// WriterPatience is how long a command waits for a log's writer when it can do without the answer.
+	WriterPatience = 2 * time.Second
 
 	checkEvery = 100 * time.Millisecond
 )
@@ -38,7 +38,7 @@ type PatientTransfer struct {
 // Upload calls send with the input, and returns how much of that it has read. send must read on only as
 // acknowledgements come. Unless ctx has ended, gaveUp says that send failed because the limit has passed.
 func (t PatientTransfer) Upload(ctx context.Context, in io.Reader, send func(context.Context, io.Reader) error) (size int64, gaveUp bool, err error) {
-	w := &watch{PatientTransfer: t, awaited: "acknowledgement", verb: "sent"}
+	w := &transferWatch{PatientTransfer: t, awaited: "acknowledgement", verb: "sent"}
 	gaveUp, err = w.run(ctx, func(ctx context.Context) error {
 		// The pipe lets send end while a read of the input blocks.
 		piped, pipe := io.Pipe()
@@ -55,12 +55,12 @@ func (t PatientTransfer) Upload(ctx context.Context, in io.Reader, send func(con
 
 // Download calls receive with the output. gaveUp is that of Upload.
 func (t PatientTransfer) Download(ctx context.Context, out io.Writer, receive func(context.Context, io.Writer) error) (gaveUp bool, err error) {
-	w := &watch{PatientTransfer: t, awaited: "data", verb: "received"}
+	w := &transferWatch{PatientTransfer: t, awaited: "data", verb: "received"}
 	return w.run(ctx, func(ctx context.Context) error { return receive(ctx, watchedOutput{w, out}) })
 }
 
-// watch is one run of a PatientTransfer.
-type watch struct {
+// transferWatch is one run of a PatientTransfer.
+type transferWatch struct {
 	PatientTransfer
 	awaited, verb string // for messages
 
@@ -69,7 +69,7 @@ type watch struct {
 	since time.Time // when the wait for the service began; zero while the input or the output is waited for
 }
 
-func (w *watch) run(ctx context.Context, transfer func(context.Context) error) (gaveUp bool, err error) {
+func (w *transferWatch) run(ctx context.Context, transfer func(context.Context) error) (gaveUp bool, err error) {
 	ctx, end := context.WithCancelCause(ctx)
 	w.since = time.Now()
 	var watching sync.WaitGroup
@@ -80,7 +80,7 @@ func (w *watch) run(ctx context.Context, transfer func(context.Context) error) (
 	return err != nil && errors.Is(context.Cause(ctx), ErrPatienceOver), err
 }
 
-func (w *watch) watch(ctx context.Context, giveUp context.CancelCauseFunc) {
+func (w *transferWatch) watch(ctx context.Context, giveUp context.CancelCauseFunc) {
 	defer w.Progress.Clear()
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
@@ -97,22 +97,22 @@ func (w *watch) watch(ctx context.Context, giveUp context.CancelCauseFunc) {
 		case since.IsZero():
 		case w.Limit > 0 && quiet > w.Limit:
 			giveUp(ErrPatienceOver)
-		case quiet > NoticeAfter && !since.Equal(noticed):
+		case quiet > StallNoticeAfter && !since.Equal(noticed):
 			noticed = since
 			w.Progress.Clear()
-			fmt.Fprintf(w.Notices, "no %s for %s; trying on\n", w.awaited, output.Duration(NoticeAfter))
+			fmt.Fprintf(w.Notices, "no %s for %s; trying on\n", w.awaited, output.Duration(StallNoticeAfter))
 		}
 	}
 }
 
-func (w *watch) state() (size int64, since time.Time) {
+func (w *transferWatch) state() (size int64, since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.size, w.since
 }
 
 // pass calls a Read or a Write, whose duration does not count as a wait for the service.
-func (w *watch) pass(call func([]byte) (int, error), p []byte) (int, error) {
+func (w *transferWatch) pass(call func([]byte) (int, error), p []byte) (int, error) {
 	w.mu.Lock()
 	w.since = time.Time{}
 	w.mu.Unlock()
@@ -125,14 +125,14 @@ func (w *watch) pass(call func([]byte) (int, error), p []byte) (int, error) {
 }
 
 type watchedInput struct {
-	watch *watch
+	watch *transferWatch
 	in    io.Reader
 }
 
 func (x watchedInput) Read(p []byte) (int, error) { return x.watch.pass(x.in.Read, p) }
 
 type watchedOutput struct {
-	watch *watch
+	watch *transferWatch
 	out   io.Writer
 }
 

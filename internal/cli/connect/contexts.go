@@ -72,7 +72,7 @@ func (c *Contexts) Save() error {
 	if err := localdisk.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
 		return err
 	}
-	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(c.path), ".contexts-"))
+	f, err := localdisk.InheritOwnerOfFile(os.CreateTemp(filepath.Dir(c.path), ".contexts-"))
 	if err != nil {
 		return err
 	}

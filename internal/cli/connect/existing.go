@@ -65,7 +65,7 @@ func openSandbox(ctx context.Context, t Target, cfg node.Config) (_ *node.Node, 
 // explain adds what to do about an embedded node that does not start.
 func (t Target) explain(err error) error {
 	switch {
-	case errors.Is(err, errNoCluster), errors.Is(err, ErrNoNode):
+	case errors.Is(err, errNoCluster), errors.Is(err, errNoNode):
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "give the --bucket and the --data-dir that the node was run with")
 	case errs.Has[*cluster.LockedError](err):
 		return exit.Advise(err, "ask the running node: --addr HOST:PORT")

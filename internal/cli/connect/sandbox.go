@@ -25,11 +25,11 @@ import (
 // These names in a data directory are those of package cluster.
 const lockName, versionName, raftName = "LOCK", "VERSION", "raft"
 
-// ErrNoNode means that no node has ever started on a directory.
-var ErrNoNode = errors.New("is not the data directory of a node")
+// errNoNode means that no node has ever started on a directory.
+var errNoNode = errors.New("is not the data directory of a node")
 
 // startInSandbox starts a node on c.DataDir and a bucket, which it only reads. The directory stays locked
-// until done is called; done also closes the node. Errors: ErrNoNode, *cluster.LockedError, and
+// until done is called; done also closes the node. Errors: errNoNode, *cluster.LockedError, and
 // those of node.Open.
 func startInSandbox(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node.Node, done func() error, err error) {
 	var closers []func() error
@@ -46,9 +46,9 @@ func startInSandbox(ctx context.Context, bucket *blobstore.Bucket, c node.Config
 	}()
 	dir := c.DataDir
 	if _, err := os.Stat(filepath.Join(dir, raftName)); dir == "" || errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, fmt.Errorf("%q %w", dir, ErrNoNode)
+		return nil, nil, fmt.Errorf("%q %w", dir, errNoNode)
 	}
-	unlock, err := lock(dir)
+	unlock, err := lockDataDir(dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -72,14 +72,14 @@ func startInSandbox(ctx context.Context, bucket *blobstore.Bucket, c node.Config
 	closers = append(closers, c.Store.Close)
 	if url := c.Encryption.KeyStore; url != "" {
 		var closeKeys func() error
-		if c.Encryption.Store, closeKeys, err = openKeyStore(ctx, url, bucket.URL()); err != nil {
+		if c.Encryption.Store, closeKeys, err = openSandboxKeyStore(ctx, url, bucket.URL()); err != nil {
 			return nil, nil, &node.KeyError{Err: fmt.Errorf("key store: %w", err)}
 		}
 		closers = append(closers, closeKeys)
 	}
 	c.NoSync, c.MinFree = true, -1
 	if n, err = node.Open(ctx, c); err != nil {
-		return nil, nil, &renamed{err, c.DataDir, dir}
+		return nil, nil, &sandboxError{err, c.DataDir, dir}
 	}
 	closers = append(closers, n.Close)
 	return n, closeAll, nil
@@ -91,8 +91,8 @@ func withChangesInMemory(ctx context.Context, below *blobstore.Bucket, o overlay
 	return blobstore.New(raw, blobstore.Options{Logger: blobstore.OpenDefaultsOf(ctx).Logger})
 }
 
-// lock keeps a node from starting on a directory, and fails if one runs there.
-func lock(dir string) (unlock func() error, err error) {
+// lockDataDir keeps a node from starting on a directory, and fails if one runs there.
+func lockDataDir(dir string) (unlock func() error, err error) {
 	f, err := os.Open(filepath.Join(dir, lockName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return func() error { return nil }, nil // a running node has the file
@@ -122,11 +122,11 @@ func copyState(to, from string) error {
 	return os.CopyFS(filepath.Join(to, raftName), os.DirFS(filepath.Join(from, raftName)))
 }
 
-// renamed is an error about the copy of a directory, with the name of the original.
-type renamed struct {
+// sandboxError is an error about the copy of a directory, with the name of the original.
+type sandboxError struct {
 	err            error
 	copy, original string
 }
 
-func (e *renamed) Error() string { return strings.ReplaceAll(e.err.Error(), e.copy, e.original) }
-func (e *renamed) Unwrap() error { return e.err }
+func (e *sandboxError) Error() string { return strings.ReplaceAll(e.err.Error(), e.copy, e.original) }
+func (e *sandboxError) Unwrap() error { return e.err }

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 )
 
-// openKeyStore returns a key store whose changes stay in memory. The sandbox owns it if the node of bucketURL does.
-func openKeyStore(ctx context.Context, url, bucketURL string) (_ *blobstore.Bucket, done func() error, _ error) {
+// openSandboxKeyStore returns a key store whose changes stay in memory. The sandbox owns it if the node of bucketURL does.
+func openSandboxKeyStore(ctx context.Context, url, bucketURL string) (_ *blobstore.Bucket, done func() error, _ error) {
 	below, err := drivers.Open(ctx, url, blobstore.Options{ReadOnly: true})
 	if errors.Is(err, fs.ErrNotExist) { // a node would create the directory
 		memory, err := drivers.Open(ctx, "mem://", blobstore.Options{})

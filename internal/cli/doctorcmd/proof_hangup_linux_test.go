@@ -1,4 +1,4 @@
-package doctorcmd_test
+package doctorcmd
 
 import (
 	"io"

@@ -31,7 +31,7 @@ func (r *run) planJournals() {
 			url = connect.FileURL(r.dir)
 		}
 		prefix := fmt.Sprintf("%s%s%d/", r.Prefix, partJournal, i+1)
-		l := newLedger(ProofOptions{Bucket: url, Prefix: prefix}.WholePrefix(), r.Limits.beforeCleanup(), r.stop)
+		l := newLedger(proofOptions{Bucket: url, Prefix: prefix}.WholePrefix(), r.Limits.beforeCleanup(), r.stop)
 		l.unsorted = true
 		r.journalURLs = append(r.journalURLs, bucketurl.Below(url, prefix))
 		r.journals = append(r.journals, &place{localDir: bucketurl.Dir(bucketurl.Below(url, r.Prefix)), ledger: l})

@@ -30,8 +30,8 @@ type ledger struct {
 
 	mu       sync.Mutex
 	now      moment
-	limits   ProofRequests
-	made     ProofRequests
+	limits   proofRequests
+	made     proofRequests
 	stored   map[string]object // acknowledged, and no delete has begun
 	deleting map[string]bool   // a delete has begun, which may take effect at any later time
 	unswept  map[string]bool   // a create has begun, and no delete has succeeded since
@@ -46,7 +46,7 @@ type object struct {
 	since   moment
 }
 
-func newLedger(prefix string, limits ProofRequests, stop func(error)) *ledger {
+func newLedger(prefix string, limits proofRequests, stop func(error)) *ledger {
 	return &ledger{
 		prefix: prefix, stop: stop, limits: limits,
 		stored: map[string]object{}, deleting: map[string]bool{}, unswept: map[string]bool{},
@@ -174,7 +174,7 @@ func (l *ledger) listedLocked(a answer) string {
 func (l *ledger) short(key string) string { return strings.TrimPrefix(key, l.prefix) }
 
 // setLimits replaces the limits.
-func (l *ledger) setLimits(limits ProofRequests) {
+func (l *ledger) setLimits(limits proofRequests) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.limits = limits
@@ -206,7 +206,7 @@ func (l *ledger) shortAll(keys []string) []string {
 }
 
 // fill puts the requests into a result. It returns the first contradiction, or nil.
-func (l *ledger) fill(r *ProofResult) *brokenError {
+func (l *ledger) fill(r *proofResult) *brokenError {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r.Requests = l.made

@@ -13,7 +13,7 @@ type history struct {
 	stopped error
 }
 
-func newHistory(t *testing.T, limits ProofRequests) *history {
+func newHistory(t *testing.T, limits proofRequests) *history {
 	h := &history{t: t}
 	h.ledger = newLedger("p/", limits, func(err error) { h.stopped = err })
 	return h
@@ -71,7 +71,7 @@ func TestLedgerJudges(t *testing.T) {
 		"a listing is out of order": {func(h *history) { h.list("", true, "p/b", "p/a") }, "not in the order"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHistory(t, ProofRequests{Create: 9, Read: 9, List: 9, Delete: 9})
+			h := newHistory(t, proofRequests{Create: 9, Read: 9, List: 9, Delete: 9})
 			h.create("p/b", 1)
 			c.then(h)
 			if c.saw == "" {
@@ -84,7 +84,7 @@ func TestLedgerJudges(t *testing.T) {
 }
 
 func TestLedgerRefuses(t *testing.T) {
-	h := newHistory(t, ProofRequests{Create: 1, Delete: 1})
+	h := newHistory(t, proofRequests{Create: 1, Delete: 1})
 	_, err := h.ledger.begin(request{Kind: kindDelete, Key: "other"})
 	require.ErrorContains(t, err, "outside the run's prefix")
 	require.Equal(t, err, h.stopped)
@@ -93,5 +93,5 @@ func TestLedgerRefuses(t *testing.T) {
 	_, err = h.ledger.begin(request{Kind: kindCreate, Key: "p/b"})
 	require.ErrorIs(t, err, errLimit)
 	require.ErrorIs(t, h.stopped, errLimit)
-	require.Equal(t, ProofRequests{Create: 1}, h.ledger.made)
+	require.Equal(t, proofRequests{Create: 1}, h.ledger.made)
 }

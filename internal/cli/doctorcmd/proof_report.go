@@ -17,23 +17,23 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// ProofReport is meant for a bug report, so it has neither the bucket's URL nor a store's error text.
-type ProofReport struct {
-	Verdict     ProofVerdict  `json:"verdict"`
+// proofReport is meant for a bug report, so it has neither the bucket's URL nor a store's error text.
+type proofReport struct {
+	Verdict     proofVerdict  `json:"verdict"`
 	Wpd         release.Build `json:"wpd"`
 	Cores       int           `json:"cores"`
 	Scheme      string        `json:"scheme"`
 	OwnEndpoint bool          `json:"own_endpoint"` // the URL names a server
 	Seconds     float64       `json:"seconds"`
-	Limits      ProofRequests `json:"limits"`
+	Limits      proofRequests `json:"limits"`
 	Dollars     *float64      `json:"usd,omitempty"` // of the requests that were made
-	Store       *ProofResult  `json:"store"`
-	Model       *ProofResult  `json:"model,omitempty"`
+	Store       *proofResult  `json:"store"`
+	Model       *proofResult  `json:"model,omitempty"`
 }
 
-// NewProofReport describes the results of RunProof. prices and model may be nil.
-func NewProofReport(o ProofOptions, prices *requestbudget.Prices, store, model *ProofResult, took time.Duration) *ProofReport {
-	r := &ProofReport{Wpd: release.ReadBuild(), Cores: runtime.NumCPU(), Seconds: output.Round(took.Seconds()), Limits: o.Limits, Store: store, Model: model}
+// newProofReport describes the results of runProof. prices and model may be nil.
+func newProofReport(o proofOptions, prices *requestbudget.Prices, store, model *proofResult, took time.Duration) *proofReport {
+	r := &proofReport{Wpd: release.ReadBuild(), Cores: runtime.NumCPU(), Seconds: output.Round(took.Seconds()), Limits: o.Limits, Store: store, Model: model}
 	r.Verdict = r.deciding().Verdict
 	if u, err := url.Parse(o.Bucket); err == nil {
 		r.Scheme = u.Scheme
@@ -56,17 +56,17 @@ func NewProofReport(o ProofOptions, prices *requestbudget.Prices, store, model *
 }
 
 // deciding returns the model's result if only that has not passed, which points to wpd or this machine.
-func (r *ProofReport) deciding() *ProofResult {
-	if r.Store.Verdict == ProofPassed && r.Model != nil {
+func (r *proofReport) deciding() *proofResult {
+	if r.Store.Verdict == proofPassed && r.Model != nil {
 		return r.Model
 	}
 	return r.Store
 }
 
 // Err returns the command's error, with its exit code; nil if the proof has passed.
-func (r *ProofReport) Err() error {
+func (r *proofReport) Err() error {
 	result := r.deciding()
-	if result.Verdict == ProofPassed {
+	if result.Verdict == proofPassed {
 		return nil
 	}
 	err := fmt.Errorf("%s: %w", result.Step, result.Err)
@@ -76,7 +76,7 @@ func (r *ProofReport) Err() error {
 	switch {
 	case result.brokeAPromise && result == r.Store:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "use another store; docs/operations/stores.md says which are known, and what to set")
-	case result.Verdict == ProofFailed:
+	case result.Verdict == proofFailed:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "test the store alone, without --prove; if it passes, report this to wpd's maintainers")
 	case errors.Is(err, errStillListed):
 		return exit.Advise(exit.WithCode(exit.Unavailable, err), "list that prefix later, and delete what is still there")
@@ -85,7 +85,7 @@ func (r *ProofReport) Err() error {
 }
 
 // Print shows the report to a person.
-func (r *ProofReport) Print(w io.Writer, ink output.Ink) error {
+func (r *proofReport) Print(w io.Writer, ink output.Ink) error {
 	if err := r.printTimes(w, ink); err != nil {
 		return err
 	}
@@ -119,13 +119,13 @@ func (r *ProofReport) Print(w io.Writer, ink output.Ink) error {
 		{"took", output.Duration(output.Seconds(r.Seconds))},
 		{"verdict", proofVerdictText(ink, s)},
 	}
-	if r.Model != nil && r.Model.Verdict != ProofPassed {
+	if r.Model != nil && r.Model.Verdict != proofPassed {
 		fields = append(fields, [2]string{"on the model", proofVerdictText(ink, r.Model)})
 	}
 	return output.Fields(w, ink, fields)
 }
 
-func (r *ProofReport) printTimes(w io.Writer, ink output.Ink) error {
+func (r *proofReport) printTimes(w io.Writer, ink output.Ink) error {
 	var rows [][]string
 	figures := []string{string(kindCreate), string(kindRead), string(kindList), string(kindDelete)}
 	for i := range r.Store.JournalRequests {
@@ -149,7 +149,7 @@ func (r *ProofReport) printTimes(w io.Writer, ink output.Ink) error {
 }
 
 // timeCells leaves out a 99th percentile of fewer than 100 measurements. r may be nil.
-func timeCells(r *ProofResult, figure string) []string {
+func timeCells(r *proofResult, figure string) []string {
 	cells := []string{"-", "-"}
 	if r == nil {
 		return cells
@@ -175,11 +175,11 @@ func countsText(counts map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-func proofVerdictText(ink output.Ink, r *ProofResult) string {
+func proofVerdictText(ink output.Ink, r *proofResult) string {
 	switch r.Verdict {
-	case ProofPassed:
+	case proofPassed:
 		return ink.Green(fmt.Sprintf("passed: all %s acknowledged entries were read back, and the store never contradicted itself", output.Count(r.Acknowledged)))
-	case ProofFailed:
+	case proofFailed:
 		return ink.Red(fmt.Sprintf("FAILED at %q: %s", r.Step, r.Why))
 	}
 	return fmt.Sprintf("unclear, ended at %q: %s", r.Step, r.Why)

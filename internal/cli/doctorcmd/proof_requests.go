@@ -18,15 +18,15 @@ const (
 
 var kinds = []kind{kindCreate, kindRead, kindList, kindDelete}
 
-// ProofRequests counts requests by kind. Each page of a listing is one.
-type ProofRequests struct {
+// proofRequests counts requests by kind. Each page of a listing is one.
+type proofRequests struct {
 	Create int `json:"create"`
 	Read   int `json:"read"`
 	List   int `json:"list"`
 	Delete int `json:"delete"`
 }
 
-func (r *ProofRequests) of(k kind) *int {
+func (r *proofRequests) of(k kind) *int {
 	switch k {
 	case kindCreate:
 		return &r.Create
@@ -39,10 +39,10 @@ func (r *ProofRequests) of(k kind) *int {
 }
 
 // Total adds up the kinds.
-func (r ProofRequests) Total() int { return r.Create + r.Read + r.List + r.Delete }
+func (r proofRequests) Total() int { return r.Create + r.Read + r.List + r.Delete }
 
 // Dollars returns what the requests cost.
-func (r ProofRequests) Dollars(p *requestbudget.Prices) float64 {
+func (r proofRequests) Dollars(p *requestbudget.Prices) float64 {
 	return p.Requests(float64(r.Create), float64(r.Read), float64(r.List), float64(r.Delete))
 }
 
@@ -53,15 +53,15 @@ const (
 	pageKeys = 1000
 )
 
-// ProofLimits returns the most requests that a run of so long makes, with the removal of its objects. They suffice for a
+// proofLimits returns the most requests that a run of so long makes, with the removal of its objects. They suffice for a
 // store without latency, on which each entry is an object.
-func ProofLimits(d time.Duration) ProofRequests {
+func proofLimits(d time.Duration) proofRequests {
 	seconds := int((d + allowance).Seconds())
-	return ProofRequests{Create: 80 * seconds, Read: 400 * seconds, List: 20 * seconds, Delete: 160 * seconds}
+	return proofRequests{Create: 80 * seconds, Read: 400 * seconds, List: 20 * seconds, Delete: 160 * seconds}
 }
 
 // beforeCleanup returns the part of the limits that leaves enough to delete and list all that was created.
-func (r ProofRequests) beforeCleanup() ProofRequests {
+func (r proofRequests) beforeCleanup() proofRequests {
 	r.Delete = max(r.Delete-r.Create-r.Create/8, 0)
 	r.List -= r.List / 8
 	return r

@@ -22,26 +22,26 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 )
 
-// ProofOptions describe a proof.
-type ProofOptions struct {
+// proofOptions describe a proof.
+type proofOptions struct {
 	Bucket   string        // a URL that several processes can open
-	Prefix   string        // from NewProofPrefix
+	Prefix   string        // from newProofPrefix
 	Duration time.Duration // of the faults; each kind happens at least once
-	Limits   ProofRequests
+	Limits   proofRequests
 	Progress func(step string) // may be nil
 
-	// JournalBuckets keep the journals of the stateless node's log, below Prefix. Each has ProofLimits of its own.
+	// JournalBuckets keep the journals of the stateless node's log, below Prefix. Each has Limits of its own.
 	JournalBuckets []string
 	JournalPrices  []*requestbudget.Prices // one for each, which may be nil
 }
 
-// NewProofPrefix returns a prefix that no other run has.
-func NewProofPrefix() string {
+// newProofPrefix returns a prefix that no other run has.
+func newProofPrefix() string {
 	return doctor.ScratchPrefix + "proof-" + strings.ToLower(rand.Text()) + "/"
 }
 
 // WholePrefix returns Prefix behind that of the bucket's URL. It may name something of the user's.
-func (o ProofOptions) WholePrefix() string {
+func (o proofOptions) WholePrefix() string {
 	u, err := url.Parse(o.Bucket)
 	if err != nil {
 		return o.Prefix // such a bucket does not open
@@ -49,9 +49,9 @@ func (o ProofOptions) WholePrefix() string {
 	return u.Query().Get("prefix") + o.Prefix
 }
 
-// RunProof tests wpd on the bucket, and at the same time on the model of S3. When it returns, its processes have ended and
+// runProof tests wpd on the bucket, and at the same time on the model of S3. When it returns, its processes have ended and
 // its objects are removed, even if ctx has ended. The model's result is nil if the bucket's run has cut it short.
-func RunProof(ctx context.Context, o ProofOptions) (store, model *ProofResult) {
+func runProof(ctx context.Context, o proofOptions) (store, model *proofResult) {
 	addrs, err := freeAddrs(2 * addrsPerRun) // at once, so that the two runs cannot choose the same
 	if err != nil {
 		store = newResult()
@@ -63,12 +63,12 @@ func RunProof(ctx context.Context, o ProofOptions) (store, model *ProofResult) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r := &run{ProofOptions: o, model: true, addrs: addrs[addrsPerRun:]}
+		r := &run{proofOptions: o, model: true, addrs: addrs[addrsPerRun:]}
 		r.Progress = nil
 		model = r.once(modelCtx)
 	}()
-	store = (&run{ProofOptions: o, addrs: addrs[:addrsPerRun]}).once(ctx)
-	if store.Verdict != ProofPassed {
+	store = (&run{proofOptions: o, addrs: addrs[:addrsPerRun]}).once(ctx)
+	if store.Verdict != proofPassed {
 		cancel()
 	}
 	if o.Progress != nil {
@@ -83,7 +83,7 @@ func RunProof(ctx context.Context, o ProofOptions) (store, model *ProofResult) {
 
 // run is a proof on one store. Only the ledgers and stop are safe for concurrent use.
 type run struct {
-	ProofOptions
+	proofOptions
 	place       // in the main bucket
 	journals    []*place
 	journalURLs []string // of those places
@@ -95,10 +95,10 @@ type run struct {
 
 	processes []*process
 	times     map[string][]time.Duration // of wpd's figures
-	result    *ProofResult
+	result    *proofResult
 }
 
-func (r *run) once(ctx context.Context) *ProofResult {
+func (r *run) once(ctx context.Context) *proofResult {
 	ctx, r.stop = context.WithCancelCause(ctx)
 	defer r.stop(nil)
 	r.times = map[string][]time.Duration{}

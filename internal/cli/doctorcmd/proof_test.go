@@ -1,4 +1,4 @@
-package doctorcmd_test
+package doctorcmd
 
 import (
 	"context"
@@ -21,7 +21,6 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
-	"github.com/wpd-io/wpd/internal/cli/doctorcmd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/testcluster/fakes3"
 	"github.com/wpd-io/wpd/testcluster/stores"
@@ -29,7 +28,7 @@ import (
 
 func TestMain(m *testing.M) {
 	os.Exit(clitest.MainWith(m, func() []*cobra.Command {
-		return []*cobra.Command{doctorcmd.NewCommand(), doctorcmd.NewProofNodeCommand()}
+		return []*cobra.Command{NewCommand(), NewProofNodeCommand()}
 	}))
 }
 
@@ -111,13 +110,13 @@ func testPasses(t *testing.T) {
 	s.requireAsBefore(t)
 	s.requireAnonymous(t, stdout)
 
-	var report doctorcmd.ProofReport
+	var report proofReport
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
-	require.Equal(t, doctorcmd.ProofPassed, report.Verdict)
+	require.Equal(t, proofPassed, report.Verdict)
 	require.LessOrEqual(t, int(s.requests.Load()), report.Store.Requests.Total(), "every process's requests are counted")
 	require.Positive(t, *report.Dollars)
-	for _, r := range []*doctorcmd.ProofResult{report.Store, report.Model} {
-		require.Equal(t, doctorcmd.ProofPassed, r.Verdict)
+	for _, r := range []*proofResult{report.Store, report.Model} {
+		require.Equal(t, proofPassed, r.Verdict)
 		require.Positive(t, r.Acknowledged)
 		for _, name := range []string{"kill", "overlapping start", "backup", "garbage collection"} {
 			require.Equal(t, 1, r.Faults["stateless node"][name], name)
@@ -152,7 +151,7 @@ func testWithJournalBuckets(t *testing.T) {
 	require.Empty(t, left)
 	require.Empty(t, express.Keys())
 
-	var report doctorcmd.ProofReport
+	var report proofReport
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report))
 	require.Positive(t, slots.Load())
 	require.LessOrEqual(t, int(member.requests.Load()), report.Store.JournalRequests[0].Total(), "every process's requests are counted")
@@ -272,9 +271,9 @@ func testFailsOnUnsafeStores(t *testing.T) {
 func testStopsAtItsLimits(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, nil)
-	limits := doctorcmd.ProofRequests{Create: 80, Read: 800, List: 200, Delete: 200}
-	result, _ := doctorcmd.RunProof(t.Context(), doctorcmd.ProofOptions{Bucket: s.url, Prefix: doctorcmd.NewProofPrefix(), Duration: time.Hour, Limits: limits})
-	require.Equal(t, doctorcmd.ProofUnclear, result.Verdict)
+	limits := proofRequests{Create: 80, Read: 800, List: 200, Delete: 200}
+	result, _ := runProof(t.Context(), proofOptions{Bucket: s.url, Prefix: newProofPrefix(), Duration: time.Hour, Limits: limits})
+	require.Equal(t, proofUnclear, result.Verdict)
 	require.Contains(t, result.Why, "limit of requests")
 	require.Equal(t, limits.Create, result.Requests.Create)
 	require.LessOrEqual(t, int(s.requests.Load()), result.Requests.Total())
@@ -291,7 +290,7 @@ func testCleansUpWhenInterrupted(t *testing.T) {
 		}
 		return false
 	})
-	result, model := doctorcmd.RunProof(ctx, doctorcmd.ProofOptions{Bucket: s.url, Prefix: doctorcmd.NewProofPrefix(), Duration: time.Minute, Limits: doctorcmd.ProofLimits(time.Minute)})
+	result, model := runProof(ctx, proofOptions{Bucket: s.url, Prefix: newProofPrefix(), Duration: time.Minute, Limits: proofLimits(time.Minute)})
 	require.Equal(t, "stateless node: backup", result.Step)
 	require.Equal(t, "interrupted", result.Why)
 	require.Nil(t, model)
@@ -310,12 +309,12 @@ func testListsDeletedObjects(t *testing.T) {
 		fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%sdeleted</Key></Contents></ListBucketResult>", prefix)
 		return true
 	})
-	limits := doctorcmd.ProofRequests{Create: 8, Read: 800, List: 200, Delete: 200}
-	o := doctorcmd.ProofOptions{Bucket: s.url, Prefix: doctorcmd.NewProofPrefix(), Duration: time.Hour, Limits: limits}
-	result, _ := doctorcmd.RunProof(t.Context(), o)
+	limits := proofRequests{Create: 8, Read: 800, List: 200, Delete: 200}
+	o := proofOptions{Bucket: s.url, Prefix: newProofPrefix(), Duration: time.Hour, Limits: limits}
+	result, _ := runProof(t.Context(), o)
 	require.Equal(t, "the store still lists objects that it has deleted", result.Why)
 	require.NotEmpty(t, result.Left)
-	_, advice := exit.Classify(doctorcmd.NewProofReport(o, nil, result, nil, 0).Err())
+	_, advice := exit.Classify(newProofReport(o, nil, result, nil, 0).Err())
 	require.Contains(t, advice, "list that prefix later")
 	require.EqualValues(t, 1+3, listings.Load(), "one at the start, and a few at the end")
 }

@@ -49,7 +49,7 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 		return exit.UsageError(cmd, err)
 	}
 	progress := output.NewProgress(cmd)
-	o := ProofOptions{Bucket: c.bucket, Prefix: NewProofPrefix(), Duration: c.prove, Limits: ProofLimits(c.prove)}
+	o := proofOptions{Bucket: c.bucket, Prefix: newProofPrefix(), Duration: c.prove, Limits: proofLimits(c.prove)}
 	o.JournalBuckets = c.journalBuckets
 	for _, url := range c.journalBuckets {
 		p, err := requestbudget.JournalPricesOf(url, c.prices)
@@ -63,11 +63,11 @@ func (c *doctorConfig) runProof(cmd *cobra.Command) error {
 	ctx, stop := untilHangup(cmd.Context())
 	defer stop()
 	began := time.Now()
-	store, model := RunProof(ctx, o)
+	store, model := runProof(ctx, o)
 	progress.Clear()
-	report := NewProofReport(o, prices, store, model, time.Since(began))
+	report := newProofReport(o, prices, store, model, time.Since(began))
 	err = output.Result(cmd, report, report.Print)
-	onlyInterrupted := ctx.Err() != nil && report.Verdict == ProofUnclear && store.Left == ""
+	onlyInterrupted := ctx.Err() != nil && report.Verdict == proofUnclear && store.Left == ""
 	if !onlyInterrupted {
 		return errors.Join(report.Err(), err)
 	}
@@ -86,7 +86,7 @@ func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // announcement says what a proof will do. prices may be nil.
-func announcement(o ProofOptions, prices *requestbudget.Prices) string {
+func announcement(o proofOptions, prices *requestbudget.Prices) string {
 	cost := "This bucket has no list prices; --prices gives them."
 	if prices != nil {
 		cost = fmt.Sprintf("They cost at most %s (prices: %s).", requestbudget.DollarsText(o.Limits.Dollars(prices)), prices.Source)
@@ -94,7 +94,7 @@ func announcement(o ProofOptions, prices *requestbudget.Prices) string {
 	text := fmt.Sprintf("This injects faults for %v, and then checks the result. It writes only below %s, and removes that.\nIt stops at %s requests. %s",
 		o.Duration, o.WholePrefix(), output.Count(o.Limits.Total()), cost)
 	for i, url := range o.JournalBuckets {
-		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobstore.Redact(url), ProofOptions{Bucket: url, Prefix: o.Prefix}.WholePrefix())
+		text += fmt.Sprintf("\nIn the journal bucket %s it writes only below %s, with the same limit", blobstore.Redact(url), proofOptions{Bucket: url, Prefix: o.Prefix}.WholePrefix())
 		if p := o.JournalPrices[i]; p != nil {
 			text += ", for at most " + requestbudget.DollarsText(o.Limits.Dollars(p))
 		}

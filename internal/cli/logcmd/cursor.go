@@ -73,13 +73,13 @@ If some logs are unavailable, it lists the others, names those, and exits with 6
 		ValidArgsFunction: lookup.CompleteLogs,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return ShowCursors(ctx, cmd, c, args) })
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error { return showCursors(ctx, cmd, c, args) })
 	}
 	connect.AddFlags(cmd)
 	return cmd
 }
 
-func ShowCursors(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string) error {
+func showCursors(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string) error {
 	all, missing, err := listCursors(ctx, c, logs)
 	if err != nil {
 		return err

@@ -144,7 +144,7 @@ func stateOfSource(ctx context.Context, cmd *cobra.Command, c *wpd.Client, fork 
 	if isRestored(fork) {
 		return sourceRestored
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	log, err := c.Log(ctx, f.Source)
 	switch {

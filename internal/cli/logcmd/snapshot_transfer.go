@@ -246,7 +246,7 @@ func writeNewFile(path string, write func(io.Writer) error) error {
 	if _, err := os.Lstat(path); err == nil {
 		return exit.Advise(fmt.Errorf("%s: %w", path, fs.ErrExist), "remove the file, or name another")
 	}
-	f, err := localdisk.GiveFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
+	f, err := localdisk.InheritOwnerOfFile(os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-"))
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func WarnOfZone(cmd *cobra.Command, zone string) {
 // WarnOfTooFewNodes warns if the cluster is too small for the journals that a log was just given.
 // It says nothing if it cannot list the nodes, for example because the token may not.
 func WarnOfTooFewNodes(ctx context.Context, cmd *cobra.Command, a *client.Admin) {
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	if status, err := a.Status(ctx); err == nil && len(status.GetJournals().GetBuckets()) > 0 {
 		return // its journals need no nodes

@@ -20,7 +20,7 @@ func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
 
 // AnyOpenTransaction is OpenTransaction at a node. The command's work is done, so a node that does not answer is no error.
 func AnyOpenTransaction(ctx context.Context, stderr io.Writer, log *wpd.Log) {
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	tail, err := log.Tail(ctx, wpd.AllowStale())
 	if err != nil {

@@ -35,7 +35,7 @@ func SpaceKept(name, when string) string {
 // TrashKeepsSpace prints SpaceKept for each name under which the trash has an earlier state of a log: its own,
 // or its topic's. It is only a hint, so it says nothing if the node cannot tell.
 func TrashKeepsSpace(ctx context.Context, stderr io.Writer, c *wpd.Client, info wpd.LogInfo) {
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	topic, _ := fsm.SplitPartition(info.Name)
 	expires := make(map[string]time.Time)

@@ -23,7 +23,7 @@ func ReadFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *R
 	out.subject = "log " + l.Ref()
 	out.takeValuesFromBucket(ctx, b, l)
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
-	src := newBucketSource(out, b, []BucketPartition{{Log: l, From: s.From}})
+	src := newBucketSource(out, b, []bucketPartition{{Log: l, From: s.From}})
 	if err := src.locate(ctx); err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func ReadFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *R
 }
 
 // readTopicFromBucket is readFromTopic without a node. s.Filter must be one for records.
-func readTopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []BucketPartition, s *RunOptions) error {
+func readTopicFromBucket(ctx context.Context, b *offline.Bucket, partitions []bucketPartition, s *RunOptions) error {
 	out := newTopicOutput(s)
 	src := bucketTopic{newBucketSource(out, b, partitions)}
 	if err := src.locate(ctx); err != nil {
@@ -53,7 +53,7 @@ type bucketSource struct {
 	entry [1]wpd.Entry     // the memory of each page
 }
 
-func newBucketSource(out *readOutput, b *offline.Bucket, partitions []BucketPartition) *bucketSource {
+func newBucketSource(out *readOutput, b *offline.Bucket, partitions []bucketPartition) *bucketSource {
 	src := &bucketSource{out: out}
 	for _, p := range partitions {
 		src.partitions = append(src.partitions, newPartitionScan(b, p, out))

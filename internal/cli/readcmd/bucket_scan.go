@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// BucketPartition is a partition to read, and where its read starts.
-type BucketPartition struct {
+// bucketPartition is a partition to read, and where its read starts.
+type bucketPartition struct {
 	Number int
 	Log    *offline.Log
 	From   cmdline.Place
@@ -21,7 +21,7 @@ type BucketPartition struct {
 
 // partitionScan is the read of one log or partition in a bucket.
 type partitionScan struct {
-	BucketPartition
+	bucketPartition
 	bucket  *offline.Bucket
 	options *RunOptions
 	inTopic bool
@@ -44,8 +44,8 @@ type scanned struct {
 	missed *wpd.MissedDeletionsError
 }
 
-func newPartitionScan(b *offline.Bucket, of BucketPartition, out *readOutput) *partitionScan {
-	p := &partitionScan{BucketPartition: of, bucket: b, options: out.options, inTopic: out.isTopic}
+func newPartitionScan(b *offline.Bucket, of bucketPartition, out *readOutput) *partitionScan {
+	p := &partitionScan{bucketPartition: of, bucket: b, options: out.options, inTopic: out.isTopic}
 	p.deletions = newBucketDeletions(of.Log.Info(), of.From)
 	p.rest = offline.ReadOptions{To: out.options.To, Cleaning: &p.cleaning}
 	return p

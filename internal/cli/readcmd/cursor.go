@@ -33,8 +33,8 @@ const (
 	lastCommitPatience = 10 * time.Second
 )
 
-// Cursor says which cursor a read moves, and where its entries go.
-type Cursor struct {
+// cursorOptions says which cursor a read moves, and where its entries go.
+type cursorOptions struct {
 	Name     string
 	Exec     string // a shell command that gets the entries; empty: they go to stdout
 	Batch    uint64 // the most entries that are handed over at once; at least 1
@@ -44,7 +44,7 @@ type Cursor struct {
 // cursorRead is one wpd read --cursor: the read of a log, with a commit after each page.
 type cursorRead struct {
 	nodeLog // starts where the cursor stood at first
-	cursor  Cursor
+	cursor  cursorOptions
 	options *RunOptions
 	r       *wpd.CursorReader
 
@@ -57,7 +57,7 @@ type cursorRead struct {
 
 // readFromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
 // The start in s counts only if the cursor does not exist yet.
-func readFromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *RunOptions) (err error) {
+func readFromCursor(ctx context.Context, log *wpd.Log, cursor cursorOptions, s *RunOptions) (err error) {
 	c := &cursorRead{cursor: cursor, options: s}
 	c.nodeLog = nodeLog{out: newReadOutput(s), log: log, stopsAtLoss: !cursor.SkipLost}
 	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one

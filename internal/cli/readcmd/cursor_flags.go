@@ -24,7 +24,7 @@ reach it as several lines, which gives a warning; --format json or length keeps 
 `
 
 // cursorFlags are the flags of wpd read that are about a cursor.
-type cursorFlags struct{ Cursor }
+type cursorFlags struct{ cursorOptions }
 
 func (c *cursorFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()

@@ -113,7 +113,7 @@ func (l *nodeLog) checkEnd(ctx context.Context) error {
 
 // noteTransactionLast makes the read end with a note if an open transaction holds it back.
 func (l *nodeLog) noteTransactionLast(ctx context.Context) {
-	if !l.out.held || l.out.options.IsDefaultLevel() { // that level has waited for all but those that began after the read
+	if !l.out.held || l.out.options.isDefaultLevel() { // that level has waited for all but those that began after the read
 		return
 	}
 	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, l.reader.Position()) }

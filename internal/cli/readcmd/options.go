@@ -36,16 +36,16 @@ type RunOptions struct {
 	IsTail    bool // the command is wpd tail, which has no --from to go on with
 }
 
-// NewProgress returns the progress line of the read. It is silent where it would be in the way of the entries.
-func (s *RunOptions) NewProgress() *output.Progress {
+// newProgress returns the progress line of the read. It is silent where it would be in the way of the entries.
+func (s *RunOptions) newProgress() *output.Progress {
 	if s.CountOnly || s.wholeOutput() {
 		return s.Streams.NewProgress()
 	}
 	return &output.Progress{}
 }
 
-// IsDefaultLevel reports whether a read at a node has the default of package wpd.
-func (s *RunOptions) IsDefaultLevel() bool {
+// isDefaultLevel reports whether a read at a node has the default of package wpd.
+func (s *RunOptions) isDefaultLevel() bool {
 	return !s.Linearizable && !s.AllowStale && !s.Follow && s.MaxLag == 0
 }
 

@@ -60,7 +60,7 @@ func newReadOutput(s *RunOptions) *readOutput {
 		streams:  s.Streams,
 		w:        w,
 		entries:  entries,
-		progress: s.NewProgress(),
+		progress: s.newProgress(),
 		subject:  "log " + s.Name,
 		byTime:   s.From.Kind == cmdline.PlaceTime,
 	}

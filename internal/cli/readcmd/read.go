@@ -228,7 +228,7 @@ func (c *readCommand) run(cmd *cobra.Command) error {
 	}
 	cmdline.SayZone(cmd, "from", "until")
 	if c.cursor.Name != "" {
-		return readUnderCursor(cmd, &s, c.cursor.Cursor)
+		return readUnderCursor(cmd, &s, c.cursor.cursorOptions)
 	}
 	if bucket := connect.OfflineURL(cmd); bucket != "" {
 		return readBucket(cmd, bucket, &s)
@@ -248,7 +248,7 @@ func readLog(cmd *cobra.Command, s *RunOptions) error {
 	return readFromLog(ctx, log, done, s)
 }
 
-func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor Cursor) error {
+func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor cursorOptions) error {
 	return connect.WithClient(cmd, func(ctx context.Context, client *wpd.Client) error {
 		log, err := lookup.Partition(ctx, cmd, client, s.Name)
 		if err != nil {
@@ -262,7 +262,7 @@ func readBucket(cmd *cobra.Command, url string, s *RunOptions) error {
 	if s.Follow || s.Linearizable || s.MaxLag > 0 {
 		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or wait for its entries: --follow, --linearizable and --max-lag need a server, or --data-dir")
 	}
-	return connect.WithOfflineBucket(cmd, url, s.NewProgress(), func(ctx context.Context, b *offline.Bucket) error {
+	return connect.WithOfflineBucket(cmd, url, s.newProgress(), func(ctx context.Context, b *offline.Bucket) error {
 		log, err := lookup.PartitionInBucket(cmd, b, s.Name)
 		if err != nil {
 			return err

@@ -48,7 +48,7 @@ func (s *RunOptions) catchUp(ctx context.Context, logs ...*wpd.Log) {
 		return
 	}
 	err := topicio.Each(ctx, len(logs), func(ctx context.Context, i int) error {
-		ctx, cancel := context.WithTimeout(ctx, cmdline.NoticeAfter)
+		ctx, cancel := context.WithTimeout(ctx, cmdline.StallNoticeAfter)
 		defer cancel()
 		_, err := logs[i].Tail(ctx)
 		return err
@@ -73,7 +73,7 @@ func (o *readOutput) readerWarns(warning error) {
 
 // noteTransaction names the transaction that has ended a read. It may be over by now.
 func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	if tail, err := log.Tail(ctx, wpd.AllowStale()); err == nil && tail > next {
 		notice.OpenTransaction(o.streams.Err, log.Name(), next, tail)

@@ -174,7 +174,7 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s RunOptions
 	q.Where = filter.ForRecords(s.Where)
 	q.CountOnly = s.CountOnly
 	q.Follow = s.Follow
-	q.ByDefault = s.IsDefaultLevel()
+	q.ByDefault = s.isDefaultLevel()
 	q.Linearizable = s.Linearizable || q.ByDefault
 	if cmd.Flags().Changed("partition") && len(c.partitions) == 0 {
 		c.partitions = []string{""}

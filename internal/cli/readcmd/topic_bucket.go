@@ -33,7 +33,7 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *RunOpti
 			return exit.UsageError(cmd, err)
 		}
 	}
-	return connect.WithOfflineBucket(cmd, url, s.NewProgress(), func(ctx context.Context, b *offline.Bucket) error {
+	return connect.WithOfflineBucket(cmd, url, s.newProgress(), func(ctx context.Context, b *offline.Bucket) error {
 		logs, err := lookup.TopicInBucket(cmd, b, s.Name)
 		if err != nil {
 			return err
@@ -41,9 +41,9 @@ func (c *topicReadCommand) readBucket(cmd *cobra.Command, url string, s *RunOpti
 		if err := lookup.CheckPartitionsOf(lookup.LogName(s.Name), len(logs), append(slices.Sorted(maps.Keys(offsets)), q.Partitions...)...); err != nil {
 			return err
 		}
-		var partitions []BucketPartition
+		var partitions []bucketPartition
 		for number, log := range logs {
-			p := BucketPartition{Number: number, Log: log, From: s.From}
+			p := bucketPartition{Number: number, Log: log, From: s.From}
 			if place, given := offsets[number]; given {
 				p.From = place
 			}

@@ -26,9 +26,9 @@ func validate(cmd *cobra.Command, s *config.Settings) error {
 	return err
 }
 
-// ShowSettings prints the settings, and then fails as wpd serve would. A missing bucket or
+// showSettings prints the settings, and then fails as wpd serve would. A missing bucket or
 // data directory is only a warning, so that the defaults and a partial file can be shown.
-func ShowSettings(cmd *cobra.Command, s *config.Settings) error {
+func showSettings(cmd *cobra.Command, s *config.Settings) error {
 	if err := s.CheckRequired(cmd); err != nil {
 		s.Warnings = append(s.Warnings, "wpd serve would not start: "+err.Error())
 	}

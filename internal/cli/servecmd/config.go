@@ -41,7 +41,7 @@ missing bucket or data directory is only a warning.`,
 			if err := s.Load(cmd, os.Environ()); err != nil {
 				return err
 			}
-			return ShowSettings(cmd, s)
+			return showSettings(cmd, s)
 		},
 	}
 	s.AddFlags(cmd)

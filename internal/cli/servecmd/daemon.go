@@ -45,7 +45,7 @@ func BindServe(cmd *cobra.Command) {
 		ctx := cmd.Context()
 		if endWithStdin {
 			var cancel context.CancelFunc
-			ctx, cancel = cmdline.UntilClosed(ctx, cmd.InOrStdin())
+			ctx, cancel = cmdline.UntilInputEnds(ctx, cmd.InOrStdin())
 			defer cancel()
 		}
 		reread := func() (*config.Settings, error) { return s.Reread(cmd, os.Environ()) }
@@ -107,7 +107,7 @@ func (s *Daemon) Run(ctx context.Context) error {
 		return errors.Join(err, n.Close())
 	}
 	log.Info("wpd is open", "node", status.GetNodeId(), "identity", status.GetIdentity(), "cluster", status.GetClusterId(),
-		"boot", status.GetBoot(), "bucket", status.GetBucket(), "listen", AddrText(n.Addr()), "http_listen", AddrText(n.HTTPAddr()), "kafka_listen", AddrText(n.KafkaAddr()),
+		"boot", status.GetBoot(), "bucket", status.GetBucket(), "listen", addrText(n.Addr()), "http_listen", addrText(n.HTTPAddr()), "kafka_listen", addrText(n.KafkaAddr()),
 		"took", time.Since(start).Round(time.Millisecond))
 	if s.Opened != nil {
 		s.Opened(n)
@@ -148,16 +148,16 @@ func (s *Daemon) handler(level slog.Leveler) slog.Handler {
 // sayReady says, whatever the log level is, that the node serves and where: a
 // line that starts with "ready", or a record with that message.
 func (s *Daemon) sayReady(n *node.Node) {
-	grpc, http := AddrText(n.Addr()), AddrText(n.HTTPAddr())
+	grpc, http := addrText(n.Addr()), addrText(n.HTTPAddr())
 	if s.LogFormat == "json" {
-		slog.New(s.handler(slog.LevelInfo)).Info("ready", "grpc", grpc, "http", http, "kafka", AddrText(n.KafkaAddr()))
+		slog.New(s.handler(slog.LevelInfo)).Info("ready", "grpc", grpc, "http", http, "kafka", addrText(n.KafkaAddr()))
 		return
 	}
 	fmt.Fprintf(s.Out, "ready grpc=%s http=%s\n", grpc, http)
 }
 
-// AddrText formats a listener's address, or "none" if there is no listener.
-func AddrText(a interface{ String() string }) string {
+// addrText formats a listener's address, or "none" if there is no listener.
+func addrText(a interface{ String() string }) string {
 	if a == nil {
 		return config.None
 	}

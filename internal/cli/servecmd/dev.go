@@ -77,7 +77,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	connect.WarnOfIgnoredVariables(cmd)
-	ctx, stop := UntilTerminalCloses(cmd.Context())
+	ctx, stop := untilTerminalCloses(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)
 	lost := d.dir == ""
@@ -112,7 +112,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 			return // for a program; what it needs comes with "ready"
 		}
 		ink := output.InkFor(cmd, w)
-		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), release.ReadBuild().Version, ink.Dim("gRPC"), AddrText(n.Addr()))
+		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), release.ReadBuild().Version, ink.Dim("gRPC"), addrText(n.Addr()))
 		if a := n.HTTPAddr(); a != nil {
 			fmt.Fprintf(w, "  %s  http://%s/\n", ink.Dim("HTTP"), a)
 			if d.Node.HTTPAPI.Enabled {

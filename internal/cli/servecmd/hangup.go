@@ -20,10 +20,10 @@ func notifyHangups() (_ <-chan os.Signal, stop func()) {
 	return hangups, func() { signal.Stop(hangups) }
 }
 
-// UntilTerminalCloses is for a server that belongs to its terminal, and has nothing to reload.
+// untilTerminalCloses is for a server that belongs to its terminal, and has nothing to reload.
 // SIGHUP ends the context, unless the process has no terminal or was started by nohup. Until stop
 // is called it never ends the process: both the shell and the kernel may send one.
-func UntilTerminalCloses(ctx context.Context) (_ context.Context, stop func()) {
+func untilTerminalCloses(ctx context.Context) (_ context.Context, stop func()) {
 	attached := !signal.Ignored(syscall.SIGHUP) &&
 		(output.IsTerminalInput(os.Stdin) || output.IsTerminal(os.Stdout) || output.IsTerminal(os.Stderr))
 	if attached {

@@ -244,7 +244,7 @@ values and the offsets that an import has skipped.`,
 
 // confirmEnds raises the tails of partitions to the confirmed ones. It returns the error for those that stay unconfirmed.
 func confirmEnds(ctx context.Context, c *wpd.Client, partitions []*logv1.Partition) error {
-	ctx, cancel := context.WithTimeout(ctx, cmdline.PatienceForWriter)
+	ctx, cancel := context.WithTimeout(ctx, cmdline.WriterPatience)
 	defer cancel()
 	ends := make([]wpd.LogInfo, len(partitions))
 	var calls errgroup.Group

@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// id is the user and the group that own nothing.
-const id = 65534
+// nobodyID is the user and the group that own nothing.
+const nobodyID = 65534
 
 // RunAsNobody runs a test as a user without privileges: right here if we are one, else
 // in a process of its own, which must say that it has passed. t.TempDir is that
@@ -28,13 +28,13 @@ func RunAsNobody(t *testing.T, test func(t *testing.T)) {
 		test(t)
 		return
 	}
-	cmd := exec.CommandContext(t.Context(), self(t), "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=2m")
+	cmd := exec.CommandContext(t.Context(), testBinary(t), "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=2m")
 	cmd.Dir = ownDir(t)
 	cmd.Env = append(os.Environ(), "TMPDIR="+cmd.Dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: id, Gid: id}}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobodyID, Gid: nobodyID}}
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), fmt.Sprintf("--- PASS: %s (", t.Name())) {
-		t.Fatalf("as user %d it has not passed: %v\n%s", id, err, out)
+		t.Fatalf("as user %d it has not passed: %v\n%s", nobodyID, err, out)
 	}
 }
 
@@ -51,15 +51,15 @@ func ownDir(t *testing.T) string {
 			t.Error(err)
 		}
 	})
-	if err := os.Chown(dir, id, id); err != nil {
+	if err := os.Chown(dir, nobodyID, nobodyID); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
-// self is the running test. It, too, lies below a directory that only we may
+// testBinary is the running test. It, too, lies below a directory that only we may
 // enter; Linux has a way to it that does not go through there.
-func self(t *testing.T) string {
+func testBinary(t *testing.T) string {
 	t.Helper()
 	if runtime.GOOS == "linux" {
 		return "/proc/self/exe"

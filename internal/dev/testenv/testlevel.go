@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// Setting is the environment entry that selects the full run.
-const Setting = "WPD_TEST_FULL=1"
+// FullSetting is the environment entry that selects the full run.
+const FullSetting = "WPD_TEST_FULL=1"
 
 // Full reports whether this is the full run. A run that records figures (package
 // testcluster/figures) is always full, so that it skips none of its tests.
@@ -31,7 +31,7 @@ func FullSize() bool {
 func FullOnly(t testing.TB, reason string) {
 	t.Helper()
 	if !Full() {
-		t.Skipf("%s: runs with %s", reason, Setting)
+		t.Skipf("%s: runs with %s", reason, FullSetting)
 	}
 }
 

@@ -24,8 +24,8 @@ import (
 	"github.com/wpd-io/wpd/wal/filter"
 )
 
-// workers is how many partitions a call reads at once.
-const workers = 32
+// browseWorkers is how many partitions a call reads at once.
+const browseWorkers = 32
 
 // BrowseLogs reads partitions. It checks no permissions.
 type BrowseLogs interface {
@@ -83,7 +83,7 @@ func Browse(ctx context.Context, logs BrowseLogs, partitions []fragment.LogID, q
 	if err := q.check(len(partitions)); err != nil {
 		return nil, err
 	}
-	s := &search{logs: logs, partitions: partitions, BrowseQuery: q, page: newPage(q), quota: quota}
+	s := &browsing{logs: logs, partitions: partitions, BrowseQuery: q, page: newBrowsePage(q), quota: quota}
 	ranges := q.Rest
 	if len(ranges) == 0 {
 		var err error
@@ -96,13 +96,13 @@ func Browse(ctx context.Context, logs BrowseLogs, partitions []fragment.LogID, q
 	rest := make([][]BrowseRange, len(ranges))
 	var taken atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)
-	for range min(workers, len(ranges)) {
+	for range min(browseWorkers, len(ranges)) {
 		g.Go(func() error {
 			f, err := filter.Compile(q.Where)
 			if err != nil {
 				return err
 			}
-			w := &scanner{search: s, filter: f, step: step}
+			w := &browseScanner{browsing: s, filter: f, step: step}
 			for i := taken.Add(1) - 1; i < int64(len(ranges)); i = taken.Add(1) - 1 {
 				if rest[i], err = w.scan(ctx, ranges[i]); err != nil {
 					return fmt.Errorf("partition %d: %w", ranges[i].Partition, err)
@@ -138,8 +138,8 @@ func (q BrowseQuery) check(partitions int) error {
 	return err
 }
 
-// search is one call of Browse.
-type search struct {
+// browsing is one call of Browse.
+type browsing struct {
 	BrowseQuery
 	logs       BrowseLogs
 	partitions []fragment.LogID
@@ -150,12 +150,12 @@ type search struct {
 }
 
 // plan returns the ranges that may hold records of the page.
-func (s *search) plan(ctx context.Context) ([]BrowseRange, error) {
+func (s *browsing) plan(ctx context.Context) ([]BrowseRange, error) {
 	ranges := make([]BrowseRange, len(s.partitions))
 	s.page.Ends = make([]BrowseEnd, len(s.partitions))
 	var undecided atomic.Uint64
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(workers)
+	g.SetLimit(browseWorkers)
 	for p, log := range s.partitions {
 		if s.Partition != nil && p != *s.Partition {
 			continue
@@ -188,7 +188,7 @@ func (s *search) plan(ctx context.Context) ([]BrowseRange, error) {
 }
 
 // tailOf returns a partition's confirmed tail. After one failure, the other partitions do not wait for theirs.
-func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
+func (s *browsing) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
 	follows := len(s.Since) > 0 // and so gets every record in the end
 	if follows || s.unconfirmed.Load() {
 		tail, _, err := s.logs.Tail(ctx, log, api.Level{})
@@ -208,7 +208,7 @@ func (s *search) tailOf(ctx context.Context, log fragment.LogID) (fragment.LSN, 
 	return tail, err
 }
 
-func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r BrowseRange, err error) {
+func (s *browsing) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r BrowseRange, err error) {
 	r = BrowseRange{Partition: p, From: 1, To: stable}
 	switch {
 	case p < len(s.Since):
@@ -227,7 +227,7 @@ func (s *search) rangeOf(ctx context.Context, p int, stable fragment.LSN) (r Bro
 }
 
 // lsnAt returns a partition's first LSN that is not before the position.
-func (s *search) lsnAt(ctx context.Context, partition int, at BrowsePosition) (fragment.LSN, error) {
+func (s *browsing) lsnAt(ctx context.Context, partition int, at BrowsePosition) (fragment.LSN, error) {
 	if partition == at.Partition && at.LSN != 0 {
 		return at.LSN, nil
 	}
@@ -237,7 +237,7 @@ func (s *search) lsnAt(ctx context.Context, partition int, at BrowsePosition) (f
 	return s.resolve(ctx, api.ReadRequest{Log: s.partitions[partition], From: api.FromTime, Time: at.Time})
 }
 
-func (s *search) resolve(ctx context.Context, r api.ReadRequest) (fragment.LSN, error) {
+func (s *browsing) resolve(ctx context.Context, r api.ReadRequest) (fragment.LSN, error) {
 	r.Limit = 1
 	stream, err := s.logs.Read(ctx, r)
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 
 // The limits of a page. Its first record may have more bytes.
 const (
-	recordsMax     = 100
-	bytesMax       = 4 << 20
-	headerOverhead = 64
+	browseRecordsMax = 100
+	browseBytesMax   = 4 << 20
+	headerOverhead   = 64
 )
 
 // BrowsePage is the result of one call.
@@ -75,7 +75,7 @@ type BrowseHeader struct {
 	Value     []byte `json:"value"`
 }
 
-func newPage(q BrowseQuery) *BrowsePage {
+func newBrowsePage(q BrowseQuery) *BrowsePage {
 	return &BrowsePage{Records: []*BrowseRecord{}, Cutoff: q.Cutoff, backward: q.Backward}
 }
 
@@ -107,7 +107,7 @@ func (p *BrowsePage) offer(partition int, e api.Match) {
 	i, _ := slices.BinarySearchFunc(p.Records, at, func(r *BrowseRecord, at BrowsePosition) int { return p.order(r.BrowsePosition, at) })
 	p.Records = slices.Insert(p.Records, i, copyOf(at, e))
 	p.bytes += p.Records[i].bytes
-	for n := len(p.Records); n > recordsMax || n > 1 && p.bytes > bytesMax; n-- {
+	for n := len(p.Records); n > browseRecordsMax || n > 1 && p.bytes > browseBytesMax; n-- {
 		last := p.Records[n-1]
 		p.Cutoff, p.bytes = new(last.BrowsePosition), p.bytes-last.bytes
 		p.Records = slices.Delete(p.Records, n-1, n)

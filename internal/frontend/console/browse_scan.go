@@ -21,19 +21,19 @@ const (
 	partGrowth = 4
 )
 
-// scanner is one worker of a search.
-type scanner struct {
-	*search
+// browseScanner is one worker of a search.
+type browseScanner struct {
+	*browsing
 	filter   *filter.Filter
 	step     context.Context // ends when the time for scanning is over
 	advanced bool
 	scanned  uint64
 }
 
-func (w *scanner) timedOut() bool { return w.advanced && w.step.Err() != nil }
+func (w *browseScanner) timedOut() bool { return w.advanced && w.step.Err() != nil }
 
 // scan offers a range's matches to the page, and returns what it had no time for.
-func (w *scanner) scan(ctx context.Context, r BrowseRange) ([]BrowseRange, error) {
+func (w *browseScanner) scan(ctx context.Context, r BrowseRange) ([]BrowseRange, error) {
 	for size := fragment.LSN(partMin); !r.empty() && !w.timedOut(); size = min(size*partGrowth, partMax) {
 		if err := w.narrow(ctx, &r); err != nil || r.empty() {
 			w.advanced = true
@@ -59,7 +59,7 @@ func (w *scanner) scan(ctx context.Context, r BrowseRange) ([]BrowseRange, error
 }
 
 // narrow drops the LSNs beyond the cutoff. The indexes usually tell those, so most partitions of a large topic are never read.
-func (w *scanner) narrow(ctx context.Context, r *BrowseRange) error {
+func (w *browseScanner) narrow(ctx context.Context, r *BrowseRange) error {
 	cutoff := w.page.cutoff()
 	if cutoff == nil {
 		return nil
@@ -74,7 +74,7 @@ func (w *scanner) narrow(ctx context.Context, r *BrowseRange) error {
 }
 
 // skipMissing moves r past the records that err reports as trimmed or lost, and tells the page. It returns any other error.
-func (w *scanner) skipMissing(r *BrowseRange, err error) error {
+func (w *browseScanner) skipMissing(r *BrowseRange, err error) error {
 	gap := BrowseGap{BrowseRange: *r}
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok && trimmed.First > r.From {
 		gap.To = min(r.To, trimmed.First)
@@ -89,7 +89,7 @@ func (w *scanner) skipMissing(r *BrowseRange, err error) error {
 }
 
 // read advances r.From to r.To, unless the time is over first.
-func (w *scanner) read(ctx context.Context, r *BrowseRange) error {
+func (w *browseScanner) read(ctx context.Context, r *BrowseRange) error {
 	scan, err := filter.Open(ctx, w.logs, api.FilterRequest{
 		ReadRequest: api.ReadRequest{Log: w.partitions[r.Partition], From: api.FromLSN, Value: uint64(r.From), To: r.To},
 	})
@@ -131,7 +131,7 @@ func (w *scanner) read(ctx context.Context, r *BrowseRange) error {
 	return nil
 }
 
-func (w *scanner) examine(partition int, e api.Match) error {
+func (w *browseScanner) examine(partition int, e api.Match) error {
 	if largevalue.IsChunk(e.Headers) {
 		return nil
 	}

@@ -24,11 +24,11 @@ const (
 	scramSHA512 = "SCRAM-SHA-512"
 )
 
-// messageBytesMax bounds what an exchange keeps for a client that has not logged in.
-const messageBytesMax = 4 << 10
+// scramBytesMax bounds what an exchange keeps for a client that has not logged in.
+const scramBytesMax = 4 << 10
 
-// errMalformed stands for the library's errors, which quote the client's message.
-var errMalformed = fmt.Errorf("%w: the SCRAM message is malformed; want one of RFC 5802 without channel binding, of up to %d bytes", api.ErrUnauthenticated, messageBytesMax)
+// errMalformedSCRAM stands for the library's errors, which quote the client's message.
+var errMalformedSCRAM = fmt.Errorf("%w: the SCRAM message is malformed; want one of RFC 5802 without channel binding, of up to %d bytes", api.ErrUnauthenticated, scramBytesMax)
 
 // scramExchange is one login.
 type scramExchange struct {
@@ -54,8 +54,8 @@ func newSCRAMExchange(a *auth.Authorizer, mechanism, action, peer string) *scram
 // Step answers a message of the client. The exchange ends with a proof or an error. Errors: those
 // of auth.PasswordLogin.Finish.
 func (x *scramExchange) Step(ctx context.Context, message string) (answer string, _ *auth.PasswordProof, err error) {
-	if len(message) > messageBytesMax {
-		return "", nil, x.deny(errMalformed)
+	if len(message) > scramBytesMax {
+		return "", nil, x.deny(errMalformedSCRAM)
 	}
 	if x.login == nil {
 		answer, err = x.first(ctx, message)
@@ -95,7 +95,7 @@ func (x *scramExchange) first(ctx context.Context, message string) (string, erro
 	case refusal != nil:
 		return "", refusal
 	case err != nil:
-		return "", x.deny(errMalformed)
+		return "", x.deny(errMalformedSCRAM)
 	case as != "" && as != x.conversation.Username():
 		return "", x.deny(auth.ErrOtherUser)
 	}

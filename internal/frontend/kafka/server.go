@@ -46,7 +46,7 @@ const (
 type Config struct {
 	Topics topics.Service
 	Logs   logservice.Router
-	Index  timeIndex
+	Index  TimeIndex
 	Groups *groups.Service
 	Auth   *auth.Authorizer // nil: nothing is checked
 	Logger *slog.Logger

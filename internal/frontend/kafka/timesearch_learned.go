@@ -45,17 +45,17 @@ func spanAt(spans []learnedSpan, lsn fragment.LSN) int {
 }
 
 // next returns the first part of [from, to): a learned span, or all entries before the next one.
-func (l *learnedBounds) next(log fragment.LogID, from, to fragment.LSN) span {
+func (l *learnedBounds) next(log fragment.LogID, from, to fragment.LSN) timeSpan {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	spans := l.logs[log]
 	switch i := spanAt(spans, from); {
 	case i == len(spans):
-		return span{from: from, to: to}
+		return timeSpan{from: from, to: to}
 	case spans[i].from > from:
-		return span{from: from, to: min(to, spans[i].from)}
+		return timeSpan{from: from, to: min(to, spans[i].from)}
 	default:
-		return span{from: from, to: min(to, spans[i].to), bound: spans[i].bound, trimmed: spans[i].from < from}
+		return timeSpan{from: from, to: min(to, spans[i].to), bound: spans[i].bound, trimmed: spans[i].from < from}
 	}
 }
 

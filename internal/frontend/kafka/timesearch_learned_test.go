@@ -22,6 +22,6 @@ func TestLearnedBoundsStayFewAndTrue(t *testing.T) {
 		require.EqualValues(t, s.to-1, s.bound.Millis())
 		lsn = s.to
 	}
-	require.Equal(t, span{from: end, to: end + 9}, l.next(1, end, end+9))
-	require.Equal(t, span{from: 1, to: 9}, l.next(2, 1, 9))
+	require.Equal(t, timeSpan{from: end, to: end + 9}, l.next(1, end, end+9))
+	require.Equal(t, timeSpan{from: 1, to: 9}, l.next(2, 1, 9))
 }

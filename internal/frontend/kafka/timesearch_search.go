@@ -23,19 +23,19 @@ import (
 	"github.com/wpd-io/wpd/wal/records"
 )
 
-// readBytesMax bounds the slices that one stream reads, so that a long search lets others have their turn.
-const readBytesMax = 64 << 20
+// searchBytesMax bounds the slices that one stream reads, so that a long search lets others have their turn.
+const searchBytesMax = 64 << 20
 
-// timeIndex looks up the slices of logs.
-type timeIndex interface {
+// TimeIndex looks up the slices of logs.
+type TimeIndex interface {
 	// RowsByRecordTime is that of wal.Service.
 	RowsByRecordTime(ctx context.Context, log fragment.LogID, from, to fragment.LSN, millis int64) (next fragment.LSN, _ []fragment.Row, _ error)
 }
 
 // timeSearcher searches logs. Safe for concurrent use.
 type timeSearcher struct {
-	Logs  logservice.Logs
-	Index timeIndex
+	logs  logservice.Logs
+	index TimeIndex
 	// Enter waits until one more stream may be open, and Leave follows when that is closed.
 	Enter func(context.Context) error
 	Leave func()
@@ -49,15 +49,15 @@ type timedRecord struct {
 	Millis int64
 }
 
-// span is the entries [from, to) of a log.
-type span struct {
+// timeSpan is the entries [from, to) of a log.
+type timeSpan struct {
 	from, to fragment.LSN
 	bound    fragment.TimeBound
 	trimmed  bool // the bound also counts entries before from
 }
 
-// search is the state of one call.
-type search struct {
+// timeSearch is the state of one call.
+type timeSearch struct {
 	*timeSearcher
 	log     fragment.LogID
 	tail    fragment.LSN
@@ -67,9 +67,9 @@ type search struct {
 	done    bool
 }
 
-func (x *timeSearcher) begin(ctx context.Context, log fragment.LogID) (*search, error) {
-	tail, _, err := x.Logs.Tail(ctx, log, api.Level{Linearizable: true})
-	return &search{timeSearcher: x, log: log, tail: tail}, err
+func (x *timeSearcher) begin(ctx context.Context, log fragment.LogID) (*timeSearch, error) {
+	tail, _, err := x.logs.Tail(ctx, log, api.Level{Linearizable: true})
+	return &timeSearch{timeSearcher: x, log: log, tail: tail}, err
 }
 
 // First returns the first record with a timestamp of at least millis. If entries before it are lost
@@ -97,11 +97,11 @@ func (x *timeSearcher) Largest(ctx context.Context, log fragment.LogID) (timedRe
 	s.largest = true
 	// Two guesses keep the search from reading every slice whose timestamps exceed those before it:
 	// the last record, and the slice with the highest bound.
-	highest := span{from: s.tail - 1, to: s.tail}
+	highest := timeSpan{from: s.tail - 1, to: s.tail}
 	if err := s.guess(ctx, highest); err != nil {
 		return timedRecord{}, err
 	}
-	err = s.eachSpan(ctx, func(_ context.Context, next span) error {
+	err = s.eachSpan(ctx, func(_ context.Context, next timeSpan) error {
 		if next.bound != 0 && !next.trimmed {
 			highest, s.millis = next, next.bound.Millis()+1
 		}
@@ -118,16 +118,16 @@ func (x *timeSearcher) Largest(ctx context.Context, log fragment.LogID) (timedRe
 }
 
 // guess reads a span, and leaves its largest timestamp of interest, because an earlier record may have it too.
-func (s *search) guess(ctx context.Context, in span) error {
+func (s *timeSearch) guess(ctx context.Context, in timeSpan) error {
 	err := s.read(ctx, in)
 	s.millis, s.done = s.found.Millis, false
 	return err
 }
 
 // eachSpan calls f, in order, with the parts of the log that may have a timestamp of interest.
-func (s *search) eachSpan(ctx context.Context, f func(context.Context, span) error) error {
+func (s *timeSearch) eachSpan(ctx context.Context, f func(context.Context, timeSpan) error) error {
 	for lsn := fragment.LSN(1); lsn < s.tail && !s.done; {
-		next, rows, err := s.Index.RowsByRecordTime(ctx, s.log, lsn, s.tail, s.millis)
+		next, rows, err := s.index.RowsByRecordTime(ctx, s.log, lsn, s.tail, s.millis)
 		if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 			lsn = trimmed.First
 			continue
@@ -136,16 +136,16 @@ func (s *search) eachSpan(ctx context.Context, f func(context.Context, span) err
 		}
 		lsn = next
 		if len(rows) == 0 { // the rest is only in journals
-			return s.eachPart(ctx, span{from: lsn, to: s.tail}, f)
+			return s.eachPart(ctx, timeSpan{from: lsn, to: s.tail}, f)
 		}
 		for len(rows) > 0 && lsn < s.tail && !s.done {
 			n := 1
-			for bytes := rows[0].Length; n < len(rows) && bytes < readBytesMax && rows[0].RecordTime == 0 && rows[n].RecordTime == 0; n++ {
+			for bytes := rows[0].Length; n < len(rows) && bytes < searchBytesMax && rows[0].RecordTime == 0 && rows[n].RecordTime == 0; n++ {
 				bytes += rows[n].Length
 			}
-			in := span{from: lsn, to: min(rows[n-1].End(), s.tail), bound: rows[0].RecordTime, trimmed: rows[0].First < lsn}
+			in := timeSpan{from: lsn, to: min(rows[n-1].End(), s.tail), bound: rows[0].RecordTime, trimmed: rows[0].First < lsn}
 			if rows[0].First > lsn { // no row has these LSNs, so a read must say what became of them
-				in, n = span{from: lsn, to: min(rows[0].First, s.tail)}, 0
+				in, n = timeSpan{from: lsn, to: min(rows[0].First, s.tail)}, 0
 			}
 			if err := s.eachPart(ctx, in, f); err != nil {
 				return err
@@ -157,7 +157,7 @@ func (s *search) eachSpan(ctx context.Context, f func(context.Context, span) err
 }
 
 // eachPart is eachSpan within a span. Where that has no bound, it uses those of earlier searches.
-func (s *search) eachPart(ctx context.Context, in span, f func(context.Context, span) error) error {
+func (s *timeSearch) eachPart(ctx context.Context, in timeSpan, f func(context.Context, timeSpan) error) error {
 	for in.from < in.to && !s.done {
 		part := in
 		if in.bound == 0 {
@@ -174,7 +174,7 @@ func (s *search) eachPart(ctx context.Context, in span, f func(context.Context, 
 }
 
 // read looks at the records of a span.
-func (s *search) read(ctx context.Context, in span) error {
+func (s *timeSearch) read(ctx context.Context, in timeSpan) error {
 	if err := s.Enter(ctx); err != nil {
 		return err
 	}
@@ -195,9 +195,9 @@ func (s *search) read(ctx context.Context, in span) error {
 
 // unlessEarlier returns a loss, unless its entries were appended before the time of interest.
 // Their timestamps are unknown, and one old loss must not be the answer to every search.
-func (s *search) unlessEarlier(ctx context.Context, lost *api.DataLossError) error {
+func (s *timeSearch) unlessEarlier(ctx context.Context, lost *api.DataLossError) error {
 	at := fragment.Micros(min(s.millis, math.MaxInt64/1000) * 1000)
-	stream, err := s.Logs.Read(ctx, api.ReadRequest{Log: s.log, From: api.FromTime, Time: at})
+	stream, err := s.logs.Read(ctx, api.ReadRequest{Log: s.log, From: api.FromTime, Time: at})
 	if err != nil {
 		return err
 	}
@@ -209,8 +209,8 @@ func (s *search) unlessEarlier(ctx context.Context, lost *api.DataLossError) err
 }
 
 // stream reads a span up to the first error, and moves its start along.
-func (s *search) stream(ctx context.Context, in *span) error {
-	stream, err := s.Logs.Read(ctx, api.ReadRequest{
+func (s *timeSearch) stream(ctx context.Context, in *timeSpan) error {
+	stream, err := s.logs.Read(ctx, api.ReadRequest{
 		Log: s.log, From: api.FromLSN, Value: uint64(in.from), To: in.to, Level: api.Level{AtLeast: in.to - 1}, Uncommitted: true,
 	})
 	if err != nil {
@@ -237,7 +237,7 @@ func (s *search) stream(ctx context.Context, in *span) error {
 }
 
 // examine looks for hits in a chunk. Unless the search is done then, it returns a bound of the chunk's timestamps.
-func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _ error) {
+func (s *timeSearch) examine(ctx context.Context, chunk api.Chunk) (largest int64, _ error) {
 	var turn memlimit.LargeBatchTurn
 	defer turn.Release()
 	core := auth.From(ctx).ReadQuota().Core()

@@ -190,7 +190,7 @@ func measure(f func()) (c runCost) {
 	began := time.Now()
 	f()
 	c.time = time.Since(began)
-	_, c.rss = telemetry.RSS()
+	_, c.rss = telemetry.ProcessRSS()
 	close(done)
 	wg.Wait()
 	return c

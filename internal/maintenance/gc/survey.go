@@ -55,7 +55,7 @@ type SurveySource struct {
 // Survey calls each for every object that a whole cycle would delete.
 func Survey(ctx context.Context, src SurveySource, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	src.merges = true
-	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
+	p.Skipped, err = walkSurvey(ctx, src, nil, func(o surveyedObject) error {
 		if o.Fate == compaction.Kept {
 			return nil
 		}
@@ -65,29 +65,29 @@ func Survey(ctx context.Context, src SurveySource, each func(api.Garbage) error)
 	return p, err
 }
 
-// object is a forecast with the object's size, which is exact unless the object is kept.
-type object struct {
+// surveyedObject is a forecast with the object's size, which is exact unless the object is kept.
+type surveyedObject struct {
 	compaction.Forecast
 	size uint64
 	// rewritten is how much of it the cycle would write again.
 	rewritten uint64
 }
 
-// walker hands objects to visit in order, once their sizes are known.
-type walker struct {
+// surveyWalker hands objects to visit in order, once their sizes are known.
+type surveyWalker struct {
 	SurveySource
-	listed  sizes
+	listed  listedSizes
 	unread  int // failed reads of objects in a row
-	visit   func(object) error
-	batch   []object
+	visit   func(surveyedObject) error
+	batch   []surveyedObject
 	skipped []string
 	renewed []checkpoint.ID // a cycle leaves two checkpoints, in place of these
 }
 
-// walk visits the objects that hold entries or indexes, and all garbage. It returns messages
+// walkSurvey visits the objects that hold entries or indexes, and all garbage. It returns messages
 // about what it could not judge.
-func walk(ctx context.Context, src SurveySource, listed sizes, visit func(object) error) (skipped []string, err error) {
-	w := &walker{SurveySource: src, listed: listed, visit: visit}
+func walkSurvey(ctx context.Context, src SurveySource, listed listedSizes, visit func(surveyedObject) error) (skipped []string, err error) {
+	w := &surveyWalker{SurveySource: src, listed: listed, visit: visit}
 	chains := compaction.Survey{
 		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip, TrashApart: src.trashApart, Merges: src.merges,
 		Visit: func(f compaction.Forecast) error { return w.add(ctx, f) },
@@ -124,20 +124,20 @@ func walk(ctx context.Context, src SurveySource, listed sizes, visit func(object
 	return append(w.skipped, src.Skipped...), nil
 }
 
-func (w *walker) skip(err error) {
+func (w *surveyWalker) skip(err error) {
 	if len(w.skipped) < skippedMax {
 		w.skipped = append(w.skipped, err.Error())
 	}
 }
 
-func (w *walker) add(ctx context.Context, f compaction.Forecast) error {
-	if w.batch = append(w.batch, object{f, f.Bytes, f.Live}); len(w.batch) < batchObjects {
+func (w *surveyWalker) add(ctx context.Context, f compaction.Forecast) error {
+	if w.batch = append(w.batch, surveyedObject{f, f.Bytes, f.Live}); len(w.batch) < batchObjects {
 		return nil
 	}
 	return w.flush(ctx)
 }
 
-func (w *walker) flush(ctx context.Context) error {
+func (w *surveyWalker) flush(ctx context.Context) error {
 	var g errgroup.Group
 	g.SetLimit(readsAtOnce)
 	errs := make([]error, len(w.batch))
@@ -173,7 +173,7 @@ func (w *walker) flush(ctx context.Context) error {
 }
 
 // measure sets the size of an object that would go, or finds that it stays.
-func (w *walker) measure(ctx context.Context, o *object) (err error) {
+func (w *surveyWalker) measure(ctx context.Context, o *surveyedObject) (err error) {
 	size, deletable := w.listed.of(o.Key)
 	mayBeFence := o.Fate == compaction.Fate(collect.OldRecord)
 	if !deletable || mayBeFence || w.mayBeGap(o, size) {
@@ -191,7 +191,7 @@ func (w *walker) measure(ctx context.Context, o *object) (err error) {
 
 // mayBeGap reports whether only its head tells an object from a gap or a seal. Sealers write those,
 // so an open chain has none, and no index has slices of one.
-func (w *walker) mayBeGap(o *object, size int64) bool {
+func (w *surveyWalker) mayBeGap(o *surveyedObject, size int64) bool {
 	e, _, err := fragment.ParseChainKey(o.Key)
 	c, known := w.State.Chain(e)
 	return err == nil && o.Bytes == 0 && size <= gapBytesMax && (!known || c.State != fsm.ChainOpen)

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// account is what one log takes.
-type account struct {
+// logAccount is what one log takes.
+type logAccount struct {
 	api.Space
 	cleaned uint64 // the part of LiveBytes that is in a base or a snapshot
 	last    uint64 // the number of the last object that was counted for it
@@ -35,21 +35,21 @@ const RequestsLeftOut = "the requests of node "
 // within the window that ends now. What only the trash keeps counts for its items, and is reclaimable.
 func SurveyUsage(ctx context.Context, src SurveySource, prefix string, requests api.RequestRates, window time.Duration) (u api.Usage, err error) {
 	since := fragment.Micros(time.Now().Add(-window).UnixMicro())
-	accounts := make(map[fragment.LogID]*account)
+	accounts := make(map[fragment.LogID]*logAccount)
 	trashed := make(map[fragment.LogID]uint64) // bytes by item
 	src.trashApart = true
 	var visited uint64
-	listed := make(sizes)
+	listed := make(listedSizes)
 	for _, err := range src.Store.List(storecall.WithSizes(ctx, listed.add), "", "") {
 		if err != nil {
 			return api.Usage{}, err
 		}
 		u.Objects++
 	}
-	u.Skipped, err = walk(ctx, src, listed, func(o object) error {
+	u.Skipped, err = walkSurvey(ctx, src, listed, func(o surveyedObject) error {
 		visited++
 		goes := o.Fate != compaction.Kept && (o.Live > 0 || o.rewritten == 0) // not a checkpoint that is only renewed
-		add(&u.Space, o.size, o.Live, goes)
+		addSpace(&u.Space, o.size, o.Live, goes)
 		if goes {
 			u.ReclaimableObjects++
 		}
@@ -76,10 +76,10 @@ func SurveyUsage(ctx context.Context, src SurveySource, prefix string, requests 
 			}
 			a := accounts[s.Log]
 			if a == nil {
-				a = &account{}
+				a = &logAccount{}
 				accounts[s.Log] = a
 			}
-			add(&a.Space, max(share*own/s.Row.Count, s.Live), s.Live, goes)
+			addSpace(&a.Space, max(share*own/s.Row.Count, s.Live), s.Live, goes)
 			a.cleaned += cleaned
 			if a.last != visited {
 				a.last, a.Objects = visited, a.Objects+1
@@ -137,8 +137,8 @@ func snapshotLog(s *fsm.State, data fragment.LogID) (fragment.LogID, bool) {
 	return 0, false
 }
 
-// add counts an object, or a share of one. live is at most bytes.
-func add(s *api.Space, bytes, live uint64, goes bool) {
+// addSpace counts an object, or a share of one. live is at most bytes.
+func addSpace(s *api.Space, bytes, live uint64, goes bool) {
 	s.Bytes += bytes
 	s.LiveBytes += live
 	if goes {
@@ -147,7 +147,7 @@ func add(s *api.Space, bytes, live uint64, goes bool) {
 }
 
 // appended counts a row if it was appended within the window. Its object has so many slices.
-func (a *account) appended(row fragment.Row, slices int, since fragment.Micros) {
+func (a *logAccount) appended(row fragment.Row, slices int, since fragment.Micros) {
 	switch {
 	case row.TimeMax < since:
 	case row.Job.IsZero():
@@ -162,18 +162,18 @@ func (a *account) appended(row fragment.Row, slices int, since fragment.Micros) 
 // sizesMax bounds the memory of sizes to about 40 MiB. Further objects are read for their size.
 const sizesMax = 1 << 20
 
-// sizes has those that a listing has told, by a hash of the key.
-type sizes map[uint64]uint32
+// listedSizes has those that a listing has told, by a hash of the key.
+type listedSizes map[uint64]uint32
 
 var sizesSeed = maphash.MakeSeed()
 
-func (s sizes) add(key string, size int64) {
+func (s listedSizes) add(key string, size int64) {
 	if len(s) < sizesMax && size <= math.MaxUint32 {
 		s[maphash.String(sizesSeed, key)] = uint32(size)
 	}
 }
 
-func (s sizes) of(key string) (size int64, ok bool) {
+func (s listedSizes) of(key string) (size int64, ok bool) {
 	n, ok := s[maphash.String(sizesSeed, key)]
 	return int64(n), ok
 }

@@ -154,7 +154,7 @@ type auditLog struct {
 }
 
 func openAuditFile(path string) (*os.File, error) {
-	return localdisk.GiveFile(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
+	return localdisk.InheritOwnerOfFile(os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600))
 }
 
 func openAuditLog(path string, logger *slog.Logger) (*auditLog, error) {

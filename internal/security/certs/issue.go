@@ -187,7 +187,7 @@ func create(path string, content []byte, mode fs.FileMode) error {
 	if err := createOwn(path, content, mode); err != nil {
 		return err
 	}
-	localdisk.Give(path)
+	localdisk.InheritOwner(path)
 	return nil
 }
 

@@ -13,24 +13,24 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// AssignorMember is what an assignor knows of one consumer.
-type AssignorMember struct {
+// assignorMember is what an assignor knows of one consumer.
+type assignorMember struct {
 	Topics []string         // that it subscribes to, each once
 	Has    []fragment.LogID // its part of the last result
 }
 
-// Assignor gives each partition of a topic to one subscriber, and returns each member's partitions,
-// sorted. topics has the partitions by number. Given its own result, a Assignor changes nothing, so a
+// assignor gives each partition of a topic to one subscriber, and returns each member's partitions,
+// sorted. topics has the partitions by number. Given its own result, a assignor changes nothing, so a
 // new coordinator causes no rebalance.
-type Assignor func(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID
+type assignor func(members []assignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID
 
 // DefaultAssignor is for groups whose members name no assignor.
 const DefaultAssignor = "uniform"
 
-// AssignorByName has the values of a client's group.remote.assignor.
-var AssignorByName = map[string]Assignor{DefaultAssignor: uniform, "range": ranges}
+// assignors has the values of a client's group.remote.assignor.
+var assignors = map[string]assignor{DefaultAssignor: assignUniform, "range": assignRanges}
 
-func subscribers(members []AssignorMember) map[string][]int {
+func subscribers(members []assignorMember) map[string][]int {
 	all := map[string][]int{}
 	for i, m := range members {
 		for _, topic := range m.Topics {
@@ -40,16 +40,16 @@ func subscribers(members []AssignorMember) map[string][]int {
 	return all
 }
 
-func sorted(result [][]fragment.LogID) [][]fragment.LogID {
+func sortedAssignment(result [][]fragment.LogID) [][]fragment.LogID {
 	for _, partitions := range result {
 		slices.Sort(partitions)
 	}
 	return result
 }
 
-// ranges cuts each topic into consecutive ranges, in the order of the members. So a member gets
+// assignRanges cuts each topic into consecutive ranges, in the order of the members. So a member gets
 // the same numbers of all topics that have the same size and subscribers.
-func ranges(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
+func assignRanges(members []assignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
 	result := make([][]fragment.LogID, len(members))
 	for topic, all := range subscribers(members) {
 		rest := topics[topic]
@@ -59,30 +59,30 @@ func ranges(members []AssignorMember, topics map[string][]fragment.LogID) [][]fr
 			result[m], rest = append(result[m], rest[:n]...), rest[n:]
 		}
 	}
-	return sorted(result)
+	return sortedAssignment(result)
 }
 
-// pool has the partitions of all topics with the same subscribers. Most groups have one pool.
-type pool struct {
+// partitionPool has the partitions of all topics with the same subscribers. Most groups have one pool.
+type partitionPool struct {
 	members []int
-	held    [][]partition // by index in members
-	free    []partition
+	held    [][]pooledPartition // by index in members
+	free    []pooledPartition
 }
 
-type partition struct {
+type pooledPartition struct {
 	log    fragment.LogID
 	number int
 }
 
-// pools leaves each partition with the member that has it, if that still subscribes.
-func pools(members []AssignorMember, topics map[string][]fragment.LogID) (all []*pool) {
+// partitionPools leaves each partition with the member that has it, if that still subscribes.
+func partitionPools(members []assignorMember, topics map[string][]fragment.LogID) (all []*partitionPool) {
 	owners := map[fragment.LogID]int{}
 	for i, m := range members {
 		for _, log := range m.Has {
 			owners[log] = i
 		}
 	}
-	byTopic, byMembers := subscribers(members), map[string]*pool{}
+	byTopic, byMembers := subscribers(members), map[string]*partitionPool{}
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		var key []byte
 		for _, m := range byTopic[topic] {
@@ -90,15 +90,15 @@ func pools(members []AssignorMember, topics map[string][]fragment.LogID) (all []
 		}
 		p := byMembers[string(key)]
 		if p == nil {
-			p = &pool{members: byTopic[topic], held: make([][]partition, len(byTopic[topic]))}
+			p = &partitionPool{members: byTopic[topic], held: make([][]pooledPartition, len(byTopic[topic]))}
 			byMembers[string(key)], all = p, append(all, p)
 		}
 		for n, log := range topics[topic] {
 			owner, owned := owners[log]
 			if i, subscribes := slices.BinarySearch(p.members, owner); owned && subscribes {
-				p.held[i] = append(p.held[i], partition{log, n})
+				p.held[i] = append(p.held[i], pooledPartition{log, n})
 			} else {
-				p.free = append(p.free, partition{log, n})
+				p.free = append(p.free, pooledPartition{log, n})
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func pools(members []AssignorMember, topics map[string][]fragment.LogID) (all []
 }
 
 // give adds a partition to the subscriber with the fewest, if that has fewer than below.
-func (p *pool) give(x partition, load []int, below int) bool {
+func (p *partitionPool) give(x pooledPartition, load []int, below int) bool {
 	least := 0
 	for i, m := range p.members {
 		if load[m] < load[p.members[least]] {
@@ -122,7 +122,7 @@ func (p *pool) give(x partition, load []int, below int) bool {
 }
 
 // move takes one partition from the member with the most, if that improves the balance.
-func (p *pool) move(load []int) bool {
+func (p *partitionPool) move(load []int) bool {
 	most := -1
 	for i, m := range p.members {
 		if len(p.held[i]) > 0 && (most < 0 || load[m] > load[p.members[most]]) {
@@ -141,19 +141,19 @@ func (p *pool) move(load []int) bool {
 	return true
 }
 
-// uniform moves a partition only while another subscriber has at least two fewer than its owner.
+// assignUniform moves a partition only while another subscriber has at least two fewer than its owner.
 // With equal subscriptions, no balanced assignment needs fewer moves.
-func uniform(members []AssignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
-	all, load := pools(members, topics), make([]int, len(members))
+func assignUniform(members []assignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID {
+	all, load := partitionPools(members, topics), make([]int, len(members))
 	for _, p := range all {
 		for i, m := range p.members {
 			load[m] += len(p.held[i])
 			// A member then gives up some partitions of each topic, and not whole topics.
-			slices.SortStableFunc(p.held[i], func(a, b partition) int { return cmp.Compare(a.number, b.number) })
+			slices.SortStableFunc(p.held[i], func(a, b pooledPartition) int { return cmp.Compare(a.number, b.number) })
 		}
 	}
 	// Partitions that few members can take go first, and the others fill the gaps.
-	slices.SortStableFunc(all, func(a, b *pool) int { return cmp.Compare(len(a.members), len(b.members)) })
+	slices.SortStableFunc(all, func(a, b *partitionPool) int { return cmp.Compare(len(a.members), len(b.members)) })
 	for _, p := range all {
 		for _, x := range p.free {
 			p.give(x, load, math.MaxInt)
@@ -173,5 +173,5 @@ func uniform(members []AssignorMember, topics map[string][]fragment.LogID) [][]f
 			}
 		}
 	}
-	return sorted(result)
+	return sortedAssignment(result)
 }

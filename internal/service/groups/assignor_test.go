@@ -20,16 +20,16 @@ func TestAssignors(t *testing.T) {
 				topics[fmt.Sprint(topic)] = append(topics[fmt.Sprint(topic)], fragment.LogID(100*topic+n))
 			}
 		}
-		var members []AssignorMember
+		var members []assignorMember
 		for range 10 {
 			joined := -1
 			if at := rnd.IntN(len(members) + 1); at < len(members) && rnd.IntN(3) == 0 {
 				members = slices.Delete(members, at, at+1)
 			} else {
 				some := filter([]string{"0", "1", "2", "3"}, func(string) bool { return alike || rnd.IntN(2) == 0 })
-				members, joined = slices.Insert(members, at, AssignorMember{Topics: some}), at
+				members, joined = slices.Insert(members, at, assignorMember{Topics: some}), at
 			}
-			result := AssignorByName[name](members, topics)
+			result := assignors[name](members, topics)
 			var wanted []fragment.LogID
 			for i, m := range members {
 				for _, topic := range m.Topics {
@@ -52,10 +52,10 @@ func TestAssignors(t *testing.T) {
 				members[i].Has = result[i]
 			}
 			require.Equal(t, setOf(wanted), slices.Sorted(slices.Values(slices.Concat(result...))), "seed %d: each partition once", seed)
-			require.Equal(t, result, AssignorByName[name](members, topics), seed)
+			require.Equal(t, result, assignors[name](members, topics), seed)
 		}
 	}
-	both := AssignorMember{Topics: []string{"a", "b"}}
+	both := assignorMember{Topics: []string{"a", "b"}}
 	require.Equal(t, [][]fragment.LogID{{1, 2, 11, 12}, {3, 13}},
-		AssignorByName["range"]([]AssignorMember{both, both}, map[string][]fragment.LogID{"a": {1, 2, 3}, "b": {11, 12, 13}}))
+		assignors["range"]([]assignorMember{both, both}, map[string][]fragment.LogID{"a": {1, 2, 3}, "b": {11, 12, 13}}))
 }

@@ -62,7 +62,7 @@ func (r *HeartbeatRequest) check() error {
 		return fmt.Errorf("%w: it has no member id", ErrHeartbeat)
 	case joins && (r.Rebalance < 0 || r.Topics == nil && r.Pattern == nil || r.Owned == nil || len(r.Owned) > 0):
 		return fmt.Errorf("%w: a join needs a rebalance timeout, topics or a pattern, and an empty list of partitions", ErrHeartbeat)
-	case r.Assignor != nil && AssignorByName[*r.Assignor] == nil:
+	case r.Assignor != nil && assignors[*r.Assignor] == nil:
 		return fmt.Errorf("ServerAssignor %.100s %w: set group.remote.assignor to uniform or range", *r.Assignor, ErrAssignor)
 	}
 	return within("bytes of a member's id, group.instance.id or client.rack", max(len(r.Member), len(r.Instance), len(*cmp.Or(r.Rack, new("")))), nameBytesMax)

@@ -128,17 +128,17 @@ func (g *group) retarget(changed bool) {
 	all := slices.SortedFunc(maps.Values(g.members), staticFirst)
 	g.logs = version
 	g.protocol = voteAssignor(all)
-	members := make([]AssignorMember, len(all))
+	members := make([]assignorMember, len(all))
 	partitions := map[string][]fragment.LogID{}
 	for i, m := range all {
-		members[i] = AssignorMember{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
+		members[i] = assignorMember{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
 		for _, topic := range members[i].Topics {
 			if _, known := partitions[topic]; !known {
 				partitions[topic] = g.c.service.partitionsOf(topic)
 			}
 		}
 	}
-	for i, target := range AssignorByName[g.protocol](members, partitions) {
+	for i, target := range assignors[g.protocol](members, partitions) {
 		if !slices.Equal(target, members[i].Has) {
 			g.change(all[i], func(c *Consumer) { c.Target = target })
 			changed = true
@@ -175,7 +175,7 @@ func voteAssignor(members []*member) string {
 	votes := map[string]int{}
 	for _, m := range members {
 		name := m.Consumer.Assignor
-		if AssignorByName[name] == nil {
+		if assignors[name] == nil {
 			continue
 		}
 		votes[name]++

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// KeptBytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.
-	KeptBytesMax = 8 << 20
+	// keptBytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.
+	keptBytesMax = 8 << 20
 	// positionBytes is what a position counts besides its strings: about its memory, and more than its stored form.
 	positionBytes = 96
 )
@@ -82,9 +82,9 @@ func (r KeptRecord) size() (n int) {
 	return n
 }
 
-// KeptRecords is the records of a shard. The zero value has none. A change cannot be taken back: if its
+// keptRecords is the records of a shard. The zero value has none. A change cannot be taken back: if its
 // entry is not stored, the shard is loaded again.
-type KeptRecords struct {
+type keptRecords struct {
 	// Seen has the highest id and time of the items whose positions were kept. Those without any have no record.
 	Seen KeptMark
 
@@ -94,12 +94,12 @@ type KeptRecords struct {
 }
 
 // HasSeen reports whether an item's positions were kept.
-func (k *KeptRecords) HasSeen(item KeptMark) bool {
+func (k *keptRecords) HasSeen(item KeptMark) bool {
 	return item.ID <= k.Seen.ID && item.Time <= k.Seen.Time
 }
 
 // Get returns an item's record, or an empty one for it.
-func (k *KeptRecords) Get(item KeptMark) KeptRecord {
+func (k *keptRecords) Get(item KeptMark) KeptRecord {
 	if r, ok := k.byItem[item.ID]; ok && r.Item == item {
 		return r
 	}
@@ -107,15 +107,15 @@ func (k *KeptRecords) Get(item KeptMark) KeptRecord {
 }
 
 // All yields the records in no order.
-func (k *KeptRecords) All() iter.Seq[KeptRecord] { return maps.Values(k.byItem) }
+func (k *keptRecords) All() iter.Seq[KeptRecord] { return maps.Values(k.byItem) }
 
 // Put replaces an item's record, as a change for the next entry. Call Evict once the positions have grown.
-func (k *KeptRecords) Put(r KeptRecord) {
+func (k *keptRecords) Put(r KeptRecord) {
 	k.put(r)
 	k.changed = append(k.changed, r.Item.ID)
 }
 
-func (k *KeptRecords) put(r KeptRecord) {
+func (k *keptRecords) put(r KeptRecord) {
 	if k.byItem == nil {
 		k.byItem = map[fragment.LogID]KeptRecord{}
 	}
@@ -124,13 +124,13 @@ func (k *KeptRecords) put(r KeptRecord) {
 }
 
 // Changes grows with each change since the last entry, from 0.
-func (k *KeptRecords) Changes() int { return len(k.changed) }
+func (k *keptRecords) Changes() int { return len(k.changed) }
 
 // Stored says that an entry has the changes.
-func (k *KeptRecords) Stored() { k.changed = nil }
+func (k *keptRecords) Stored() { k.changed = nil }
 
 // Drop forgets the records of items that have left the trash. No entry records that.
-func (k *KeptRecords) Drop(gone func(KeptMark) bool) {
+func (k *keptRecords) Drop(gone func(KeptMark) bool) {
 	for id, r := range k.byItem {
 		if gone(r.Item) {
 			k.bytes -= r.size()
@@ -139,10 +139,10 @@ func (k *KeptRecords) Drop(gone func(KeptMark) bool) {
 	}
 }
 
-// Evict gives up positions until the others are within KeptBytesMax, and returns their items. The owner that has the
+// Evict gives up positions until the others are within keptBytesMax, and returns their items. The owner that has the
 // most loses its oldest first, so no owner's items push out those of one that has less.
-func (k *KeptRecords) Evict() (items []fragment.LogID) {
-	if k.bytes <= KeptBytesMax {
+func (k *keptRecords) Evict() (items []fragment.LogID) {
+	if k.bytes <= keptBytesMax {
 		return nil
 	}
 	evict := func(r KeptRecord) {
@@ -160,7 +160,7 @@ func (k *KeptRecords) Evict() (items []fragment.LogID) {
 	for _, id := range slices.Sorted(maps.Keys(k.byItem)) {
 		r := k.byItem[id]
 		size := r.size()
-		if size > KeptBytesMax {
+		if size > keptBytesMax {
 			evict(r) // giving up others would not make room for it
 			continue
 		}
@@ -175,7 +175,7 @@ func (k *KeptRecords) Evict() (items []fragment.LogID) {
 		own.bytes += size
 		own.records = append(own.records, r)
 	}
-	for k.bytes > KeptBytesMax {
+	for k.bytes > keptBytesMax {
 		largest := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.bytes, b.bytes) })
 		oldest := largest.records[0]
 		largest.records = largest.records[1:]

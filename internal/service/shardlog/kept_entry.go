@@ -12,8 +12,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// version begins an entry that has a KeptPrefix. No table's entry, and no part, begins with it.
-const version = 129
+// keptVersion begins an entry that has a keptPrefix. No table's entry, and no part, begins with it.
+const keptVersion = 129
 
 // The flags of a record, and those of a position.
 const (
@@ -24,15 +24,15 @@ const (
 	flagMirrored = 2
 )
 
-// KeptPrefix is what precedes the table's own entry in a shard's log.
-type KeptPrefix struct {
+// keptPrefix is what precedes the table's own entry in a shard's log.
+type keptPrefix struct {
 	seen    KeptMark
 	records []KeptRecord
 }
 
 // Wrap puts the changes before a table's entry, or all records if that is a snapshot. A shard that has never
 // seen an item stores the entry as it is.
-func (k *KeptRecords) Wrap(entry []byte, snapshot bool) []byte {
+func (k *keptRecords) Wrap(entry []byte, snapshot bool) []byte {
 	if k.Seen.ID == 0 && len(k.byItem) == 0 {
 		return entry
 	}
@@ -41,7 +41,7 @@ func (k *KeptRecords) Wrap(entry []byte, snapshot bool) []byte {
 		ids = slices.Collect(maps.Keys(k.byItem))
 	}
 	slices.Sort(ids)
-	p := KeptPrefix{seen: k.Seen}
+	p := keptPrefix{seen: k.Seen}
 	for _, id := range slices.Compact(ids) {
 		if r, ok := k.byItem[id]; ok {
 			p.records = append(p.records, r)
@@ -51,9 +51,9 @@ func (k *KeptRecords) Wrap(entry []byte, snapshot bool) []byte {
 }
 
 // Replay applies the prefix of a stored entry.
-func (k *KeptRecords) Replay(p KeptPrefix, snapshot bool) {
+func (k *keptRecords) Replay(p keptPrefix, snapshot bool) {
 	if snapshot {
-		*k = KeptRecords{}
+		*k = keptRecords{}
 	}
 	k.Seen = p.seen
 	for _, r := range p.records {
@@ -61,15 +61,15 @@ func (k *KeptRecords) Replay(p KeptPrefix, snapshot bool) {
 	}
 }
 
-type encoder []byte
+type keptEncoder []byte
 
-func (b *encoder) numbers(all ...uint64) {
+func (b *keptEncoder) numbers(all ...uint64) {
 	for _, n := range all {
 		*b = binary.AppendUvarint(*b, n)
 	}
 }
 
-func (b *encoder) texts(all ...string) {
+func (b *keptEncoder) texts(all ...string) {
 	for _, s := range all {
 		b.numbers(uint64(len(s)))
 		*b = append(*b, s...)
@@ -83,8 +83,8 @@ func flagIf(set bool, flag uint64) uint64 {
 	return 0
 }
 
-func (p KeptPrefix) encode() []byte {
-	b := encoder{version}
+func (p keptPrefix) encode() []byte {
+	b := keptEncoder{keptVersion}
 	b.numbers(uint64(p.seen.ID), uint64(p.seen.Time), uint64(len(p.records)))
 	for _, r := range p.records {
 		b.numbers(uint64(r.Item.ID), uint64(r.Item.Time))
@@ -100,12 +100,12 @@ func (p KeptPrefix) encode() []byte {
 	return b
 }
 
-// UnwrapKept reverses Wrap. An entry without a prefix has the zero one.
-func UnwrapKept(stored []byte) (p KeptPrefix, entry []byte, _ error) {
-	if len(stored) == 0 || stored[0] != version {
+// unwrapKept reverses Wrap. An entry without a prefix has the zero one.
+func unwrapKept(stored []byte) (p keptPrefix, entry []byte, _ error) {
+	if len(stored) == 0 || stored[0] != keptVersion {
 		return p, stored, nil
 	}
-	d := &decoder{rest: stored[1:]}
+	d := &keptDecoder{rest: stored[1:]}
 	p.seen = d.mark()
 	for n := d.count(); n > 0 && d.err == nil; n-- {
 		p.records = append(p.records, d.record())
@@ -113,22 +113,22 @@ func UnwrapKept(stored []byte) (p KeptPrefix, entry []byte, _ error) {
 	return p, d.rest, d.err
 }
 
-// decoder returns zeros after an error.
-type decoder struct {
+// keptDecoder returns zeros after an error.
+type keptDecoder struct {
 	rest []byte
 	err  error
 }
 
 var errTruncated = errors.New("it ends in the positions that are kept for the trash")
 
-func (d *decoder) fail(err error) {
+func (d *keptDecoder) fail(err error) {
 	d.rest = nil
 	if d.err == nil {
 		d.err = err
 	}
 }
 
-func (d *decoder) number() uint64 {
+func (d *keptDecoder) number() uint64 {
 	v, n := binary.Uvarint(d.rest)
 	if n <= 0 {
 		d.fail(errTruncated)
@@ -138,7 +138,7 @@ func (d *decoder) number() uint64 {
 	return v
 }
 
-func (d *decoder) upTo(most uint64, what string) uint64 {
+func (d *keptDecoder) upTo(most uint64, what string) uint64 {
 	n := d.number()
 	if n > most {
 		d.fail(fmt.Errorf("the positions that are kept for the trash have the %s %d, want at most %d", what, n, most))
@@ -147,7 +147,7 @@ func (d *decoder) upTo(most uint64, what string) uint64 {
 	return n
 }
 
-func (d *decoder) count() int {
+func (d *keptDecoder) count() int {
 	n := d.number()
 	if n > uint64(len(d.rest)) {
 		d.fail(errTruncated)
@@ -156,18 +156,18 @@ func (d *decoder) count() int {
 	return int(n)
 }
 
-func (d *decoder) text() string {
+func (d *keptDecoder) text() string {
 	n := d.count()
 	s := string(d.rest[:n])
 	d.rest = d.rest[n:]
 	return s
 }
 
-func (d *decoder) mark() KeptMark {
+func (d *keptDecoder) mark() KeptMark {
 	return KeptMark{ID: fragment.LogID(d.number()), Time: fragment.Micros(d.number())}
 }
 
-func (d *decoder) record() KeptRecord {
+func (d *keptDecoder) record() KeptRecord {
 	r := KeptRecord{Item: d.mark(), Owner: d.text()}
 	flags := d.upTo(flagEvicted|flagLost, "flags")
 	r.Evicted = flags&flagEvicted != 0
@@ -179,7 +179,7 @@ func (d *decoder) record() KeptRecord {
 	return r
 }
 
-func (d *decoder) position() (p KeptPosition) {
+func (d *keptDecoder) position() (p KeptPosition) {
 	p.Partition = int(d.upTo(math.MaxInt32, "partition"))
 	p.LSN = fragment.LSN(d.number())
 	flags := d.upTo(flagHold|flagMirrored, "flags")

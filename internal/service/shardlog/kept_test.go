@@ -23,7 +23,7 @@ func keptGolden(t testing.TB) []byte {
 }
 
 func TestGoldenPrefix(t *testing.T) {
-	var k KeptRecords
+	var k keptRecords
 	require.Equal(t, "own", string(k.Wrap([]byte("own"), true)), "without the trash, entries stay as older releases read them")
 	k.Seen = KeptMark{9, 1000}
 	k.Put(KeptRecord{Item: KeptMark{5, 900}, Owner: "o", Positions: []KeptPosition{
@@ -36,15 +36,15 @@ func TestGoldenPrefix(t *testing.T) {
 	require.Equal(t, "\x81\x09\xe8\x07\x00own", string(k.Wrap([]byte("own"), false)))
 	require.Equal(t, keptGolden(t), k.Wrap([]byte("own"), true))
 
-	prefix, own, err := UnwrapKept(keptGolden(t))
+	prefix, own, err := unwrapKept(keptGolden(t))
 	require.NoError(t, err)
 	require.Equal(t, "own", string(own))
-	var loaded KeptRecords
+	var loaded keptRecords
 	loaded.Put(KeptRecord{Item: KeptMark{2, 1}, Positions: []KeptPosition{{Name: "replaced by the snapshot"}}})
 	loaded.Replay(prefix, true)
 	require.Equal(t, k, loaded)
 	for n := 1; n < len(keptGolden(t))-len(own); n++ {
-		_, _, err := UnwrapKept(keptGolden(t)[:n])
+		_, _, err := unwrapKept(keptGolden(t)[:n])
 		require.Error(t, err, n)
 	}
 }
@@ -52,8 +52,8 @@ func TestGoldenPrefix(t *testing.T) {
 func FuzzUnwrap(f *testing.F) {
 	f.Add(keptGolden(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if p, _, err := UnwrapKept(b); err == nil {
-			again, _, err := UnwrapKept(p.encode())
+		if p, _, err := unwrapKept(b); err == nil {
+			again, _, err := unwrapKept(p.encode())
 			require.NoError(t, err)
 			require.Equal(t, p, again)
 		}
@@ -61,7 +61,7 @@ func FuzzUnwrap(f *testing.F) {
 }
 
 func TestAnIDThatIsGivenOutAgainIsAnotherItem(t *testing.T) {
-	k := KeptRecords{Seen: KeptMark{9, 1000}}
+	k := keptRecords{Seen: KeptMark{9, 1000}}
 	k.Put(KeptRecord{Item: k.Seen, Positions: []KeptPosition{{Name: "g"}}})
 	require.True(t, k.HasSeen(KeptMark{5, 900}))
 	require.False(t, k.HasSeen(KeptMark{10, 900}))
@@ -70,8 +70,8 @@ func TestAnIDThatIsGivenOutAgainIsAnotherItem(t *testing.T) {
 }
 
 func TestTheLargestOwnerMakesRoom(t *testing.T) {
-	var k KeptRecords
-	tenth := KeptPosition{Metadata: strings.Repeat("m", KeptBytesMax/10-positionBytes)}
+	var k keptRecords
+	tenth := KeptPosition{Metadata: strings.Repeat("m", keptBytesMax/10-positionBytes)}
 	keep := func(id fragment.LogID, owner string, tenths int) []fragment.LogID {
 		k.Put(KeptRecord{Item: KeptMark{ID: id}, Owner: owner, Positions: slices.Repeat([]KeptPosition{tenth}, tenths)})
 		return k.Evict()
@@ -91,10 +91,10 @@ func TestTheLargestOwnerMakesRoom(t *testing.T) {
 func TestGoldenMirroredPosition(t *testing.T) {
 	const stored = "\x81\x09\x08\x01" + "\x09\x08\x00\x00\x00\x00\x00\x00\x01" + "\x00\x07\x02\x00\x01g\x00\x00" + "own"
 	record := KeptRecord{Item: KeptMark{9, 8}, Positions: []KeptPosition{{Name: "g", LSN: 7, Mirrored: true}}}
-	k := KeptRecords{Seen: record.Item}
+	k := keptRecords{Seen: record.Item}
 	k.Put(record)
 	require.Equal(t, stored, string(k.Wrap([]byte("own"), false)))
-	prefix, _, err := UnwrapKept([]byte(stored))
+	prefix, _, err := unwrapKept([]byte(stored))
 	require.NoError(t, err)
 	require.Equal(t, []KeptRecord{record}, prefix.records)
 }

@@ -54,7 +54,7 @@ type Progress struct {
 	checked  bool                // no position is beyond what a recovery kept: see setBack
 	recovery *positions.Recovery // that came after applied; nil: none is known
 
-	kept     KeptRecords
+	kept     keptRecords
 	followed fragment.LogID // the highest id of a log when followTrash last ran on this content; 0: it must run
 }
 
@@ -105,7 +105,7 @@ func replay(t Table, lsn fragment.LSN, stored []byte) (fragment.LSN, error) {
 		}
 		first, entry = p.assembly.first, p.assembly.data
 	}
-	prefix, own, err := UnwrapKept(entry)
+	prefix, own, err := unwrapKept(entry)
 	if err != nil {
 		return 0, err
 	}

@@ -55,14 +55,14 @@ func (s *Set) Drop(t Table) {
 	s.dropRecords(records)
 }
 
-func (s *Set) dropRecords(records *KeptRecords) {
+func (s *Set) dropRecords(records *keptRecords) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		records.Drop(func(mark KeptMark) bool { return mark.ID <= m.HighestLog() && itemOf(m, mark) == nil })
 	})
 }
 
 // awaitsCopy reports whether an item has yet to get the positions in a log.
-func (s *Set) awaitsCopy(records *KeptRecords, log fragment.LogID) (awaits bool) {
+func (s *Set) awaitsCopy(records *keptRecords, log fragment.LogID) (awaits bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for item := range copiesOf(m, log) {
 			awaits = awaits || !records.HasSeen(markOf(item))

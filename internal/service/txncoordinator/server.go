@@ -85,7 +85,7 @@ func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomic
 	if err != nil {
 		return err
 	}
-	size, err := rpc.AnnouncedSize(first)
+	size, err := rpc.UploadSize(first)
 	if err != nil {
 		return err
 	}

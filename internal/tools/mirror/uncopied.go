@@ -75,5 +75,5 @@ func uncopiedWithoutSource(copied *logv1.Topic) []string {
 	if !wpdCluster.MatchString(from.cluster) {
 		return nil
 	}
-	return []string{fmt.Sprintf("if the source's log had any of these, the copy lacks them: %s", source.AnyState)}
+	return []string{fmt.Sprintf("if the source's log had any of these, the copy lacks them: %s", source.AnyLogState)}
 }

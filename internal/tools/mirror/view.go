@@ -46,7 +46,7 @@ type sides struct {
 	source   *kmsg.MetadataResponseTopic
 	origin   origin // of source
 	settings source.DescribedConfig
-	uncopied []string     // the warnings of source.Uncopied, from when the mirror found the topic
+	uncopied []string     // the warnings of source.UncopiedState, from when the mirror found the topic
 	copy     *logv1.Topic // what has the name in wpd, which need not be a mirror's
 }
 
@@ -236,7 +236,7 @@ func (m *Mirror) addUncopied(ctx context.Context, v, old *view) error {
 			found[name] = s.settings
 		}
 	}
-	uncopied, err := source.Uncopied(ctx, m.source, v.selection.Topics, found)
+	uncopied, err := source.UncopiedState(ctx, m.source, v.selection.Topics, found)
 	if err != nil {
 		return &SourceError{err}
 	}

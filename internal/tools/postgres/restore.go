@@ -119,7 +119,7 @@ func Restore(ctx context.Context, source Source, cfg RestoreConfig) (_ *Restored
 			}
 		}
 		for _, root := range d.roots {
-			localdisk.GiveAll(root.Name())
+			localdisk.InheritOwnerAll(root.Name())
 		}
 		cfg.warnAbout(chain)
 		cfg.warnAboutKept(plan.Kept)

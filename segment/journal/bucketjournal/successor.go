@@ -21,11 +21,11 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 )
 
-// patience is how long the main bucket has before the journal buckets are asked too. It is half of the time that
+// mainBucketPatience is how long the main bucket has before the journal buckets are asked too. It is half of the time that
 // package auth gives a confirmation.
-const patience = time.Second
+const mainBucketPatience = time.Second
 
-var errNoChain = errors.New("no log is on a chain with journal buckets")
+var errNoJournalChain = errors.New("no log is on a chain with journal buckets")
 
 // SuccessorMember is the cluster.Member of a stateless node.
 type SuccessorMember interface {
@@ -63,7 +63,7 @@ func (c *SuccessorCheck) Confirm(ctx context.Context) error {
 	defer cancel()
 	answers := make(chan error, 2)
 	go func() { answers <- c.member.Confirm(ctx) }()
-	askJournals := time.AfterFunc(patience, func() { answers <- c.confirmInJournals(ctx, earlier) })
+	askJournals := time.AfterFunc(mainBucketPatience, func() { answers <- c.confirmInJournals(ctx, earlier) })
 	defer askJournals.Stop()
 
 	first := <-answers
@@ -101,7 +101,7 @@ func (c *SuccessorCheck) confirmInJournals(ctx context.Context, earlier uint64) 
 func (c *SuccessorCheck) checkChain(ctx context.Context) error {
 	chain := c.chainWithLogs()
 	if chain == nil {
-		return errNoChain
+		return errNoJournalChain
 	}
 	if err := c.journals.CheckUnfenced(ctx, chain.Epoch, chain.JournalNonce, chain.JournalBuckets); err != nil {
 		return err

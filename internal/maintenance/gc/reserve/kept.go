@@ -35,7 +35,7 @@ func (b *ballast) keep(free int64) {
 	if !b.shared || b.named || free <= b.size {
 		return
 	}
-	file, err := localdisk.GiveFile(os.CreateTemp(b.dir, namePrefix))
+	file, err := localdisk.InheritOwnerOfFile(os.CreateTemp(b.dir, namePrefix))
 	if err != nil {
 		b.log.Debug("cannot create a file for the reserve", "err", err)
 		return

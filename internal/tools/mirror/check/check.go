@@ -122,7 +122,7 @@ func (r *run) checkTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	uncopied, err := source.Uncopied(ctx, r.source, selected, settings)
+	uncopied, err := source.UncopiedState(ctx, r.source, selected, settings)
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ import (
 // brokerAhead is how far a broker's clock may be ahead for its append times to be taken as they are.
 const brokerAhead = time.Minute
 
-// Log is the part of an importing.Writer that a Converter needs.
-type Log interface {
+// ImportingLog is the part of an importing.Writer that a Converter needs.
+type ImportingLog interface {
 	Next() fragment.LSN
 	Time() fragment.Micros
 	Skip(to fragment.LSN)
@@ -44,7 +44,7 @@ func Offset(lsn fragment.LSN) int64 { return int64(lsn) - 1 }
 
 // Import appends what the log lacks of a batch, and skips the offsets without a committed record. It returns the
 // number of records. Errors: ErrTooLarge, *fragment.LimitError, and those of the log.
-func (c *Converter) Import(ctx context.Context, log Log, b Batch) (count int, err error) {
+func (c *Converter) Import(ctx context.Context, log ImportingLog, b Batch) (count int, err error) {
 	switch {
 	case b.Hidden || LSN(b.Next) <= log.Next():
 	case b.legacy || b.Cleaned || LSN(b.First) < log.Next():
@@ -73,7 +73,7 @@ func appendTime(millis int64, byBroker bool, after fragment.Micros) fragment.Mic
 }
 
 // importWhole keeps the compressed bytes if the log can store the batch as it is.
-func (c *Converter) importWhole(ctx context.Context, log Log, b Batch) (int, error) {
+func (c *Converter) importWhole(ctx context.Context, log ImportingLog, b Batch) (int, error) {
 	byBroker := b.attributes()&appendTimeBit != 0
 	stored, found, err := c.check(ctx, b, byBroker)
 	if errs.Has[*fragment.LimitError](err) || err == nil && found.Unusual {
@@ -110,7 +110,7 @@ func (c *Converter) check(ctx context.Context, b Batch, byBroker bool) (fragment
 }
 
 // importRecords stores the records as entries of sparse batches, which consumers get with the source's compression.
-func (c *Converter) importRecords(ctx context.Context, log Log, b Batch) (count int, _ error) {
+func (c *Converter) importRecords(ctx context.Context, log ImportingLog, b Batch) (count int, _ error) {
 	meta := b.storedMeta()
 	t := log.Time()
 	var builder fragment.SparseBuilder

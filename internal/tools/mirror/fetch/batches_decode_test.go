@@ -19,7 +19,7 @@ func TestBatchAboveTheLimitOfDecompression(t *testing.T) {
 	c := NewConverter(client.OptValue(kgo.WithDecompressor).(kgo.Decompressor))
 	for codec := range int16(4) {
 		large := batchAt(7, codec+1, -1, recordtest.Record{Value: make([]byte, 2*limit)})
-		split, err := SplitBatches(&kmsg.FetchResponseTopicPartition{RecordBatches: large}, 7)
+		split, err := splitBatches(&kmsg.FetchResponseTopicPartition{RecordBatches: large}, 7)
 		require.NoError(t, err)
 		err = c.Each(split[0], func(records.Record) error { return nil })
 		require.ErrorIs(t, err, ErrTooLarge, "codec %d", codec+1)

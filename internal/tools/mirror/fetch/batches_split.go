@@ -59,16 +59,16 @@ func (b Batch) attributes() byte { return b.bytes[offAttributes+1] }
 func (b Batch) count() int64     { return int64(int32(be.Uint32(b.bytes[offCount:]))) }
 func (b Batch) maxTime() int64   { return int64(be.Uint64(b.bytes[offMaxTime:])) }
 
-// SplitBatches returns the batches in the answer to a read_committed fetch from an offset. It leaves out one that the broker
+// splitBatches returns the batches in the answer to a read_committed fetch from an offset. It leaves out one that the broker
 // has cut off. It decompresses nothing.
-func SplitBatches(p *kmsg.FetchResponseTopicPartition, offset int64) (all []Batch, _ error) {
+func splitBatches(p *kmsg.FetchResponseTopicPartition, offset int64) (all []Batch, _ error) {
 	aborted := newAborted(p.AbortedTransactions)
 	for rest := p.RecordBatches; len(rest) > offMagic; {
 		size := prefixLen + int64(be.Uint32(rest[offLength:]))
 		if size > int64(len(rest)) {
 			break
 		}
-		b, err := parse(rest[:size], offset)
+		b, err := parseBatch(rest[:size], offset)
 		if err != nil {
 			return nil, err
 		}
@@ -96,8 +96,8 @@ func (b Batch) takes(next Batch) bool {
 	return b.legacy && adjacent && b.Len() < legacyBytes
 }
 
-// parse verifies the checksum of a record batch, because the header decides what is skipped.
-func parse(bytes []byte, offset int64) (Batch, error) {
+// parseBatch verifies the checksum of a record batch, because the header decides what is skipped.
+func parseBatch(bytes []byte, offset int64) (Batch, error) {
 	base := int64(be.Uint64(bytes))
 	switch {
 	case len(bytes) > offMagic && bytes[offMagic] < magic:

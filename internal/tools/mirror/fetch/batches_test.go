@@ -66,7 +66,7 @@ func (l *memoryLog) values(t *testing.T) map[int64]string {
 
 func importAnswer(t *testing.T, from int64, aborted []abortedTransaction, parts ...[]byte) (*memoryLog, error) {
 	log := &memoryLog{next: LSN(from)}
-	split, err := SplitBatches(&kmsg.FetchResponseTopicPartition{RecordBatches: slices.Concat(parts...), AbortedTransactions: aborted}, from)
+	split, err := splitBatches(&kmsg.FetchResponseTopicPartition{RecordBatches: slices.Concat(parts...), AbortedTransactions: aborted}, from)
 	c := NewConverter(kgo.DefaultDecompressor())
 	for _, b := range split {
 		if _, err = c.Import(t.Context(), log, b); err != nil {

@@ -190,7 +190,7 @@ func (b *broker) deliverOne(s *subscription, p *kmsg.FetchResponseTopicPartition
 		b.fail(s, err)
 		return false
 	}
-	split, err := SplitBatches(p, s.offset)
+	split, err := splitBatches(p, s.offset)
 	if err != nil {
 		b.fail(s, err)
 		return false

@@ -17,7 +17,7 @@ func TestUnknownValuesDeleteLeast(t *testing.T) {
 	}
 	least := map[string]string{"cleanup.policy": "", "retention.ms": "-1", "retention.bytes": "-1", "delete.retention.ms": never, "min.compaction.lag.ms": never}
 	for name, want := range least {
-		for kind, odd := range map[string][]Setting{
+		for kind, odd := range map[string][]topicSetting{
 			"missing":    nil,
 			"hidden":     {{Name: name}},
 			"unreadable": {{Name: name, Value: new("7 days")}},
@@ -25,10 +25,10 @@ func TestUnknownValuesDeleteLeast(t *testing.T) {
 		} {
 			for other, value := range readable {
 				if other != name {
-					odd = append(odd, Setting{Name: other, Value: &value})
+					odd = append(odd, topicSetting{Name: other, Value: &value})
 				}
 			}
-			m := MapConfig(odd)
+			m := mapConfig(odd)
 			assert.Subset(t, m.Values, topics.Values{name: want}, kind)
 			assert.Subset(t, m.Effective, topics.Values{name: want}, kind)
 			require.Len(t, m.LeftOut, 1, "%s %s", kind, name)
@@ -41,7 +41,7 @@ func TestUnknownValuesDeleteLeast(t *testing.T) {
 }
 
 func TestStandInsDoNotDescribeTheSource(t *testing.T) {
-	assert.True(t, MapConfig(nil).MayCompact())
-	assert.False(t, MapConfig([]Setting{{Name: "cleanup.policy", Value: new("none")}}).MayCompact())
-	assert.Equal(t, 24*time.Hour, MapConfig([]Setting{{Name: "cleanup.policy", Value: new("compact")}}).TombstoneAge())
+	assert.True(t, mapConfig(nil).MayCompact())
+	assert.False(t, mapConfig([]topicSetting{{Name: "cleanup.policy", Value: new("none")}}).MayCompact())
+	assert.Equal(t, 24*time.Hour, mapConfig([]topicSetting{{Name: "cleanup.policy", Value: new("compact")}}).TombstoneAge())
 }

@@ -71,15 +71,15 @@ var stateWarnings = map[string]string{
 	topics.StateRetentionPaused: "the pause of retention does not carry over: the copy's retention may delete what it keeps",
 }
 
-// AnyState is all that topics.LogState can tell, for a source that cannot be asked.
-const AnyState = "an exclusive writer and its term, a close or an expiry over HTTP, snapshots, holds, cursors and named producers"
+// AnyLogState is all that topics.LogState can tell, for a source that cannot be asked.
+const AnyLogState = "an exclusive writer and its term, a close or an expiry over HTTP, snapshots, holds, cursors and named producers"
 
 // partitionsPerRequest lets the source examine the logs of one request within its timeout.
 const partitionsPerRequest = 128
 
-// Uncopied returns, by topic, warnings about what the logs of a wpd have and their copies will lack. It passes over the
+// UncopiedState returns, by topic, warnings about what the logs of a wpd have and their copies will lack. It passes over the
 // topics that described lacks. The source has more work with it than with DescribeConfigs.
-func Uncopied(ctx context.Context, client kmsg.Requestor, selected []kmsg.MetadataResponseTopic, described map[string]DescribedConfig) (map[string][]string, error) {
+func UncopiedState(ctx context.Context, client kmsg.Requestor, selected []kmsg.MetadataResponseTopic, described map[string]DescribedConfig) (map[string][]string, error) {
 	var requests [][]string
 	partitions := 0
 	for _, t := range selected {
@@ -106,11 +106,11 @@ func Uncopied(ctx context.Context, client kmsg.Requestor, selected []kmsg.Metada
 
 func warningsOf(r resource) (warnings []string) {
 	if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-		return []string{fmt.Sprintf("the source does not tell whether the log has any of these, which do not carry over: %s: %v", AnyState, err)}
+		return []string{fmt.Sprintf("the source does not tell whether the log has any of these, which do not carry over: %s: %v", AnyLogState, err)}
 	}
 	state, told := valueOf(r, topics.LogState)
 	if !told {
-		return []string{"the source's wpd is too old to tell whether the log has any of these, which do not carry over: a content type, " + AnyState}
+		return []string{"the source's wpd is too old to tell whether the log has any of these, which do not carry over: a content type, " + AnyLogState}
 	}
 	for item := range strings.FieldsFuncSeq(state, func(r rune) bool { return r == ',' }) {
 		switch name, value, _ := strings.Cut(item, "="); {

@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/wal/topics"
 )
 
-// Setting is one setting as the source describes it.
-type Setting = kmsg.DescribeConfigsResponseResourceConfig
+// topicSetting is one setting as the source describes it.
+type topicSetting = kmsg.DescribeConfigsResponseResourceConfig
 
 // MappedConfig is a source topic's settings in wpd's terms.
 type MappedConfig struct {
@@ -39,15 +39,15 @@ type LeftOutSetting struct {
 	Reason string `json:"reason"`
 }
 
-// pinned are set on a copy even if they have wpd's default, so that its cluster's defaults for new topics do not apply.
-var pinned = []string{topics.CleanupPolicy, "retention.ms", "retention.bytes", topics.MessageBytes, topics.TimestampType, "compression.type"}
+// pinnedSettings are set on a copy even if they have wpd's default, so that its cluster's defaults for new topics do not apply.
+var pinnedSettings = []string{topics.CleanupPolicy, "retention.ms", "retention.bytes", topics.MessageBytes, topics.TimestampType, "compression.type"}
 
-// local are the settings that name brokers or places of the source.
-var local = []string{"follower.replication.throttled.replicas", "leader.replication.throttled.replicas", "wpd.zone"}
+// localSettings are the settings that name brokers or places of the source.
+var localSettings = []string{"follower.replication.throttled.replicas", "leader.replication.throttled.replicas", "wpd.zone"}
 
-// MapConfig takes the settings as they take effect at the source, whether the topic or its broker has set them. A setting
+// mapConfig takes the settings as they take effect at the source, whether the topic or its broker has set them. A setting
 // that wpd does not know is listed only if the topic has set it.
-func MapConfig(described []Setting) MappedConfig {
+func mapConfig(described []topicSetting) MappedConfig {
 	m := MappedConfig{Values: make(topics.Values), Effective: make(topics.Values)}
 	for _, d := range described {
 		if d.Value == nil {
@@ -57,7 +57,7 @@ func MapConfig(described []Setting) MappedConfig {
 		setOnTopic := d.Source == kmsg.ConfigSourceDynamicTopicConfig
 		known, err := topics.SettingNamed(d.Name)
 		switch {
-		case slices.Contains(local, d.Name):
+		case slices.Contains(localSettings, d.Name):
 			if value != "" {
 				m.LeftOut = append(m.LeftOut, LeftOutSetting{d.Name, value, "it names brokers or a zone of the source"})
 			}
@@ -72,7 +72,7 @@ func MapConfig(described []Setting) MappedConfig {
 			m.LeftOut = append(m.LeftOut, LeftOutSetting{d.Name, value, err.Error()})
 			continue
 		}
-		if setOnTopic || slices.Contains(pinned, d.Name) || m.Effective[d.Name] != known.Default {
+		if setOnTopic || slices.Contains(pinnedSettings, d.Name) || m.Effective[d.Name] != known.Default {
 			m.Values[d.Name] = m.Effective[d.Name]
 		}
 	}
@@ -103,7 +103,7 @@ func DescribeConfigs(ctx context.Context, client kmsg.Requestor, names []string)
 	err := describeEach(ctx, client, names, nil, func(r resource) {
 		d := DescribedConfig{Err: errorOf(r)}
 		if d.Err == nil {
-			d.MappedConfig = MapConfig(r.Configs)
+			d.MappedConfig = mapConfig(r.Configs)
 		}
 		all[r.ResourceName] = d
 	})

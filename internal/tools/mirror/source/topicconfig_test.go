@@ -11,7 +11,7 @@ import (
 
 func TestMapTakesEffectiveSettings(t *testing.T) {
 	const topic, broker = kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceDefaultConfig
-	m := MapConfig([]Setting{
+	m := mapConfig([]topicSetting{
 		{Name: "cleanup.policy", Value: new("delete"), Source: broker},
 		{Name: "retention.ms", Value: new("604800000"), Source: broker},
 		{Name: "retention.bytes", Value: new("-1"), Source: broker},
