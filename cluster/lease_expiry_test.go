@@ -157,7 +157,7 @@ func TestLapseSealers(t *testing.T) {
 			"4 of n5 lapsed: n1 seals from 0", "5 of n5 lapsed: n2 seals from 0", "6 of n5 lapsed: n3 seals from 0",
 		}, w.orders())
 		for _, e := range []fragment.Epoch{4, 5} {
-			w.apply(fsm.NewSeal(e, fsm.Seal{At: 1, Index: fsm.Ref{Key: "k", Size: 1}}))
+			w.apply(fsm.NewSeal(e, fsm.Seal{At: 1, Index: fragment.IndexRef{Key: "k", Size: 1}}))
 		}
 		// n2 is removed: its chain gets another sealer at once.
 		w.apply(fsm.NewRemoveNode("n2"))
@@ -173,7 +173,7 @@ func TestLapseSealers(t *testing.T) {
 		require.Equal(t, []string{"1 of n5 asked: n5 seals from 0"}, w.orders())
 		time.Sleep(100 * time.Millisecond) // its second sealer was seen that much later
 		require.Equal(t, []string{"2 of n5 asked: n5 seals from 0"}, w.orders())
-		w.apply(fsm.NewSeal(1, fsm.Seal{At: 1, Index: fsm.Ref{Key: "k", Size: 1}}))
+		w.apply(fsm.NewSeal(1, fsm.Seal{At: 1, Index: fragment.IndexRef{Key: "k", Size: 1}}))
 		require.Len(t, w.table.chains, 4)
 		require.Empty(t, w.orders())
 		require.Len(t, w.table.chains, 3, "what is sealed is forgotten")

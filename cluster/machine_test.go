@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/cluster/raftstore"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -57,9 +58,9 @@ func breach(t *testing.T, m *Member) []byte {
 	require.NoError(t, err)
 	_, err = m.Propose(t.Context(), fsm.NewBeginSeal(e, 0, m.Identity()))
 	require.NoError(t, err)
-	_, err = m.Propose(t.Context(), fsm.NewSeal(e, fsm.Seal{At: 1, Index: fsm.Ref{Key: "k", Size: 1}}))
+	_, err = m.Propose(t.Context(), fsm.NewSeal(e, fsm.Seal{At: 1, Index: fragment.IndexRef{Key: "k", Size: 1}}))
 	require.NoError(t, err)
-	data, err := envelope(fsm.NewSeal(e, fsm.Seal{At: 2, Index: fsm.Ref{Key: "k", Size: 1}}))
+	data, err := envelope(fsm.NewSeal(e, fsm.Seal{At: 2, Index: fragment.IndexRef{Key: "k", Size: 1}}))
 	require.NoError(t, err)
 	return data
 }

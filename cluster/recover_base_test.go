@@ -76,7 +76,7 @@ func TestRecoveryConflictPausesCollection(t *testing.T) {
 		Chains: []*offline.FoundChain{{Epoch: epoch, Incarnation: 1, Highest: 1, End: 9, Sealed: true, Stays: []offline.FoundStay{{
 			Log: id, Attachment: attachment, Epoch: epoch, First: 1, End: 8, Attached: &fragment.Attached{Name: "a", Trim: 4},
 		}}}},
-		Seals: map[fragment.Epoch]fsm.Seal{epoch: {At: 9, Index: fsm.Ref{Key: "i", Size: 1}}},
+		Seals: map[fragment.Epoch]fsm.Seal{epoch: {At: 9, Index: fragment.IndexRef{Key: "i", Size: 1}}},
 	}
 	r, err := OpenRecovery(t.Context(), RecoveryConfig{Dir: dir, Bucket: b})
 	require.NoError(t, err)

@@ -184,7 +184,7 @@ func TestRecoveryOfUncommitted(t *testing.T) {
 			Epoch: epoch, Opening: &fragment.Opening{Node: identity, Boot: boot, Window: 4}, Incarnation: 1, Highest: 1, End: 9, Sealed: true,
 			Stays: []offline.FoundStay{stay(a, "a", at1, 8), stay(x, "y", at2, 3), stay(9, "z", at3, 2)},
 		}},
-		Seals: map[fragment.Epoch]fsm.Seal{epoch: {At: 9, Index: fsm.Ref{Key: "i", Size: 1}}},
+		Seals: map[fragment.Epoch]fsm.Seal{epoch: {At: 9, Index: fragment.IndexRef{Key: "i", Size: 1}}},
 	}
 	rec, err := OpenRecovery(t.Context(), RecoveryConfig{Dir: dir, Bucket: b})
 	require.NoError(t, err)

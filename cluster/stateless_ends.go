@@ -35,7 +35,7 @@ func findChainEnds(ctx context.Context, bucket Objects, s *fsm.State) (*chainEnd
 	cluster := s.Cluster()
 	for c := range s.Unsealed() {
 		g.Go(func() error {
-			end, err := segment.FindEnd(searching, bucket, chainmeta.Chain(cluster.ID, c), chainmeta.Cuts(c.Cuts))
+			end, err := segment.FindEnd(searching, bucket, chainmeta.Chain(cluster.ID, c), c.Cuts)
 			if err != nil {
 				return fmt.Errorf("find the end of chain %d: %w", uint64(c.Epoch), err)
 			}

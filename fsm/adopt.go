@@ -22,7 +22,7 @@ func (s *State) adoptChain(c *fsmpb.AdoptChain) (Result, error) {
 		Sealer:      c.GetSealer(),
 	}
 	for _, x := range c.GetCuts() {
-		adopted.Cuts = append(adopted.Cuts, Cut{From: x.GetFrom(), To: x.GetTo(), Index: refOf(x.GetIndex())})
+		adopted.Cuts = append(adopted.Cuts, fragment.Cut{From: x.GetFrom(), To: x.GetTo(), Index: refOf(x.GetIndex())})
 	}
 	if old, ok := s.Chain(adopted.Epoch); ok {
 		if !old.sameGrant(adopted) {

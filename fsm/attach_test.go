@@ -47,7 +47,7 @@ func TestProducersAreKept(t *testing.T) {
 			continue
 		}
 		mustApply(t, s, NewBeginSeal(e, 0, "n1-a"))
-		mustApply(t, s, NewSeal(e, Seal{At: 1, Index: Ref{Key: "seal", Size: 1}}))
+		mustApply(t, s, NewSeal(e, Seal{At: 1, Index: fragment.IndexRef{Key: "seal", Size: 1}}))
 		check()
 	}
 }

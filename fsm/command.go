@@ -78,9 +78,9 @@ func NewBeginSeal(e fragment.Epoch, durableHint uint64, sealer string) *fsmpb.Co
 // NewAddCut cuts a segment off an open chain, where the last one ended, the
 // first from fragment 1. An equal one is no change, also on a chain that is
 // no longer open. Otherwise refused with *ChainStateError or *StaleError.
-func NewAddCut(e fragment.Epoch, c Cut) *fsmpb.Command {
+func NewAddCut(e fragment.Epoch, c fragment.Cut) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_AddCut{AddCut: &fsmpb.AddCut{
-		Epoch: uint64(e), From: c.From, To: c.To, Index: c.Index.proto(),
+		Epoch: uint64(e), From: c.From, To: c.To, Index: refProto(c.Index),
 	}}}
 }
 
@@ -88,9 +88,9 @@ func NewAddCut(e fragment.Epoch, c Cut) *fsmpb.Command {
 // range exactly, on a chain in any state; the proposer vouches that its index
 // says all that theirs do. An equal one is no change. Otherwise refused with
 // *CutsError, *CompactionError.
-func NewMergeCuts(e fragment.Epoch, from, to uint64, index Ref) *fsmpb.Command {
+func NewMergeCuts(e fragment.Epoch, from, to uint64, index fragment.IndexRef) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_MergeCuts{MergeCuts: &fsmpb.MergeCuts{
-		Epoch: uint64(e), From: from, To: to, Index: index.proto(),
+		Epoch: uint64(e), From: from, To: to, Index: refProto(index),
 	}}}
 }
 
@@ -99,6 +99,6 @@ func NewMergeCuts(e fragment.Epoch, from, to uint64, index Ref) *fsmpb.Command {
 // have been collected, a different one is refused with *StaleSealError instead.
 func NewSeal(e fragment.Epoch, s Seal) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_Seal{Seal: &fsmpb.Seal{
-		Epoch: uint64(e), At: s.At, Index: s.Index.proto(),
+		Epoch: uint64(e), At: s.At, Index: refProto(s.Index),
 	}}}
 }

@@ -32,7 +32,7 @@ func NewNextIncarnation(from uint64, highestEpoch fragment.Epoch, highestLog fra
 func NewAdoptChain(c Chain) *fsmpb.Command {
 	cuts := make([]*fsmpb.Cut, len(c.Cuts))
 	for i, x := range c.Cuts {
-		cuts[i] = x.proto()
+		cuts[i] = cutProto(x)
 	}
 	return &fsmpb.Command{Command: &fsmpb.Command_AdoptChain{AdoptChain: &fsmpb.AdoptChain{
 		Epoch: uint64(c.Epoch), Node: c.Node, Boot: c.Boot, Incarnation: c.Incarnation,

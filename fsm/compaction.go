@@ -48,9 +48,9 @@ func NewBeginCompaction(e fragment.Epoch, from, to, version uint64) *fsmpb.Comma
 // NewCompact ends a job: one compacted cut takes the place of its cuts. index names the
 // first of fragment.CompactedIndexKeys. The same again is no change. Refused with
 // *CompactionError if the job was abandoned, *NotFoundError, *InvalidError.
-func NewCompact(e fragment.Epoch, job fragment.Job, index Ref) *fsmpb.Command {
+func NewCompact(e fragment.Epoch, job fragment.Job, index fragment.IndexRef) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_Compact{Compact: &fsmpb.Compact{
-		Epoch: uint64(e), Job: jobProto(job), Index: index.proto(),
+		Epoch: uint64(e), Job: jobProto(job), Index: refProto(index),
 	}}}
 }
 
@@ -63,36 +63,31 @@ func NewRetireChains(epochs []fragment.Epoch) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_RetireChains{RetireChains: c}}
 }
 
-// Compacted reports whether the cut is the result of a compaction. Then only the objects
-// that its index lists are kept, and the chain cannot rebuild that index.
-func (c Cut) Compacted() bool {
-	_, _, err := fragment.ParsePackKey(c.Index.Key)
-	return err == nil
-}
-
 // Compactable returns the ranges that a job may cover. Of a sealed chain these are all
 // cuts, and what lies between them and the seal, under the seal's index. Of any other
 // chain the last cut is left out, because its sealers start from it.
-func (c *Chain) Compactable() []Cut {
+func (c *Chain) Compactable() []fragment.Cut {
 	switch end := c.cutEnd(); {
 	case c.Retired:
 		return nil
 	case c.State != ChainSealed:
 		return c.Cuts[:max(len(c.Cuts)-1, 0)]
 	case c.Seal.At > end:
-		return append(slices.Clip(c.Cuts), Cut{From: end, To: c.Seal.At, Index: c.Seal.Index})
+		return append(slices.Clip(c.Cuts), fragment.Cut{From: end, To: c.Seal.At, Index: c.Seal.Index})
 	}
 	return c.Cuts
 }
 
 // collectable reports whether fragments that the chain counts may have been deleted.
-func (c *Chain) collectable() bool { return c.Retired || slices.ContainsFunc(c.Cuts, Cut.Compacted) }
+func (c *Chain) collectable() bool {
+	return c.Retired || slices.ContainsFunc(c.Cuts, fragment.Cut.Compacted)
+}
 
 // canCompact reports whether adjacent ranges of Compactable cover exactly [from, to).
 func (c *Chain) canCompact(from, to uint64) bool {
 	all := c.Compactable()
-	return from < to && slices.ContainsFunc(all, func(x Cut) bool { return x.From == from }) &&
-		slices.ContainsFunc(all, func(x Cut) bool { return x.To == to })
+	return from < to && slices.ContainsFunc(all, func(x fragment.Cut) bool { return x.From == from }) &&
+		slices.ContainsFunc(all, func(x fragment.Cut) bool { return x.To == to })
 }
 
 func (s *State) beginCompaction(index uint64, c *fsmpb.BeginCompaction) (Result, error) {
@@ -123,16 +118,16 @@ func (s *State) compact(c *fsmpb.Compact) (Result, error) {
 		return Result{}, err
 	case job.IsZero() || index.Key != fragment.CompactedIndexKeys(old.Epoch, job)[0]:
 		return Result{}, &InvalidError{Field: "index", Reason: fmt.Sprintf("%s is not the index of this job", index.Key)}
-	case slices.ContainsFunc(old.Cuts, func(x Cut) bool { return x.Index == index }):
+	case slices.ContainsFunc(old.Cuts, func(x fragment.Cut) bool { return x.Index == index }):
 		return Result{Epoch: old.Epoch, Job: job}, nil
 	case old.Compaction.Job != job:
 		return Result{}, &CompactionError{Epoch: old.Epoch, Reason: "the job was abandoned"}
 	}
-	cut := Cut{From: old.Compaction.From, To: old.Compaction.To, Index: index}
+	cut := fragment.Cut{From: old.Compaction.From, To: old.Compaction.To, Index: index}
 	i, _ := old.cutFrom(cut.From)
 	j, _ := old.cutFrom(cut.To)
 	next := *old
-	next.Cuts = slices.Concat(old.Cuts[:i], []Cut{cut}, old.Cuts[j:])
+	next.Cuts = slices.Concat(old.Cuts[:i], []fragment.Cut{cut}, old.Cuts[j:])
 	next.Compaction = Compaction{Version: old.Compaction.Version + 1}
 	s.putChain(&next)
 	return Result{Epoch: next.Epoch, Job: job}, nil
@@ -182,7 +177,7 @@ func (s *State) retireChains(c *fsmpb.RetireChains) (Result, error) {
 		}
 		old, _ := s.Chain(fragment.Epoch(e))
 		next := *old
-		next.Retired, next.Cuts, next.Seal.Index, next.Compaction = true, nil, Ref{}, Compaction{}
+		next.Retired, next.Cuts, next.Seal.Index, next.Compaction = true, nil, fragment.IndexRef{}, Compaction{}
 		next.accepted = acceptedLoss{}
 		s.putChain(&next)
 	}
@@ -192,7 +187,7 @@ func (s *State) retireChains(c *fsmpb.RetireChains) (Result, error) {
 func (c *Chain) checkCompaction() error {
 	job, n := c.Compaction, len(c.Cuts)
 	switch {
-	case c.Retired && (c.State != ChainSealed || n > 0 || c.Seal.Index != Ref{}):
+	case c.Retired && (c.State != ChainSealed || n > 0 || c.Seal.Index != fragment.IndexRef{}):
 		return errors.New("it is retired, but is not sealed or still has indexes")
 	case c.State != ChainSealed && n > 0 && c.Cuts[n-1].Compacted():
 		return errors.New("it is not sealed, but its last cut is compacted")

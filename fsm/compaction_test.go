@@ -18,15 +18,17 @@ func threeCuts(t *testing.T) *State {
 	mustApply(t, s, NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1))
 	mustApply(t, s, NewAttach(1, 1, 1, 0, false))
 	for from := uint64(1); from < 7; from += 2 {
-		mustApply(t, s, NewAddCut(1, Cut{From: from, To: from + 2, Index: plainIndex(from, from+2)}))
+		mustApply(t, s, NewAddCut(1, fragment.Cut{From: from, To: from + 2, Index: plainIndex(from, from+2)}))
 	}
 	return s
 }
 
-func plainIndex(from, to uint64) Ref { return Ref{Key: fragment.IndexKey(1, from, to, 0), Size: 1} }
+func plainIndex(from, to uint64) fragment.IndexRef {
+	return fragment.IndexRef{Key: fragment.IndexKey(1, from, to, 0), Size: 1}
+}
 
 func commitJob(job fragment.Job) *fsmpb.Command {
-	return NewCompact(1, job, Ref{Key: fragment.CompactedIndexKeys(1, job)[0], Size: 1})
+	return NewCompact(1, job, fragment.IndexRef{Key: fragment.CompactedIndexKeys(1, job)[0], Size: 1})
 }
 
 func requireRefusal[E error](t *testing.T, s *State, c *fsmpb.Command) {
@@ -97,21 +99,21 @@ func TestReplaceIndexes(t *testing.T) {
 	s := threeCuts(t)
 	c, _ := s.Chain(1)
 	first, later, at := c.Cuts[0], c.Cuts[1:], c.cutEnd()
-	rebuilt := Cut{From: first.From, To: first.To, Index: Ref{Key: fragment.CompactedIndexKeys(1, fragment.Job{Incarnation: 2, Index: 1})[0], Size: 1}}
-	replace := func(cut Cut, at uint64) *fsmpb.Command {
+	rebuilt := fragment.Cut{From: first.From, To: first.To, Index: fragment.IndexRef{Key: fragment.CompactedIndexKeys(1, fragment.Job{Incarnation: 2, Index: 1})[0], Size: 1}}
+	replace := func(cut fragment.Cut, at uint64) *fsmpb.Command {
 		return NewReplaceIndexes(1, &cut, Seal{At: at, Index: plainIndex(cut.To, at)})
 	}
 	requireRefusal[*ChainStateError](t, s, replace(rebuilt, at))
 	mustApply(t, s, NewBeginSeal(1, 0, c.Node))
 	mustApply(t, s, NewSeal(1, Seal{At: at, Index: plainIndex(at, at)}))
 	requireRefusal[*InvalidError](t, s, replace(rebuilt, at+1))
-	requireRefusal[*InvalidError](t, s, replace(Cut{From: 1, To: 4, Index: rebuilt.Index}, at))
-	requireRefusal[*InvalidError](t, s, replace(Cut{From: 2, To: 5, Index: rebuilt.Index}, at))
+	requireRefusal[*InvalidError](t, s, replace(fragment.Cut{From: 1, To: 4, Index: rebuilt.Index}, at))
+	requireRefusal[*InvalidError](t, s, replace(fragment.Cut{From: 2, To: 5, Index: rebuilt.Index}, at))
 
 	mustApply(t, s, replace(rebuilt, at))
 	requireRefusal[*InvalidError](t, s, replace(first, at))
 	c, _ = s.Chain(1)
-	require.Equal(t, append([]Cut{rebuilt}, later...), c.Cuts)
+	require.Equal(t, append([]fragment.Cut{rebuilt}, later...), c.Cuts)
 	require.Equal(t, Seal{At: at, Index: plainIndex(first.To, at)}, c.Seal)
 	require.NoError(t, s.Check())
 }

@@ -52,11 +52,11 @@ func (s *State) mergeCuts(c *fsmpb.MergeCuts) (Result, error) {
 	if ends := goesOn || cut.To == old.cutEnd(); !begins || !ends || j-i < 2 {
 		return Result{}, &CutsError{Epoch: old.Epoch, From: cut.From, To: cut.To}
 	}
-	if job := old.Compaction; slices.ContainsFunc(old.Cuts[i:j], Cut.Compacted) || cut.From < job.To && job.From < cut.To {
+	if job := old.Compaction; slices.ContainsFunc(old.Cuts[i:j], fragment.Cut.Compacted) || cut.From < job.To && job.From < cut.To {
 		return Result{}, &CompactionError{Epoch: old.Epoch, Reason: "cuts that are compacted, or being compacted, are not merged"}
 	}
 	next := *old
-	next.Cuts = slices.Concat(old.Cuts[:i], []Cut{cut}, old.Cuts[j:])
+	next.Cuts = slices.Concat(old.Cuts[:i], []fragment.Cut{cut}, old.Cuts[j:])
 	s.putChain(&next)
 	return Result{Epoch: next.Epoch}, nil
 }
@@ -66,10 +66,10 @@ func cutOf(c interface {
 	GetFrom() uint64
 	GetTo() uint64
 	GetIndex() *fsmpb.Ref
-}) (Cut, error) {
-	cut := Cut{From: c.GetFrom(), To: c.GetTo(), Index: refOf(c.GetIndex())}
+}) (fragment.Cut, error) {
+	cut := fragment.Cut{From: c.GetFrom(), To: c.GetTo(), Index: refOf(c.GetIndex())}
 	if cut.To <= cut.From {
-		return Cut{}, &InvalidError{Field: "cut", Reason: fmt.Sprintf("[%d, %d) is empty", cut.From, cut.To)}
+		return fragment.Cut{}, &InvalidError{Field: "cut", Reason: fmt.Sprintf("[%d, %d) is empty", cut.From, cut.To)}
 	}
 	return cut, checkRef("index", cut.Index)
 }
@@ -83,12 +83,12 @@ func (c *Chain) cutEnd() uint64 {
 }
 
 // hasCut reports whether the cut is there just so.
-func (c *Chain) hasCut(cut Cut) bool {
+func (c *Chain) hasCut(cut fragment.Cut) bool {
 	i, found := c.cutFrom(cut.From)
 	return found && c.Cuts[i] == cut
 }
 
 // cutFrom returns the place of the cut that begins with a fragment.
 func (c *Chain) cutFrom(from uint64) (int, bool) {
-	return slices.BinarySearchFunc(c.Cuts, from, func(cut Cut, from uint64) int { return cmp.Compare(cut.From, from) })
+	return slices.BinarySearchFunc(c.Cuts, from, func(cut fragment.Cut, from uint64) int { return cmp.Compare(cut.From, from) })
 }

@@ -54,7 +54,7 @@ func (p *pair) move(r *rand.Rand) {
 	}
 	if attached {
 		p.apply(NewBeginSeal(last.Epoch, 0, "n"))
-		p.apply(NewSeal(last.Epoch, Seal{At: 1, Index: Ref{Key: "i", Size: 1}}))
+		p.apply(NewSeal(last.Epoch, Seal{At: 1, Index: fragment.IndexRef{Key: "i", Size: 1}}))
 	}
 	epoch := p.apply(NewGrantChain("n", 1, Grant{Window: 1})).Epoch
 	p.apply(NewAttach(1, epoch, first, last.Attachment, blank))

@@ -43,7 +43,7 @@ func TestLargestCommandsCanBeProposed(t *testing.T) {
 // A record that Restore finds too long would make every snapshot and checkpoint unreadable.
 func TestLargestRecordsCanBeRead(t *testing.T) {
 	name, address, label := longestText(NameBytesMax), longestText(AddressBytesMax), longestText(LabelBytesMax)
-	ref := Ref{Key: longestText(RefKeyBytesMax), Size: anyNumber, Checksum: math.MaxUint32}
+	ref := fragment.IndexRef{Key: longestText(RefKeyBytesMax), Size: anyNumber, Checksum: math.MaxUint32}
 	node := &Node{
 		Identity: name, Name: name, Boot: anyNumber, GRPC: address, HTTP: address, Raft: address, Gossip: address, Kafka: address,
 		Zone: label, Version: label, Feature: anyNumber, Removed: true, Broker: math.MaxUint32, KafkaListeners: longestText(ListenersBytesMax),

@@ -233,7 +233,7 @@ func (l *loader) cut(p *fsmpb.Cut) error {
 	if l.chain == nil {
 		return errOrder
 	}
-	l.chain.Cuts = append(l.chain.Cuts, Cut{From: p.GetFrom(), To: p.GetTo(), Index: refOf(p.GetIndex())})
+	l.chain.Cuts = append(l.chain.Cuts, fragment.Cut{From: p.GetFrom(), To: p.GetTo(), Index: refOf(p.GetIndex())})
 	return nil
 }
 

@@ -26,7 +26,7 @@ func manyLogs(t require.TestingT, n int) *State {
 	s.highestAttachment = fragment.Attachment(n)
 	s.putChain(&Chain{
 		Epoch: 1, Node: "a", Boot: 1, Incarnation: 1, Window: 8, Kind: KindObjects,
-		State: ChainSealed, Seal: Seal{At: 2, Index: Ref{Key: "index", Size: 1}},
+		State: ChainSealed, Seal: Seal{At: 2, Index: fragment.IndexRef{Key: "index", Size: 1}},
 	})
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for id := 1; id <= n; id++ {

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"strings"
+
+	"github.com/wpd-io/wpd/fragment"
 )
 
 // CheckName returns a *NameError unless the name may be that of a log: 1 to
@@ -74,7 +76,7 @@ func checkText(field, text string, bytesMax int, low byte) error {
 	return nil
 }
 
-func checkRef(field string, r Ref) error {
+func checkRef(field string, r fragment.IndexRef) error {
 	switch {
 	case r.Key == "":
 		return &InvalidError{Field: field, Reason: "names no object"}

@@ -72,13 +72,13 @@ func (c *Chain) proto() *fsmpb.Chain {
 		p.Compaction = &fsmpb.Compaction{Version: x.Version, Job: jobProto(x.Job), From: x.From, To: x.To}
 	}
 	if c.State == ChainSealed {
-		p.SealAt, p.SealIndex = c.Seal.At, c.Seal.Index.proto()
+		p.SealAt, p.SealIndex = c.Seal.At, refProto(c.Seal.Index)
 	}
 	return p
 }
 
-func (c Cut) proto() *fsmpb.Cut {
-	return &fsmpb.Cut{From: c.From, To: c.To, Index: c.Index.proto()}
+func cutProto(c fragment.Cut) *fsmpb.Cut {
+	return &fsmpb.Cut{From: c.From, To: c.To, Index: refProto(c.Index)}
 }
 
 // logRecords has the records that a snapshot needs for each log. Filling them again costs less than allocating them.
@@ -170,12 +170,12 @@ func extentOf(x *fsmpb.Extent) Extent {
 	}
 }
 
-func (r Ref) proto() *fsmpb.Ref {
+func refProto(r fragment.IndexRef) *fsmpb.Ref {
 	return &fsmpb.Ref{Key: r.Key, Size: r.Size, Checksum: r.Checksum}
 }
 
-func refOf(r *fsmpb.Ref) Ref {
-	return Ref{Key: r.GetKey(), Size: r.GetSize(), Checksum: r.GetChecksum()}
+func refOf(r *fsmpb.Ref) fragment.IndexRef {
+	return fragment.IndexRef{Key: r.GetKey(), Size: r.GetSize(), Checksum: r.GetChecksum()}
 }
 
 func jobProto(j fragment.Job) *fsmpb.Job {

@@ -51,7 +51,7 @@ func (r *recovering) write() {
 func (r *recovering) recover() {
 	r.do(NewNextIncarnation(r.Cluster().Incarnation, 0, 0, 0, []string{"n"}, "n"))
 	for _, c := range slices.Collect(r.Unsealed()) {
-		r.do(NewSeal(c.Epoch, Seal{At: 2, Index: Ref{Key: "i", Size: 1}}))
+		r.do(NewSeal(c.Epoch, Seal{At: 2, Index: fragment.IndexRef{Key: "i", Size: 1}}))
 	}
 }
 

@@ -121,18 +121,18 @@ func (l *loader) extentRun(p *fsmpb.Run) error {
 var errRunTooEarly = errors.New("it is a run, which its feature level does not have")
 
 // derivedCut returns the cut that an item of a run stands for. job is zero unless it is compacted.
-func derivedCut(e fragment.Epoch, from, to, size uint64, checksum uint32, job fragment.Job) Cut {
-	ref := Ref{Size: size, Checksum: checksum}
+func derivedCut(e fragment.Epoch, from, to, size uint64, checksum uint32, job fragment.Job) fragment.Cut {
+	ref := fragment.IndexRef{Size: size, Checksum: checksum}
 	if job.Incarnation == 0 {
 		ref.Key = fragment.IndexKey(e, from, to, checksum)
 	} else {
 		ref.Key = fragment.CompactedIndexKeys(e, job)[0]
 	}
-	return Cut{From: from, To: to, Index: ref}
+	return fragment.Cut{From: from, To: to, Index: ref}
 }
 
 // packCuts encodes the first cuts, up to runLength of them or to one that a run cannot hold.
-func packCuts(e fragment.Epoch, cuts []Cut) (run []byte, n int) {
+func packCuts(e fragment.Epoch, cuts []fragment.Cut) (run []byte, n int) {
 	for _, c := range cuts[:min(len(cuts), runLength)] {
 		var job fragment.Job
 		if _, id, err := fragment.ParsePackKey(c.Index.Key); err == nil {
@@ -166,13 +166,13 @@ func (f *Frozen) putCuts(c *Chain, put func(*fsmpb.Record) bool) bool {
 }
 
 // cutRecord returns a record with the first n cuts.
-func (f *Frozen) cutRecord(e fragment.Epoch, cuts []Cut) (_ *fsmpb.Record, n int) {
+func (f *Frozen) cutRecord(e fragment.Epoch, cuts []fragment.Cut) (_ *fsmpb.Record, n int) {
 	if f.s.cluster.Feature >= levelRuns {
 		if run, n := packCuts(e, cuts); n > 0 {
 			return &fsmpb.Record{Record: &fsmpb.Record_CutRun{CutRun: &fsmpb.Run{Items: run}}}, n
 		}
 	}
-	return &fsmpb.Record{Record: &fsmpb.Record_Cut{Cut: cuts[0].proto()}}, 1
+	return &fsmpb.Record{Record: &fsmpb.Record_Cut{Cut: cutProto(cuts[0])}}, 1
 }
 
 func (l *loader) cutRun(p *fsmpb.Run) error {

@@ -23,10 +23,10 @@ func withRuns(t require.TestingT, level uint64) *State {
 	for _, c := range []*fsmpb.Command{
 		NewInitCluster(fragment.ClusterID{1}, level), NewRegisterBoot(Node{Identity: "n", Name: "n", Boot: 1, Feature: level}),
 		NewGrantChain("n", 1, Grant{Window: 1}), NewGrantChain("n", 1, Grant{Window: 1}),
-		NewAddCut(1, Cut{From: 1, To: 5, Index: indexRef(1, 1, 5)}), NewAddCut(1, Cut{From: 5, To: 300, Index: indexRef(1, 5, 300)}),
-		NewAddCut(1, Cut{From: 300, To: 301, Index: Ref{Key: "other", Size: 1}}), NewAddCut(1, Cut{From: 301, To: 302, Index: indexRef(1, 301, 302)}),
+		NewAddCut(1, fragment.Cut{From: 1, To: 5, Index: indexRef(1, 1, 5)}), NewAddCut(1, fragment.Cut{From: 5, To: 300, Index: indexRef(1, 5, 300)}),
+		NewAddCut(1, fragment.Cut{From: 300, To: 301, Index: fragment.IndexRef{Key: "other", Size: 1}}), NewAddCut(1, fragment.Cut{From: 301, To: 302, Index: indexRef(1, 301, 302)}),
 		NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1),
-		NewBeginCompaction(1, 1, 5, 0), NewCompact(1, job, Ref{Key: fragment.CompactedIndexKeys(1, job)[0], Size: 300, Checksum: 7}),
+		NewBeginCompaction(1, 1, 5, 0), NewCompact(1, job, fragment.IndexRef{Key: fragment.CompactedIndexKeys(1, job)[0], Size: 300, Checksum: 7}),
 	} {
 		mustApply(t, s, c)
 	}
@@ -99,7 +99,7 @@ func TestRestoreRefusesBadRuns(t *testing.T) {
 
 func TestLongestRunsFitIntoARecord(t *testing.T) {
 	var extents []Extent
-	var cuts []Cut
+	var cuts []fragment.Cut
 	const huge = 1 << 63
 	for i := range uint64(runLength) {
 		n := (i + 1) % 2 * huge

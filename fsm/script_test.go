@@ -100,7 +100,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	}
 	log := fragment.LogID(num("log"))
 	epoch := fragment.Epoch(num("epoch"))
-	ref := Ref{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
+	ref := fragment.IndexRef{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
 	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone"), Journal: num("journal") == 1, Attributes: str("attributes")}
 	config.RetentionAge, config.RetentionBytes = fragment.Micros(num("age")), num("bytes")
 	config.Topic = fragment.Topic{Partitions: uint32(num("partitions")), Settings: str("settings")}
@@ -135,7 +135,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "begin-seal":
 		return NewBeginSeal(epoch, num("hint"), str("sealer"))
 	case "cut":
-		return NewAddCut(epoch, Cut{From: num("from"), To: num("to"), Index: ref})
+		return NewAddCut(epoch, fragment.Cut{From: num("from"), To: num("to"), Index: ref})
 	case "merge":
 		return NewMergeCuts(epoch, num("from"), num("to"), ref)
 	case "seal":

@@ -44,12 +44,12 @@ func populated(t require.TestingT, n int) *State {
 	mustApply(t, s, NewRegisterBoot(node))
 	mustApply(t, s, NewGrantChain("n1-a", 1, Grant{Window: 8}))
 	for _, at := range []uint64{1, 2, 3} {
-		mustApply(t, s, NewAddCut(1, Cut{From: at, To: at + 1, Index: Ref{Key: "index/1", Size: 3, Checksum: 4}}))
+		mustApply(t, s, NewAddCut(1, fragment.Cut{From: at, To: at + 1, Index: fragment.IndexRef{Key: "index/1", Size: 3, Checksum: 4}}))
 	}
-	mustApply(t, s, NewMergeCuts(1, 1, 3, Ref{Key: "index/m", Size: 3, Checksum: 4}))
+	mustApply(t, s, NewMergeCuts(1, 1, 3, fragment.IndexRef{Key: "index/m", Size: 3, Checksum: 4}))
 	node.Boot = 2
 	mustApply(t, s, NewRegisterBoot(node))
-	mustApply(t, s, NewSeal(1, Seal{At: 7, Index: Ref{Key: "index/s", Size: 3, Checksum: 4}}))
+	mustApply(t, s, NewSeal(1, Seal{At: 7, Index: fragment.IndexRef{Key: "index/s", Size: 3, Checksum: 4}}))
 	mustApply(t, s, NewGrantChain("n1-a", 2, Grant{Window: 8}))
 	mustApply(t, s, NewGrantChain("n1-a", 2, Grant{Window: 8}))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n2-b", Name: "n2", Boot: 1}))
@@ -255,10 +255,10 @@ func FuzzRestore(f *testing.F) {
 func FuzzApply(f *testing.F) {
 	for _, c := range []*fsmpb.Command{
 		NewTrim(1, 11, 11), NewDetach(1, 2, 11), NewAttach(2, 3, 1, 0, false), NewAttach(1, 2, 10, 2, true), NewDeleteLog(1),
-		NewSeal(1, Seal{At: 7, Index: Ref{Key: "index/s", Size: 3, Checksum: 4}}),
+		NewSeal(1, Seal{At: 7, Index: fragment.IndexRef{Key: "index/s", Size: 3, Checksum: 4}}),
 		NewBeginSeal(3, 4, "n1-a"), NewRegisterBoot(Node{Identity: "n1-a", Name: "n1", Boot: 3}),
 		NewSetFeature(1, 1), NewInitCluster(fragment.ClusterID{15: 7}, 1), NewOpenExclusive(1, 2, 2),
-		NewRemoveNode("n1-a"), NewGrantChain("n1-a", 2, Grant{Window: 8, Log: 1}), NewMergeCuts(1, 1, 4, Ref{Key: "index/m", Size: 1}),
+		NewRemoveNode("n1-a"), NewGrantChain("n1-a", 2, Grant{Window: 8, Log: 1}), NewMergeCuts(1, 1, 4, fragment.IndexRef{Key: "index/m", Size: 1}),
 		NewGrantChain("n1-a", 2, Grant{Window: 8, Buckets: journalBucketsNamed("A", "B")}),
 		NewNextIncarnation(1, 9, 9, 9, []string{"n1-a"}, "n1-a"),
 		NewAdoptChain(Chain{Epoch: 4, Node: "n2-b", Boot: 1, Incarnation: 1, Window: 8, Kind: KindObjects, Sealer: "n1-a"}),
@@ -301,7 +301,7 @@ func TestSnapshotWhileApplying(t *testing.T) {
 	for i := range 500 {
 		id := fragment.LogID(i + 1)
 		mustApply(t, s, NewTrim(id, 11, 11))
-		mustApply(t, s, NewAddCut(3, Cut{From: uint64(i + 1), To: uint64(i + 2), Index: Ref{Key: "index/c", Size: 3}}))
+		mustApply(t, s, NewAddCut(3, fragment.Cut{From: uint64(i + 1), To: uint64(i + 2), Index: fragment.IndexRef{Key: "index/c", Size: 3}}))
 		mustApply(t, s, NewDeleteLog(id))
 	}
 	wg.Wait()

@@ -98,7 +98,7 @@ func TestUnsealedAndOwner(t *testing.T) {
 	mustApply(t, s, NewBeginSeal(1, 0, "n1-a"))
 	require.Zero(t, owned(), "its chain is being sealed")
 	require.Equal(t, []fragment.Epoch{1, 2, 3}, unsealed())
-	mustApply(t, s, NewSeal(1, Seal{At: 1, Index: Ref{Key: "seal", Size: 1}}))
+	mustApply(t, s, NewSeal(1, Seal{At: 1, Index: fragment.IndexRef{Key: "seal", Size: 1}}))
 	require.Zero(t, owned(), "its chain is sealed")
 	require.Equal(t, []fragment.Epoch{2, 3}, unsealed())
 	s = thaw(t, s.Freeze())

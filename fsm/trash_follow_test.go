@@ -24,7 +24,7 @@ func (s snapshotted) upgrade() {
 
 func (s snapshotted) seal(e fragment.Epoch) {
 	s.do(fsm.NewBeginSeal(e, 0, "n"))
-	s.do(fsm.NewSeal(e, fsm.Seal{At: 2, Index: fsm.Ref{Key: "i", Size: 1}}))
+	s.do(fsm.NewSeal(e, fsm.Seal{At: 2, Index: fragment.IndexRef{Key: "i", Size: 1}}))
 }
 
 func TestItemWithoutATailFollowsItsLog(t *testing.T) {

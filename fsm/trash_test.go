@@ -57,7 +57,7 @@ func TestTrashKeepsWhatADeletedLogNeeded(t *testing.T) {
 	s.begin(1, 20, 1, false)
 	item := s.keep(fsm.NewDeleteLog(1))
 	s.do(fsm.NewBeginSeal(1, 0, "n"))
-	s.do(fsm.NewSeal(1, fsm.Seal{At: 2, Index: fsm.Ref{Key: "i", Size: 1}}))
+	s.do(fsm.NewSeal(1, fsm.Seal{At: 2, Index: fragment.IndexRef{Key: "i", Size: 1}}))
 
 	require.ErrorIs(t, s.try(fsm.NewTrim(1, 6, 6)).Err, fsm.ErrNotFound, "it stays deleted")
 	require.Equal(t, fsm.Ranges{{From: 5, To: fsm.NoEnd}}, fsm.Union(s.Uses(1, 1)))

@@ -99,13 +99,13 @@ func (w *twin) randomCommand(r *rand.Rand) *fsmpb.Command {
 		if c := w.chains[uint64(epoch)]; c != nil && len(c.cuts) > 0 {
 			from = c.cuts[len(c.cuts)-1][r.IntN(2)]
 		}
-		return NewAddCut(epoch, Cut{From: from, To: from + r.Uint64N(4), Index: Ref{Key: "cut", Size: 1}})
+		return NewAddCut(epoch, fragment.Cut{From: from, To: from + r.Uint64N(4), Index: fragment.IndexRef{Key: "cut", Size: 1}})
 	case 7, 8:
 		at := uint64(r.IntN(9))
 		if c := w.chains[uint64(held)]; c != nil && c.state == ChainSealed {
 			at = c.at // a different one would stop the node
 		}
-		return NewSeal(held, Seal{At: at, Index: Ref{Key: "seal", Size: 1}})
+		return NewSeal(held, Seal{At: at, Index: fragment.IndexRef{Key: "seal", Size: 1}})
 	case 9, 10:
 		return NewCreateLog(twinNames[r.IntN(len(twinNames))], config, 1)
 	case 11:
@@ -157,7 +157,7 @@ func (w *twin) randomMerge(r *rand.Rand, e fragment.Epoch) *fsmpb.Command {
 		j := i + 1 + r.IntN(len(c.cuts)-1-i)
 		from, to = c.cuts[i][0]+uint64(r.IntN(6)/5), c.cuts[j][1]-uint64(r.IntN(6)/5)
 	}
-	return NewMergeCuts(e, from, to, Ref{Key: "cut", Size: 1})
+	return NewMergeCuts(e, from, to, fragment.IndexRef{Key: "cut", Size: 1})
 }
 
 // randomRecovery does what a restore does, at times.

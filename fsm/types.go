@@ -85,8 +85,8 @@ type Chain struct {
 	// open, and after the removal of its node or its sealer, until BeginSeal
 	// names a sealer.
 	Sealer string
-	Cuts   []Cut // [From, To) each, the first from 1, without a gap between them
-	Seal   Seal  // zero unless Sealed
+	Cuts   []fragment.Cut // [From, To) each, the first from 1, without a gap between them
+	Seal   Seal           // zero unless Sealed
 	// Retired says that no log has an extent on the chain any more. It is sealed, has
 	// no cuts and no seal index, and all its objects but opening, gaps and seal are garbage.
 	Retired bool
@@ -106,23 +106,10 @@ type Chain struct {
 	accepted acceptedLoss // of objects and entries in the bucket; see NewAcceptLoss
 }
 
-// Cut is a segment: the fragments [From, To) of a chain.
-type Cut struct {
-	From, To uint64
-	Index    Ref
-}
-
 // Seal says that the fragments below At are all that counts of a chain.
 type Seal struct {
 	At    uint64
-	Index Ref
-}
-
-// Ref names an index object.
-type Ref struct {
-	Key      string
-	Size     uint64
-	Checksum uint32 // CRC32C of its bytes
+	Index fragment.IndexRef
 }
 
 // Log is a named sequence of entries.

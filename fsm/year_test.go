@@ -131,7 +131,7 @@ func (y *year) day(day int) {
 }
 
 func (y *year) cut(n *yearNode) {
-	y.apply(NewAddCut(n.epoch, Cut{From: n.end, To: n.end + 4096, Index: indexRef(n.epoch, n.end, n.end+4096)}))
+	y.apply(NewAddCut(n.epoch, fragment.Cut{From: n.end, To: n.end + 4096, Index: indexRef(n.epoch, n.end, n.end+4096)}))
 	n.end += 4096
 	y.cuts++
 	if n.fresh++; n.fresh == mergedRun {
@@ -141,9 +141,9 @@ func (y *year) cut(n *yearNode) {
 	}
 }
 
-func indexRef(e fragment.Epoch, from, to uint64) Ref {
+func indexRef(e fragment.Epoch, from, to uint64) fragment.IndexRef {
 	sum := uint32(from) * 2654435761
-	return Ref{Key: fragment.IndexKey(e, from, to, sum), Size: 100_000, Checksum: sum}
+	return fragment.IndexRef{Key: fragment.IndexKey(e, from, to, sum), Size: 100_000, Checksum: sum}
 }
 
 // move hands a log over, unless it is there already.

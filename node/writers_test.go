@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -92,7 +93,7 @@ func TestWriterPerRequest(t *testing.T) {
 
 // statesIn returns the logs' states in an index or in a part of one. A root has none.
 func statesIn(t *testing.T, key string, b []byte) (states []fragment.LogState) {
-	if _, _, isPart := indexstore.ParsePartKey(key); isPart {
+	if _, _, isPart := checked.ParsePartKey(key); isPart {
 		blocks, err := indexstore.DecodePart(key, b)
 		require.NoError(t, err)
 		for _, block := range blocks {

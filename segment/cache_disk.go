@@ -85,7 +85,7 @@ func (r *Reader) decodeFragment(e fragment.Epoch, k Stay, row fragment.Row, data
 
 // throughDisk returns the store from which to load an index, a root or a block. ref has the size and the
 // checksum of its bytes, which lie at offset.
-func (r *Reader) throughDisk(store Store, ref Ref, offset int64) Store {
+func (r *Reader) throughDisk(store Store, ref fragment.IndexRef, offset int64) Store {
 	if r.disk == nil {
 		return store
 	}
@@ -97,7 +97,7 @@ func (r *Reader) throughDisk(store Store, ref Ref, offset int64) Store {
 type diskIndex struct {
 	Store
 	disk   DiskCache
-	ref    Ref
+	ref    fragment.IndexRef
 	offset int64
 }
 

@@ -133,18 +133,18 @@ type plannedCut struct {
 	index  *fragment.Index
 	before []indexstore.Part // the state parts of the last cut
 
-	ref    Ref // zero until the index is stored
+	ref    fragment.IndexRef // zero until the index is stored
 	stored indexstore.Index
 }
 
 func (w *Writer) tryCut(ctx context.Context, p *plannedCut) (err error) {
 	x := p.index
-	if p.ref == (Ref{}) {
+	if p.ref == (fragment.IndexRef{}) {
 		if p.ref, p.stored, err = writeIndex(ctx, w.store, w.chain, x, p.before); err != nil {
 			return err
 		}
 	}
-	c := Cut{From: x.From, To: x.To, Index: p.ref}
+	c := fragment.Cut{From: x.From, To: x.To, Index: p.ref}
 	if err := w.opts.Commit(ctx, c); err != nil {
 		return err
 	}

@@ -21,16 +21,16 @@ import (
 // commits collects cuts.
 type commits struct {
 	mu   sync.Mutex
-	cuts []Cut
+	cuts []fragment.Cut
 	fail func(n int) error // the n-th attempt, from 0; what it says after it was applied
 	n    int
 
-	unmerged  []Cut
+	unmerged  []fragment.Cut
 	merges    int
 	failMerge func(n int) error // as fail, of merges
 }
 
-func (c *commits) commit(_ context.Context, x Cut) error {
+func (c *commits) commit(_ context.Context, x fragment.Cut) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.n++
@@ -43,7 +43,7 @@ func (c *commits) commit(_ context.Context, x Cut) error {
 	return nil
 }
 
-func (c *commits) all() []Cut {
+func (c *commits) all() []fragment.Cut {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.cuts)
@@ -57,7 +57,7 @@ func (c *commits) attempts() int {
 
 // requireCuts checks that cuts follow each other from 1 on, and hold what the
 // chain does.
-func requireCuts(t testing.TB, s *store, cuts []Cut) {
+func requireCuts(t testing.TB, s *store, cuts []fragment.Cut) {
 	t.Helper()
 	next, base := uint64(1), (*fragment.Index)(nil)
 	for i, c := range cuts {

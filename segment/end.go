@@ -27,7 +27,7 @@ type End struct {
 }
 
 // FindEnd searches for the end of a chain after its cuts, and writes nothing.
-func FindEnd(ctx context.Context, store Store, c Chain, cuts []Cut) (End, error) {
+func FindEnd(ctx context.Context, store Store, c Chain, cuts []fragment.Cut) (End, error) {
 	c = c.valid()
 	near, err := lastProbed(ctx, store, c, cutsEnd(cuts))
 	if err != nil {

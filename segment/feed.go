@@ -93,7 +93,7 @@ func (w *Writer) Feed(ctx context.Context, subscription *FeedSubscription, send 
 // feedStart is where a feed begins.
 type feedStart struct {
 	at      uint64
-	cuts    []Cut
+	cuts    []fragment.Cut
 	indexes []*fragment.Index // of what is being cut, if anything is, and of the rest
 	durable uint64
 }

@@ -59,13 +59,13 @@ func appendNumbers(dst []byte, numbers ...uint64) []byte {
 	return dst
 }
 
-func appendCut(dst []byte, c Cut) []byte {
+func appendCut(dst []byte, c fragment.Cut) []byte {
 	return binary.BigEndian.AppendUint32(appendNumbers(dst, c.To, c.Index.Size), c.Index.Checksum)
 }
 
-func openingMessage(at uint64, e fragment.Epoch, cuts []Cut) [][]byte {
+func openingMessage(at uint64, e fragment.Epoch, cuts []fragment.Cut) [][]byte {
 	version := uint64(feedVersion)
-	if slices.ContainsFunc(cuts, Cut.Compacted) {
+	if slices.ContainsFunc(cuts, fragment.Cut.Compacted) {
 		version = feedVersionCompacted
 	}
 	body := appendNumbers(nil, at, version, uint64(e), uint64(len(cuts)))
@@ -114,11 +114,11 @@ func (b *feedBody) fail(format string, args ...any) {
 }
 
 // cut reads the cut that begins at from.
-func (b *feedBody) cut(e fragment.Epoch, from uint64) Cut {
-	c := Cut{From: from, To: b.number(), Index: Ref{Size: b.number()}}
+func (b *feedBody) cut(e fragment.Epoch, from uint64) fragment.Cut {
+	c := fragment.Cut{From: from, To: b.number(), Index: fragment.IndexRef{Size: b.number()}}
 	if len(b.b) < 4 {
 		b.fail("a checksum is cut off")
-		return Cut{}
+		return fragment.Cut{}
 	}
 	c.Index.Checksum, b.b = binary.BigEndian.Uint32(b.b), b.b[4:]
 	if c.To <= from || c.Index.Size > fragment.ObjectBytesMax {

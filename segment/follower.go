@@ -46,7 +46,7 @@ type Follower struct {
 
 // followed is a chain's cuts and the index of what comes after them.
 type followed struct {
-	cuts  []Cut
+	cuts  []fragment.Cut
 	found *findings // its tally holds what is in no cut
 	// last is the object with each log's latest state. The state is dropped once a cut covers that object.
 	last map[fragment.LogID]uint64
@@ -57,7 +57,7 @@ type followed struct {
 }
 
 // NewFollower makes a Follower that knows only cuts, which must be a prefix of the chain's committed cuts.
-func NewFollower(c Chain, cuts []Cut, o FollowerOptions) *Follower {
+func NewFollower(c Chain, cuts []fragment.Cut, o FollowerOptions) *Follower {
 	if o.Durable == nil {
 		o.Durable = func([]fragment.End) {}
 	}
@@ -69,14 +69,14 @@ func NewFollower(c Chain, cuts []Cut, o FollowerOptions) *Follower {
 	}
 }
 
-func newFollowed(e fragment.Epoch, cuts []Cut) *followed {
+func newFollowed(e fragment.Epoch, cuts []fragment.Cut) *followed {
 	return &followed{
 		cuts: cuts, found: newFindings(e, cutsEnd(cuts), nil, nil), last: make(map[fragment.LogID]uint64),
 	}
 }
 
 // cutsEnd is where the open part begins.
-func cutsEnd(cuts []Cut) uint64 {
+func cutsEnd(cuts []fragment.Cut) uint64 {
 	if len(cuts) == 0 {
 		return 1
 	}
@@ -95,7 +95,7 @@ func (f *Follower) Rows(k Stay, from fragment.LSN, most int) []fragment.Row {
 }
 
 // Cuts implements Open.
-func (f *Follower) Cuts() []Cut {
+func (f *Follower) Cuts() []fragment.Cut {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.have.cuts
@@ -188,7 +188,7 @@ func (h *followed) add(x *fragment.Index) error {
 }
 
 // Committed passes in the metadata's cuts, a prefix of the chain's. Merges may have made them fewer and larger.
-func (f *Follower) Committed(cuts []Cut) {
+func (f *Follower) Committed(cuts []fragment.Cut) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	h, end := f.have, cutsEnd(cuts)
@@ -207,7 +207,7 @@ func (f *Follower) Committed(cuts []Cut) {
 
 // cover replaces the list of cuts. From now on their content is found through their indexes. jumped means that they
 // cover objects that were not known yet.
-func (h *followed) cover(cuts []Cut) (jumped bool) {
+func (h *followed) cover(cuts []fragment.Cut) (jumped bool) {
 	before, end := cutsEnd(h.cuts), cutsEnd(cuts)
 	switch h.cuts = cuts; {
 	case end > h.next():

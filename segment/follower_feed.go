@@ -112,7 +112,7 @@ func (f *Follower) opening(b *feedBody) error {
 		b.fail("of chain %d, want %d", uint64(e), uint64(f.chain.Epoch))
 	}
 	n := b.number()
-	var cuts []Cut
+	var cuts []fragment.Cut
 	for from := uint64(1); n > 0 && b.err == nil; n-- {
 		c := b.cut(f.chain.Epoch, from)
 		if version == feedVersionCompacted {

@@ -25,7 +25,7 @@ type watcher struct {
 	resets int
 }
 
-func newWatcher(c Chain, cuts []Cut) *watcher {
+func newWatcher(c Chain, cuts []fragment.Cut) *watcher {
 	w := &watcher{ends: make(map[stay]fragment.LSN)}
 	w.Follower = NewFollower(c, cuts, FollowerOptions{
 		Durable: func(ends []fragment.End) {

@@ -292,11 +292,11 @@ func TestCommittedCuts(t *testing.T) {
 	}
 	ref, _, err := writeIndex(t.Context(), b.store, testChain, joined(all), nil)
 	require.NoError(t, err)
-	fewer := Cut{From: 1, To: 101, Index: ref}
-	f.Committed([]Cut{fewer})
-	require.Equal(t, []Cut{fewer, b.cuts[2]}, f.Cuts())
+	fewer := fragment.Cut{From: 1, To: 101, Index: ref}
+	f.Committed([]fragment.Cut{fewer})
+	require.Equal(t, []fragment.Cut{fewer, b.cuts[2]}, f.Cuts())
 	requireWalked(t, b, f)
-	f.Committed([]Cut{fewer, b.cuts[2], b.cuts[3]})
+	f.Committed([]fragment.Cut{fewer, b.cuts[2], b.cuts[3]})
 	requireWalked(t, b, f)
 	require.Empty(t, f.have.last)
 }

@@ -11,18 +11,11 @@ import (
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
-// Compacted reports whether the cut is the result of a compaction. Then only the objects
-// that its index lists are kept, and the chain cannot rebuild that index.
-func (c Cut) Compacted() bool {
-	_, _, err := fragment.ParsePackKey(c.Index.Key)
-	return err == nil
-}
-
 // ReadIndex returns the index of the last of cuts, which must begin with the chain's first.
 // It bypasses every cache. A damaged or missing index is read from its second copy if the cut
 // is compacted, and otherwise rebuilt from the chain, provided that no object is lost there.
 // Errors: fs.ErrNotExist and fragment.ErrCorrupt if that fails too; the store's.
-func ReadIndex(ctx context.Context, store Store, c Chain, cuts []Cut) (*fragment.Index, error) {
+func ReadIndex(ctx context.Context, store Store, c Chain, cuts []fragment.Cut) (*fragment.Index, error) {
 	x, err := loadComplete(ctx, store, c, cuts, indexstore.Index.Read)
 	return x.Index, err
 }
@@ -38,7 +31,7 @@ type loadedIndex struct {
 type indexReader func(indexstore.Index, context.Context, checked.Store) (*fragment.Index, error)
 
 // loadComplete is loadIndex, but fails if the index had to be rebuilt and objects are lost.
-func loadComplete(ctx context.Context, store Store, c Chain, cuts []Cut, read indexReader) (loadedIndex, error) {
+func loadComplete(ctx context.Context, store Store, c Chain, cuts []fragment.Cut, read indexReader) (loadedIndex, error) {
 	x, err := loadIndex(ctx, store, c.valid(), cuts, read)
 	if err == nil && x.rebuilt != nil && x.rebuilt.incomplete() {
 		return loadedIndex{}, &fragment.CorruptError{Object: cuts[len(cuts)-1].Index.Key,
@@ -48,13 +41,13 @@ func loadComplete(ctx context.Context, store Store, c Chain, cuts []Cut, read in
 }
 
 // loadIndex reads the index of the last of cuts, and rebuilds it if it is damaged or missing.
-func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, read indexReader) (loadedIndex, error) {
+func loadIndex(ctx context.Context, store Store, c Chain, cuts []fragment.Cut, read indexReader) (loadedIndex, error) {
 	if len(cuts) == 0 {
 		return loadedIndex{Index: &fragment.Index{From: 1, To: 1}}, nil
 	}
 	last := cuts[len(cuts)-1]
 	var x *fragment.Index
-	stored, err := indexstore.Open(ctx, store, indexstore.Ref(last.Index))
+	stored, err := indexstore.Open(ctx, store, last.Index)
 	if err == nil {
 		x, err = read(stored, ctx, store)
 	}
@@ -70,7 +63,7 @@ func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, read index
 // rebuildIndex makes the index of the last of cuts from the chain, on top of the previous cut. attached
 // is set if that cut ends at the seal. If objects of unknown content are lost there, the attached logs
 // skip LSNs, as in Seal.
-func rebuildIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attached func() []Stay) (loadedIndex, error) {
+func rebuildIndex(ctx context.Context, store Store, c Chain, cuts []fragment.Cut, attached func() []Stay) (loadedIndex, error) {
 	before, last := cuts[:len(cuts)-1], cuts[len(cuts)-1]
 	base, err := loadIndex(ctx, store, c, before, indexstore.Index.Read)
 	if err != nil {
@@ -103,7 +96,7 @@ func rebuildIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attache
 // withoutOverlap returns the index of a cut without its rows from before that cut. A recovery by
 // a release up to feature level 5 can leave a seal whose index repeats the chain's last cuts.
 // Compaction would copy those rows twice.
-func withoutOverlap(x *fragment.Index, cut Cut) *fragment.Index {
+func withoutOverlap(x *fragment.Index, cut fragment.Cut) *fragment.Index {
 	if x.From >= cut.From || cut.From == cut.To || cut.Compacted() {
 		return x // a seal whose range is compacted has an empty cut, and supplies only states
 	}
@@ -116,10 +109,10 @@ func withoutOverlap(x *fragment.Index, cut Cut) *fragment.Index {
 
 // writeIndex stores an index. before are the state parts of the cut before it. Equal input gives equal
 // keys and bytes, so a retry or a second sealer finds its own objects and succeeds.
-func writeIndex(ctx context.Context, store Store, c Chain, x *fragment.Index, before []indexstore.Part) (Ref, indexstore.Index, error) {
+func writeIndex(ctx context.Context, store Store, c Chain, x *fragment.Index, before []indexstore.Part) (fragment.IndexRef, indexstore.Index, error) {
 	stored, o, err := indexWriter(store, c).Write(ctx, x, before)
 	if err != nil {
-		return Ref{}, stored, err
+		return fragment.IndexRef{}, stored, err
 	}
 	ref, err := createIndex(ctx, store, x, o)
 	return ref, stored, err
@@ -130,11 +123,11 @@ func indexWriter(store Store, c Chain) indexstore.Writer {
 }
 
 // createIndex stores o, which is x as a whole or its root.
-func createIndex(ctx context.Context, store Store, x *fragment.Index, o fragment.Object) (Ref, error) {
+func createIndex(ctx context.Context, store Store, x *fragment.Index, o fragment.Object) (fragment.IndexRef, error) {
 	sum := fragment.Checksum(o.Parts...)
-	ref := Ref{Key: fragment.IndexKey(o.Head.Epoch, x.From, x.To, sum), Size: uint64(o.Size), Checksum: sum}
+	ref := fragment.IndexRef{Key: fragment.IndexKey(o.Head.Epoch, x.From, x.To, sum), Size: uint64(o.Size), Checksum: sum}
 	if err := store.Create(ctx, ref.Key, o.Parts...); err != nil {
-		return Ref{}, fmt.Errorf("create index %s: %w", ref.Key, err)
+		return fragment.IndexRef{}, fmt.Errorf("create index %s: %w", ref.Key, err)
 	}
 	return ref, nil
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
 )
 
 func TestSealIndexThatRepeatsACut(t *testing.T) {
@@ -16,7 +18,7 @@ func TestSealIndexThatRepeatsACut(t *testing.T) {
 	require.NoError(t, err)
 	require.Less(t, overlapping.Content.From, b.cuts[1].To)
 
-	last := Cut{From: b.cuts[1].To, To: overlapping.At, Index: overlapping.Index}
+	last := fragment.Cut{From: b.cuts[1].To, To: overlapping.At, Index: overlapping.Index}
 	got, err := ReadIndex(t.Context(), b.store, testChain, append(b.cuts, last))
 	require.NoError(t, err)
 	require.Equal(t, last.From, got.From)

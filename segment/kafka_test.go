@@ -20,7 +20,7 @@ func kafkaChange(id int64, from fragment.LSN) *fragment.KafkaState {
 func TestSealersAgreeOnKafkaProducers(t *testing.T) {
 	const producers, partitions = 5000, 1000
 	b := &built{store: newStore()}
-	w := create(t, b.store, Options{FlushInterval: time.Hour, Commit: func(_ context.Context, c Cut) error { b.cuts = append(b.cuts, c); return nil }})
+	w := create(t, b.store, Options{FlushInterval: time.Hour, Commit: func(_ context.Context, c fragment.Cut) error { b.cuts = append(b.cuts, c); return nil }})
 	next := make(map[fragment.LogID]fragment.LSN)
 	for id := range int64(producers) {
 		for _, log := range []fragment.LogID{1, 2 + fragment.LogID(id%partitions)} {

@@ -14,9 +14,9 @@ import (
 // View is the readable part of a chain: its cuts, and either its seal or its open part.
 type View struct {
 	Chain  Chain
-	Cuts   []Cut // as the metadata have them
-	Sealed *Cut  // [last cut, seal), once the chain is sealed
-	Open   Open  // set until the chain is sealed; it may know later cuts
+	Cuts   []fragment.Cut // as the metadata have them
+	Sealed *fragment.Cut  // [last cut, seal), once the chain is sealed
+	Open   Open           // set until the chain is sealed; it may know later cuts
 	// Attached returns, for a sealed chain, the logs that are on no later chain. It is called if the last index must be
 	// rebuilt.
 	Attached func() []Stay
@@ -27,7 +27,7 @@ type View struct {
 
 // cuts returns all ranges that have an index. The metadata's cuts come first: compaction
 // replaces cuts without telling v.Open.
-func (v View) cuts() []Cut {
+func (v View) cuts() []fragment.Cut {
 	switch {
 	case v.Open != nil:
 		return extend(v.Cuts, v.Open.Cuts())
@@ -39,7 +39,7 @@ func (v View) cuts() []Cut {
 
 // extend returns cuts, continued by those of other that reach further. Merges and compactions only remove boundaries,
 // so a cut that overlaps the end of cuts starts at one of their boundaries.
-func extend(cuts, other []Cut) []Cut {
+func extend(cuts, other []fragment.Cut) []fragment.Cut {
 	j := cutAt(other, cutsEnd(cuts))
 	if j == len(other) {
 		return cuts
@@ -48,7 +48,7 @@ func extend(cuts, other []Cut) []Cut {
 }
 
 // cutAt returns the index of the cut that holds object n, or len(cuts).
-func cutAt(cuts []Cut, n uint64) int {
+func cutAt(cuts []fragment.Cut, n uint64) int {
 	return sort.Search(len(cuts), func(i int) bool { return cuts[i].To > n })
 }
 
@@ -95,7 +95,7 @@ func (r *Reader) Rows(ctx context.Context, v View, k Stay, from fragment.LSN, mo
 
 // search finds cuts[j], the first cut with a readable index at whose end the attachment is past lsn. It returns what
 // rowsAt has of that index, or nil if there is none. The indexes of cuts[i:j] are lost, so lsn may lie in those cuts too.
-func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fragment.LSN) (found *fragment.Index, i, j int, err error) {
+func (r *Reader) search(ctx context.Context, v View, cuts []fragment.Cut, k Stay, lsn fragment.LSN) (found *fragment.Index, i, j int, err error) {
 	var lost error
 	j = len(cuts)
 	for hi := j; i < hi; {

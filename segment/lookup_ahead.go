@@ -71,7 +71,7 @@ func (r *Reader) readBlocks(ctx context.Context, e fragment.Epoch, id checked.Pa
 	last := run[len(run)-1]
 	span := &spanStore{Store: r.store, key: id.Keys(e)[0], from: int64(run[0].Offset), to: int64(last.Offset) + int64(last.Length)}
 	read := func(b indexstore.Block) (*fragment.Index, error) {
-		ref := Ref{Key: span.key, Size: uint64(b.Length), Checksum: b.Checksum}
+		ref := fragment.IndexRef{Key: span.key, Size: uint64(b.Length), Checksum: b.Checksum}
 		offset := int64(b.Offset)
 		store := diskIndex{Store: r.throughDisk(span, ref, offset), disk: r.cache.storedBlock(e, id, b), ref: ref, offset: offset}
 		return indexstore.ReadBlock(ctx, store, e, id, b)

@@ -15,7 +15,7 @@ import (
 // that it is lost and cannot be rebuilt.
 
 // rowsAt returns as much of the index as has a log's end, and an attachment's first row that ends after lsn.
-func (r *Reader) rowsAt(ctx context.Context, v View, cuts []Cut, k Stay, lsn fragment.LSN) (*fragment.Index, error) {
+func (r *Reader) rowsAt(ctx context.Context, v View, cuts []fragment.Cut, k Stay, lsn fragment.LSN) (*fragment.Index, error) {
 	x, err := r.open(ctx, v, cuts)
 	if err != nil || x.Root == nil {
 		return x.Whole, err
@@ -28,7 +28,7 @@ func (r *Reader) rowsAt(ctx context.Context, v View, cuts []Cut, k Stay, lsn fra
 }
 
 // stateAt returns a log's state with its producers.
-func (r *Reader) stateAt(ctx context.Context, v View, cuts []Cut, log fragment.LogID) (fragment.LogState, bool, error) {
+func (r *Reader) stateAt(ctx context.Context, v View, cuts []fragment.Cut, log fragment.LogID) (fragment.LogState, bool, error) {
 	x, err := r.open(ctx, v, cuts)
 	if err == nil && x.Root != nil {
 		s, found, damage := r.stateInBlocks(ctx, x.Root, log)
@@ -62,7 +62,7 @@ func (r *Reader) stateInBlocks(ctx context.Context, root *indexstore.Root, log f
 }
 
 // wholeIndex returns all of the index. It reads every part of a split one, past the caches.
-func (r *Reader) wholeIndex(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
+func (r *Reader) wholeIndex(ctx context.Context, v View, cuts []fragment.Cut) (*fragment.Index, error) {
 	x, err := r.open(ctx, v, cuts)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (r *Reader) wholeIndex(ctx context.Context, v View, cuts []Cut) (*fragment.
 }
 
 // open returns the root of the index, or the whole index if it has none or had to be rebuilt.
-func (r *Reader) open(ctx context.Context, v View, cuts []Cut) (indexstore.Index, error) {
+func (r *Reader) open(ctx context.Context, v View, cuts []fragment.Cut) (indexstore.Index, error) {
 	x, err := r.openStored(ctx, cuts[len(cuts)-1])
 	if errs.Damaged(err) {
 		x.Whole, err = r.rebuild(ctx, v, cuts, err)
@@ -84,11 +84,11 @@ func (r *Reader) open(ctx context.Context, v View, cuts []Cut) (indexstore.Index
 }
 
 // openStored is open without rebuilding.
-func (r *Reader) openStored(ctx context.Context, cut Cut) (indexstore.Index, error) {
+func (r *Reader) openStored(ctx context.Context, cut fragment.Cut) (indexstore.Index, error) {
 	// From is part of the name: the range of a seal's index shrinks when it is compacted.
 	name := func() string { return fmt.Sprintf("%s@%d", cut.Index.Key, cut.From) }
 	return r.cachedIndex(ctx, cacheKey{index: cut.Index.Key}, name, func(ctx context.Context) (indexstore.Index, int, error) {
-		x, err := indexstore.Open(ctx, r.throughDisk(r.store, cut.Index, 0), indexstore.Ref(cut.Index))
+		x, err := indexstore.Open(ctx, r.throughDisk(r.store, cut.Index, 0), cut.Index)
 		if x.Whole != nil {
 			x.Whole = withoutOverlap(x.Whole, cut)
 		}
@@ -139,7 +139,7 @@ func (r *Reader) cachedIndex(ctx context.Context, key cacheKey, name func() stri
 }
 
 // rebuild makes the whole index from the chain, after damage to the stored one.
-func (r *Reader) rebuild(ctx context.Context, v View, cuts []Cut, damage error) (*fragment.Index, error) {
+func (r *Reader) rebuild(ctx context.Context, v View, cuts []fragment.Cut, damage error) (*fragment.Index, error) {
 	cut := cuts[len(cuts)-1]
 	got, err := r.once(ctx, fmt.Sprintf("rebuild %s@%d", cut.Index.Key, cut.From), func(ctx context.Context) (any, error) {
 		if x, ok := r.cache.index(cacheKey{index: cut.Index.Key}); ok && x.Whole != nil { // rebuilt in the meantime
@@ -155,7 +155,7 @@ func (r *Reader) rebuild(ctx context.Context, v View, cuts []Cut, damage error) 
 
 // rebuildOnce makes the staleness check with the view that led the rebuild, because callers with other
 // views share the result.
-func (r *Reader) rebuildOnce(ctx context.Context, v View, cuts []Cut, damage error) (*fragment.Index, error) {
+func (r *Reader) rebuildOnce(ctx context.Context, v View, cuts []fragment.Cut, damage error) (*fragment.Index, error) {
 	cut := cuts[len(cuts)-1]
 	var attached func() []Stay
 	if v.Sealed != nil && len(cuts) > len(v.Cuts) {

@@ -29,7 +29,7 @@ func TestRowsAroundLostIndexes(t *testing.T) {
 				States:  []fragment.LogState{{Log: 1, Attachment: 1, End: fragment.LSN(n + 1)}},
 			}).Parts...)
 			keys := fragment.CompactedIndexKeys(testChain.Epoch, fragment.Job{Incarnation: 1, Index: n})
-			v.Cuts = append(v.Cuts, Cut{From: n, To: n + 1, Index: Ref{Key: keys[0], Size: uint64(len(b)), Checksum: fragment.Checksum(b)}})
+			v.Cuts = append(v.Cuts, fragment.Cut{From: n, To: n + 1, Index: fragment.IndexRef{Key: keys[0], Size: uint64(len(b)), Checksum: fragment.Checksum(b)}})
 			if !isLost(n) {
 				mem.Put(keys[n%2], b)
 			}
@@ -57,17 +57,17 @@ func TestRowsAroundLostIndexes(t *testing.T) {
 // TestWriterAdoptsCompactedCuts: a compacted cut replaces the writer's own, also one that the
 // writer merged, and a merge that is taken in late does not bring the old ones back.
 func TestWriterAdoptsCompactedCuts(t *testing.T) {
-	plain := func(from, to uint64) Cut {
-		return Cut{From: from, To: to, Index: Ref{Key: fragment.IndexKey(1, from, to, 0)}}
+	plain := func(from, to uint64) fragment.Cut {
+		return fragment.Cut{From: from, To: to, Index: fragment.IndexRef{Key: fragment.IndexKey(1, from, to, 0)}}
 	}
-	compacted := Cut{From: 1, To: 4, Index: Ref{Key: fragment.CompactedIndexKeys(1, fragment.Job{Incarnation: 1, Index: 9})[0]}}
+	compacted := fragment.Cut{From: 1, To: 4, Index: fragment.IndexRef{Key: fragment.CompactedIndexKeys(1, fragment.Job{Incarnation: 1, Index: 9})[0]}}
 	var w Writer
-	w.segment.cuts, w.segment.ranks = []Cut{plain(1, 3), plain(3, 4), plain(4, 5)}, []uint8{1, 0, 0}
-	w.Compacted([]Cut{compacted, plain(4, 5), plain(5, 6)})
+	w.segment.cuts, w.segment.ranks = []fragment.Cut{plain(1, 3), plain(3, 4), plain(4, 5)}, []uint8{1, 0, 0}
+	w.Compacted([]fragment.Cut{compacted, plain(4, 5), plain(5, 6)})
 	w.segment.replace(plain(1, 4), rankNext)
-	require.Equal(t, []Cut{compacted, plain(4, 5)}, w.Cuts())
+	require.Equal(t, []fragment.Cut{compacted, plain(4, 5)}, w.Cuts())
 	require.Equal(t, []uint8{rankFull, 0}, w.segment.ranks)
 
-	require.Equal(t, []Cut{compacted, plain(4, 5)}, extend([]Cut{compacted}, []Cut{plain(1, 3), plain(3, 4), plain(4, 5)}))
-	require.Equal(t, []Cut{plain(1, 2), plain(2, 5)}, extend([]Cut{plain(1, 2), plain(2, 3)}, []Cut{plain(1, 2), plain(2, 5)}))
+	require.Equal(t, []fragment.Cut{compacted, plain(4, 5)}, extend([]fragment.Cut{compacted}, []fragment.Cut{plain(1, 3), plain(3, 4), plain(4, 5)}))
+	require.Equal(t, []fragment.Cut{plain(1, 2), plain(2, 5)}, extend([]fragment.Cut{plain(1, 2), plain(2, 3)}, []fragment.Cut{plain(1, 2), plain(2, 5)}))
 }

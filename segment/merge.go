@@ -68,7 +68,7 @@ func (w *Writer) mergeCuts(ctx context.Context) {
 }
 
 // merge replaces cuts [i, j) with one cut, or only the first of them if the index would be too large.
-func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
+func (w *Writer) merge(ctx context.Context, cuts []fragment.Cut, i, j int) error {
 	all, err := w.mergeInputs(ctx, cuts, i, j)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 		if err != nil {
 			return err
 		}
-		c := Cut{From: x.From, To: x.To, Index: ref}
+		c := fragment.Cut{From: x.From, To: x.To, Index: ref}
 		if err := w.opts.Merge(ctx, c); err != nil {
 			return fmt.Errorf("commit: %w", err)
 		}
@@ -104,7 +104,7 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 }
 
 // mergeInputs returns the indexes of cuts [i, j) without their state parts, or of as many as mergeRead allows.
-func (w *Writer) mergeInputs(ctx context.Context, cuts []Cut, i, j int) (all []loadedIndex, err error) {
+func (w *Writer) mergeInputs(ctx context.Context, cuts []fragment.Cut, i, j int) (all []loadedIndex, err error) {
 	left := mergeRead * w.opts.MergeBytes
 	for k := i; k < j; k++ {
 		left -= int(cuts[k].Index.Size)
@@ -124,7 +124,7 @@ func (w *Writer) mergeInputs(ctx context.Context, cuts []Cut, i, j int) (all []l
 }
 
 // committedIndex is the index of the last of cuts, without its state parts.
-func (w *Writer) committedIndex(ctx context.Context, cuts []Cut) (loadedIndex, error) {
+func (w *Writer) committedIndex(ctx context.Context, cuts []fragment.Cut) (loadedIndex, error) {
 	if c := w.opts.Cache; c != nil {
 		if x, _ := c.index(cacheKey{index: cuts[len(cuts)-1].Index.Key}); x.Whole != nil {
 			return loadedIndex{Index: x.Whole}, nil
@@ -147,7 +147,7 @@ func joined(run []loadedIndex) *fragment.Index {
 
 // mergeable returns the committed cuts, and which of them are next to be merged:
 // [i, j), empty if none are.
-func (s *openSegment) mergeable() (cuts []Cut, i, j int) {
+func (s *openSegment) mergeable() (cuts []fragment.Cut, i, j int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	i, j = nextRun(s.ranks)
@@ -170,7 +170,7 @@ func nextRun(ranks []uint8) (i, j int) {
 
 // Compacted tells the writer the chain's cuts as the metadata have them. The writer adopts
 // the compacted ones, so that its own list stays short and it does not try to merge them.
-func (w *Writer) Compacted(cuts []Cut) {
+func (w *Writer) Compacted(cuts []fragment.Cut) {
 	for _, c := range cuts {
 		if c.Compacted() {
 			w.segment.replace(c, rankFull)
@@ -180,23 +180,23 @@ func (w *Writer) Compacted(cuts []Cut) {
 
 // replace substitutes c for the cuts that cover its range exactly. If there are none, a compaction has replaced them
 // first. It copies the list, so readers may keep using the old one.
-func (s *openSegment) replace(c Cut, rank uint8) {
+func (s *openSegment) replace(c fragment.Cut, rank uint8) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, j := cutAt(s.cuts, c.From), cutAt(s.cuts, c.To)
 	if i >= j || s.cuts[i] == c || s.cuts[i].From != c.From || s.cuts[j-1].To != c.To ||
-		!c.Compacted() && slices.ContainsFunc(s.cuts[i:j], Cut.Compacted) {
+		!c.Compacted() && slices.ContainsFunc(s.cuts[i:j], fragment.Cut.Compacted) {
 		return
 	}
 	if rank == rankNext {
 		rank = min(s.ranks[i], rankFull-1) + 1
 	}
-	s.cuts = slices.Concat(s.cuts[:i], []Cut{c}, s.cuts[j:])
+	s.cuts = slices.Concat(s.cuts[:i], []fragment.Cut{c}, s.cuts[j:])
 	s.ranks = slices.Replace(s.ranks, i, j, rank)
 }
 
 // full excludes cuts from further merges.
-func (s *openSegment) full(cuts []Cut) {
+func (s *openSegment) full(cuts []fragment.Cut) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range cuts {

@@ -15,12 +15,12 @@ import (
 )
 
 // merge is a commit of merged cuts, by the rule of the metadata.
-func (c *commits) merge(_ context.Context, x Cut) error {
+func (c *commits) merge(_ context.Context, x fragment.Cut) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.merges++
-	i := slices.IndexFunc(c.cuts, func(y Cut) bool { return y.From == x.From })
-	j := slices.IndexFunc(c.cuts, func(y Cut) bool { return y.To == x.To })
+	i := slices.IndexFunc(c.cuts, func(y fragment.Cut) bool { return y.From == x.From })
+	j := slices.IndexFunc(c.cuts, func(y fragment.Cut) bool { return y.To == x.To })
 	switch {
 	case i >= 0 && c.cuts[i] == x: // an equal one is a no-op
 	case i < 0 || j < i+1:
@@ -120,8 +120,8 @@ func TestMergeCuts(t *testing.T) {
 				again, err := Seal(t.Context(), s, SealRequest{Chain: testChain, Cuts: made.unmerged, Sealer: testSealer})
 				require.NoError(t, err)
 				require.Equal(t, sealed.Index, again.Index, "a sealer that has not heard of the merges")
-				end := &Cut{From: last.To, To: sealed.At, Index: sealed.Index}
-				for _, cuts := range [][]Cut{made.all(), made.unmerged} {
+				end := &fragment.Cut{From: last.To, To: sealed.At, Index: sealed.Index}
+				for _, cuts := range [][]fragment.Cut{made.all(), made.unmerged} {
 					requireReads(t, s, a, View{Chain: testChain, Cuts: cuts, Sealed: end})
 				}
 			})

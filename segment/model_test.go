@@ -55,11 +55,11 @@ type model struct {
 
 	mu      sync.Mutex
 	sent    map[fragment.LogID][]*intent
-	sealing bool       // no cut is committed any more
-	cuts    []Cut      // committed
-	chance  *rand.Rand // of commits
-	lossy   bool       // the store loses fragments that were durable
-	walks   *rand.Rand // of the follower
+	sealing bool           // no cut is committed any more
+	cuts    []fragment.Cut // committed
+	chance  *rand.Rand     // of commits
+	lossy   bool           // the store loses fragments that were durable
+	walks   *rand.Rand     // of the follower
 }
 
 // intent is a batch that was handed to the writer.
@@ -171,7 +171,7 @@ func (m *model) faults() {
 	m.s.Add(blobtest.Fault{Kind: blobtest.Create, Delay: time.Duration(1 + m.r.Int64N(int64(20*time.Millisecond)))})
 }
 
-func (m *model) commit(_ context.Context, c Cut) error {
+func (m *model) commit(_ context.Context, c fragment.Cut) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := len(m.cuts)
@@ -319,7 +319,7 @@ func (m *model) seal() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.cuts = append(m.cuts[:len(m.cuts):len(m.cuts)], Cut{From: again.Content.From, To: again.At, Index: again.Index})
+	m.cuts = append(m.cuts[:len(m.cuts):len(m.cuts)], fragment.Cut{From: again.Content.From, To: again.At, Index: again.Index})
 }
 
 // read holds what a reader finds against the intents: LSNs are dense; what

@@ -19,7 +19,7 @@ type Open interface {
 	Rows(k Stay, from fragment.LSN, most int) []fragment.Row
 	// Cuts returns the committed cuts. Anything that was in the open part at an earlier call of Rows is still there, or
 	// in one of these cuts.
-	Cuts() []Cut
+	Cuts() []fragment.Cut
 	// State returns a log's state at the durable end of the chain. It includes at least the changes since the last
 	// committed cut, and may return false if there are none. See Reader.State.
 	State(log fragment.LogID) (fragment.LogState, bool)
@@ -31,7 +31,7 @@ func (w *Writer) Rows(k Stay, from fragment.LSN, most int) []fragment.Row {
 }
 
 // Cuts implements Open.
-func (w *Writer) Cuts() []Cut { return w.segment.committedCuts() }
+func (w *Writer) Cuts() []fragment.Cut { return w.segment.committedCuts() }
 
 // State implements Open. A Writer knows every log that it ever held.
 func (w *Writer) State(log fragment.LogID) (fragment.LogState, bool) { return w.segment.state(log) }
@@ -45,7 +45,7 @@ type openSegment struct {
 	planned *plannedCut         // of cutting; set once
 	working chan struct{}       // closed when the goroutine that makes the cut stops; nil if there is none
 	base    []fragment.LogState // states of all logs at the last cut, by log
-	cuts    []Cut               // committed; see Writer.Compacted
+	cuts    []fragment.Cut      // committed; see Writer.Compacted
 	ranks   []uint8             // how often each of cuts was merged; see mergeRun
 	begun   time.Time           // when fresh began
 
@@ -164,7 +164,7 @@ func searchStates(states []fragment.LogState, log fragment.LogID) (int, bool) {
 }
 
 // committed ends a cut: its slices are found through its index from now on.
-func (s *openSegment) committed(c Cut, p *plannedCut) {
+func (s *openSegment) committed(c fragment.Cut, p *plannedCut) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastSlices = s.cutting.slices
@@ -184,7 +184,7 @@ func (s *openSegment) failed(err error) {
 	s.cutErr = err
 }
 
-func (s *openSegment) committedCuts() []Cut {
+func (s *openSegment) committedCuts() []fragment.Cut {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.cuts

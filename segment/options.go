@@ -24,19 +24,6 @@ type Chain struct {
 	Window      uint64         // W: how many creates may be in flight; 0 counts as 1
 }
 
-// Ref names an index object.
-type Ref struct {
-	Key      string
-	Size     uint64
-	Checksum uint32
-}
-
-// Cut is a segment: objects [From, To) of a chain, with their index.
-type Cut struct {
-	From, To uint64
-	Index    Ref
-}
-
 // Options set up a Writer. The zero value of each field means its default.
 type Options struct {
 	// FragmentBytes is the size at which a fragment is full; default 8 MiB,
@@ -85,10 +72,10 @@ type Options struct {
 	// durable, in order, before its waiters are settled. May be nil.
 	Durable func(f *fragment.Frozen)
 	// Commit makes a cut part of the metadata. nil: no cuts are made.
-	Commit func(ctx context.Context, c Cut) error
+	Commit func(ctx context.Context, c fragment.Cut) error
 	// Merge replaces the cuts in the metadata that cover c's range exactly with c. It must be idempotent. ErrStale
 	// means that compaction has taken some of them. nil: cuts are not merged.
-	Merge func(ctx context.Context, c Cut) error
+	Merge func(ctx context.Context, c fragment.Cut) error
 	// MergeBytes bounds the index of a merged cut, apart from its state parts; default 2 MiB.
 	MergeBytes int
 	// Applied is the raft index that this node has applied. nil: 0.

@@ -218,7 +218,7 @@ func TestCloseGivesUp(t *testing.T) {
 func TestCloseWithStragglers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStore()
-		w := create(t, s, Options{CutFragments: 1, Commit: func(ctx context.Context, _ Cut) error { <-ctx.Done(); return ctx.Err() }})
+		w := create(t, s, Options{CutFragments: 1, Commit: func(ctx context.Context, _ fragment.Cut) error { <-ctx.Done(); return ctx.Err() }})
 		a := newAppender(t, w)
 		x, _ := a.add(1, 100)
 		require.NoError(t, x.wait())

@@ -30,7 +30,7 @@ func (b *built) sealed() View {
 	if n := len(b.cuts); n > 0 {
 		from = b.cuts[n-1].To
 	}
-	return View{Chain: testChain, Cuts: b.cuts, Sealed: &Cut{From: from, To: x.At, Index: x.Index}}
+	return View{Chain: testChain, Cuts: b.cuts, Sealed: &fragment.Cut{From: from, To: x.At, Index: x.Index}}
 }
 
 // readAll reads a stay from an LSN to its end.

@@ -16,7 +16,7 @@ func TestSkipEarlierBisectsTheCuts(t *testing.T) {
 	const depth = 10
 	const cuts = 1<<depth - 1
 	s, ctx := newStore(), t.Context()
-	w := create(t, s, Options{Commit: func(context.Context, Cut) error { return nil }})
+	w := create(t, s, Options{Commit: func(context.Context, fragment.Cut) error { return nil }})
 	for lsn := fragment.LSN(1); lsn <= cuts; lsn++ {
 		b, bound := makeBatch(1, 1, uint64(lsn), lsn, 1, 1), fragment.BoundAt(int64(lsn))
 		if lsn == 1 {

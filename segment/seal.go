@@ -17,12 +17,12 @@ import (
 
 // SealRequest says which chain to end, and what is known of it.
 type SealRequest struct {
-	Chain    Chain  // Node, Boot and Nonce are its writer's
-	Cuts     []Cut  // its committed cuts
-	Durable  uint64 // objects up to this one are known to have been durable
-	Attached []Stay // the logs whose last extent is on this chain
-	Sealer   Chain  // Node, Boot, Nonce and Incarnation of the sealer
-	Applied  uint64 // raft index that the sealer has applied
+	Chain    Chain          // Node, Boot and Nonce are its writer's
+	Cuts     []fragment.Cut // its committed cuts
+	Durable  uint64         // objects up to this one are known to have been durable
+	Attached []Stay         // the logs whose last extent is on this chain
+	Sealer   Chain          // Node, Boot, Nonce and Incarnation of the sealer
+	Applied  uint64         // raft index that the sealer has applied
 	// Check is called with every head that is read. An error stops the sealing. It may be nil.
 	Check  func(key string, h fragment.Head) error
 	Logger *slog.Logger // nil: silent
@@ -51,7 +51,7 @@ type Stay struct {
 // Sealed says where a chain ended and what it held since its last cut.
 type Sealed struct {
 	At    uint64 // number of the seal
-	Index Ref
+	Index fragment.IndexRef
 	// Content is what the index object holds: rows of [last cut, At), and
 	// the states of all logs of the chain.
 	Content *fragment.Index

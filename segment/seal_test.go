@@ -21,7 +21,7 @@ type built struct {
 	*appender
 	n        uint64
 	attached []Stay
-	cuts     []Cut
+	cuts     []fragment.Cut
 }
 
 // build makes a chain of n fragments; pick says which logs are in the i-th,
@@ -32,7 +32,7 @@ func build(t testing.TB, n int, o Options, pick func(i int) []fragment.LogID) *b
 	o.FlushInterval = time.Hour // so that each round is one fragment
 	every := o.CutFragments     // cut by hand, so that it is always there
 	if o.CutFragments = 0; every > 0 {
-		o.Commit = func(_ context.Context, c Cut) error { b.cuts = append(b.cuts, c); return nil }
+		o.Commit = func(_ context.Context, c fragment.Cut) error { b.cuts = append(b.cuts, c); return nil }
 	}
 	w := create(t, b.store, o)
 	w.sent = time.Now()
@@ -363,7 +363,7 @@ func TestSealWithAndWithoutSums(t *testing.T) {
 	require.NoError(t, err)
 	requireSame(t, x.Content, y.Content)
 	b.check(x, 91, true)
-	got, damage := readAll(t, NewReader(b.store, nil, nil), View{Chain: testChain, Sealed: &Cut{From: 1, To: x.At, Index: x.Index}}, stayOf(3), 1)
+	got, damage := readAll(t, NewReader(b.store, nil, nil), View{Chain: testChain, Sealed: &fragment.Cut{From: 1, To: x.At, Index: x.Index}}, stayOf(3), 1)
 	require.Len(t, damage, 1)
 	require.Len(t, got, len(b.sent[3])-1)
 }

@@ -20,7 +20,7 @@ type Changes struct {
 
 // openRows is the result of a look at the open part of a chain.
 type openRows struct {
-	cuts []Cut
+	cuts []fragment.Cut
 	logs []fragment.IndexLog
 	to   uint64
 }
@@ -132,7 +132,7 @@ func (t *tally) between(from, to uint64) (logs []fragment.IndexLog) {
 type RowIndex struct {
 	reader *Reader
 	view   View
-	cuts   []Cut // up to its own
+	cuts   []fragment.Cut // up to its own
 }
 
 // Compacted reports whether the cut is. It then lacks the rows of trimmed entries, and those in packs name no fragment.

@@ -40,7 +40,7 @@ func TestSealOfStatesThatExceedAnObject(t *testing.T) {
 
 	r := NewReader(s, NewCache(1<<20), nil)
 	defer r.Close()
-	v := View{Chain: testChain, Sealed: &Cut{From: 1, To: sealed.At, Index: sealed.Index}}
+	v := View{Chain: testChain, Sealed: &fragment.Cut{From: 1, To: sealed.At, Index: sealed.Index}}
 	for log := fragment.LogID(1); log <= logs; log++ {
 		state, found, err := r.State(t.Context(), v, log)
 		require.NoError(t, err)

@@ -193,8 +193,8 @@ func requireRoom(t testing.TB, w *Writer) {
 }
 
 // readIndex reads all of a stored index, and does not rebuild it.
-func readIndex(ctx context.Context, s Store, ref Ref) (*fragment.Index, error) {
-	x, err := indexstore.Open(ctx, s, indexstore.Ref(ref))
+func readIndex(ctx context.Context, s Store, ref fragment.IndexRef) (*fragment.Index, error) {
+	x, err := indexstore.Open(ctx, s, ref)
 	if err != nil {
 		return nil, err
 	}

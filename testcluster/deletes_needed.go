@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -44,7 +45,7 @@ func describe(key string, body []byte, deletedBefore bool) object {
 		o.job = id.Job
 	} else if e, _, _, _, err := fragment.ParseIndexKey(key); err == nil {
 		o.epoch = e
-	} else if e, id, ok := indexstore.ParsePartKey(key); ok {
+	} else if e, id, ok := checked.ParsePartKey(key); ok {
 		o.epoch = e
 		o.job = id.Job
 		o.isPart = true
@@ -146,17 +147,17 @@ func (s *deleteCheck) neededIn(ctx context.Context, v view, o object) (string, e
 	case o.inChain && (o.n == 0 || o.n == c.Seal.At || o.permanent):
 		return "it is an opening, a gap or a seal", nil
 	case o.inChain && !c.Retired:
-		i := slices.IndexFunc(cuts, func(x fsm.Cut) bool { return x.From <= o.n && o.n < x.To })
+		i := slices.IndexFunc(cuts, func(x fragment.Cut) bool { return x.From <= o.n && o.n < x.To })
 		if i < 0 || !cuts[i].Compacted() {
 			return "it lies in no compacted cut", nil
 		}
 		cuts = cuts[i : i+1]
-	case o.key == c.Seal.Index.Key || slices.ContainsFunc(cuts, func(x fsm.Cut) bool { return slices.Contains(indexstore.Ref(x.Index).Keys(), o.key) }):
+	case o.key == c.Seal.Index.Key || slices.ContainsFunc(cuts, func(x fragment.Cut) bool { return slices.Contains(x.Index.Keys(), o.key) }):
 		return "it is the index of a cut or of the seal", nil
 	case !o.job.IsZero() && (o.job == c.Compaction.Job || o.job.Compare(fragment.Job(v.id)) > 0):
 		return "its compaction has not ended", nil
 	case o.isPart:
-		return s.listedBy(ctx, append(slices.Clip(c.Cuts), fsm.Cut{Index: c.Seal.Index}), o)
+		return s.listedBy(ctx, append(slices.Clip(c.Cuts), fragment.Cut{Index: c.Seal.Index}), o)
 	case !o.inChain && o.job.IsZero():
 		return "", nil // an index that nothing names
 	}
@@ -164,7 +165,7 @@ func (s *deleteCheck) neededIn(ctx context.Context, v view, o object) (string, e
 }
 
 // listedBy returns which root of cuts has a part, or "".
-func (s *deleteCheck) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (string, error) {
+func (s *deleteCheck) listedBy(ctx context.Context, cuts []fragment.Cut, o object) (string, error) {
 	for _, c := range cuts {
 		if c.Index.Key == "" {
 			continue
@@ -181,7 +182,7 @@ func (s *deleteCheck) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (s
 }
 
 // neededBy returns why the indexes of cuts need an object that holds live, or "".
-func (s *deleteCheck) neededBy(ctx context.Context, cuts []fsm.Cut, live []span, o object) (string, error) {
+func (s *deleteCheck) neededBy(ctx context.Context, cuts []fragment.Cut, live []span, o object) (string, error) {
 	live = slices.Clone(live)
 	for _, c := range cuts {
 		if !c.Compacted() && len(live) == 0 {
@@ -215,11 +216,11 @@ type index struct {
 	spans   map[fragment.LogID][]span // in order; adjacent ones are joined
 }
 
-func (s *deleteCheck) index(ctx context.Context, ref fsm.Ref, e fragment.Epoch) (*index, error) {
+func (s *deleteCheck) index(ctx context.Context, ref fragment.IndexRef, e fragment.Epoch) (*index, error) {
 	if x := s.indexes[ref]; x != nil {
 		return x, nil
 	}
-	rows, root, err := indexstore.ReadRows(ctx, s, indexstore.Ref(ref))
+	rows, root, err := indexstore.ReadRows(ctx, s, ref)
 	if err != nil {
 		return nil, err
 	}

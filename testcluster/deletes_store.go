@@ -41,7 +41,7 @@ type deleteCheck struct {
 	turn        chan struct{}
 	checkpoints []checkpoint.ID // the two newest, or fewer
 	states      map[checkpoint.ID]*fsm.State
-	indexes     map[fsm.Ref]*index
+	indexes     map[fragment.IndexRef]*index
 	deleted     map[string]bool // keys under chains/ and metadata/
 }
 
@@ -117,7 +117,7 @@ func (s *deleteCheck) check(ctx context.Context, key string) (why string, err er
 func (s *deleteCheck) list(ctx context.Context) error {
 	all, err := checkpoint.List(ctx, s.bucket())
 	s.checkpoints = all[max(len(all)-2, 0):]
-	s.states, s.indexes = make(map[checkpoint.ID]*fsm.State), make(map[fsm.Ref]*index)
+	s.states, s.indexes = make(map[checkpoint.ID]*fsm.State), make(map[fragment.IndexRef]*index)
 	return err
 }
 

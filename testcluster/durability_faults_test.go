@@ -404,7 +404,7 @@ func TestJournalUnderLoad(t *testing.T) {
 		compacted := false
 		w.states(func(s *fsm.State) {
 			for c := range s.Chains() {
-				compacted = compacted || c.Kind == fsm.KindJournal && slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted)
+				compacted = compacted || c.Kind == fsm.KindJournal && slices.ContainsFunc(c.Cuts, fragment.Cut.Compacted)
 			}
 		})
 		require.True(t, compacted, "a journal chain was compacted")

@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 // history returns a state that uses every record and field of feature level 2.
 func history(t *testing.T) *fsm.State {
-	ref := func(key string) fsm.Ref { return fsm.Ref{Key: key, Size: 300, Checksum: 7} }
+	ref := func(key string) fragment.IndexRef { return fragment.IndexRef{Key: key, Size: 300, Checksum: 7} }
 	s := fsm.New()
 	for _, c := range []*fsmpb.Command{
 		fsm.NewInitCluster(fragment.ClusterID{1}, fsm.LevelCollection),
@@ -30,8 +30,8 @@ func history(t *testing.T) *fsm.State {
 		fsm.NewGrantChain("n1-a", 1, fsm.Grant{Window: 8}),
 		fsm.NewCreateLog("orders", fsm.LogConfig{EntryBytesMax: 100, RetentionAge: 1e9, RetentionBytes: 1 << 30}, 5),
 		fsm.NewAttach(1, 2, 1, 0, false),
-		fsm.NewAddCut(2, fsm.Cut{From: 1, To: 5, Index: ref(fragment.IndexKey(2, 1, 5, 7))}),
-		fsm.NewAddCut(2, fsm.Cut{From: 5, To: 6, Index: ref(fragment.IndexKey(2, 5, 6, 7))}),
+		fsm.NewAddCut(2, fragment.Cut{From: 1, To: 5, Index: ref(fragment.IndexKey(2, 1, 5, 7))}),
+		fsm.NewAddCut(2, fragment.Cut{From: 5, To: 6, Index: ref(fragment.IndexKey(2, 5, 6, 7))}),
 		fsm.NewBeginCompaction(2, 1, 5, 0),
 		fsm.NewCompact(2, fragment.Job{Incarnation: 1, Index: 9}, ref(fragment.CompactedIndexKeys(2, fragment.Job{Incarnation: 1, Index: 9})[0])),
 		fsm.NewBeginCompaction(2, 1, 5, 1),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment/checked"
 )
@@ -24,8 +25,8 @@ func EndLost(err error) error {
 
 // CheckEnd takes the indexes of a chain in order, and returns an ErrEndLost if the last one can be neither
 // read nor rebuilt. A rebuild starts from any intact index, but cannot cross a compacted cut. Other errors: those of Open.
-func CheckEnd(ctx context.Context, store checked.Store, indexes []Ref) error {
-	if !slices.ContainsFunc(indexes, Ref.compacted) {
+func CheckEnd(ctx context.Context, store checked.Store, indexes []fragment.IndexRef) error {
+	if !slices.ContainsFunc(indexes, fragment.IndexRef.Compacted) {
 		return nil
 	}
 	var err error
@@ -34,11 +35,9 @@ func CheckEnd(ctx context.Context, store checked.Store, indexes []Ref) error {
 		if x, err = Open(ctx, store, ref); err == nil {
 			_, err = x.Read(ctx, store)
 		}
-		if !errs.Damaged(err) || ref.compacted() {
+		if !errs.Damaged(err) || ref.Compacted() {
 			break
 		}
 	}
 	return EndLost(err)
 }
-
-func (r Ref) compacted() bool { return len(r.Keys()) > 1 }

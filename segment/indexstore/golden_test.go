@@ -73,7 +73,7 @@ func TestGolden(t *testing.T) {
 	require.Equal(t, string(golden), string(text))
 
 	b := goldenBucket(t)
-	x, _, err := ReadRows(t.Context(), b, Ref{Key: goldenRoot, Size: uint64(len(root)), Checksum: fragment.Checksum(root)})
+	x, _, err := ReadRows(t.Context(), b, fragment.IndexRef{Key: goldenRoot, Size: uint64(len(root)), Checksum: fragment.Checksum(root)})
 	require.NoError(t, err)
 	want := goldenIndex()
 	want.States = Ends(want.States)

@@ -304,13 +304,13 @@ func TestPartKeys(t *testing.T) {
 	keys := id.Keys(epoch)
 	require.Equal(t, "index/000000000000002a/part-0000000000000041-0000000000000001-000000000000004d-30313233343536373839616263646566-a", keys[0])
 	for _, key := range keys {
-		e, got, ok := ParsePartKey(key)
+		e, got, ok := checked.ParsePartKey(key)
 		require.True(t, ok && e == epoch && got == id)
 		_, _, _, _, err := fragment.ParseIndexKey(key)
 		require.Error(t, err)
 	}
 	for _, key := range []string{keys[0] + "a", "x" + keys[0], strings.ToUpper(keys[0]), strings.Replace(keys[0], "3031", "30", 1), fragment.IndexKey(epoch, 1, 2, 3)} {
-		_, _, ok := ParsePartKey(key)
+		_, _, ok := checked.ParsePartKey(key)
 		require.False(t, ok, key)
 	}
 }

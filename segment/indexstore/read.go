@@ -54,7 +54,7 @@ func Decode(key string, b []byte) (Index, error) {
 
 // Open reads the object that ref names. Errors: fs.ErrNotExist and fragment.ErrCorrupt if it has no
 // intact copy; *fragment.VersionError; the store's.
-func Open(ctx context.Context, store checked.Store, ref Ref) (Index, error) {
+func Open(ctx context.Context, store checked.Store, ref fragment.IndexRef) (Index, error) {
 	return fromAnyCopy("a compacted index", ref.Keys(), twice(func(key string) (Index, error) {
 		b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 		if err != nil {
@@ -139,7 +139,7 @@ func (x Index) ReadRows(ctx context.Context, store checked.Store) (*fragment.Ind
 }
 
 // ReadRows is Open and Index.ReadRows. It also returns the root, if there is one.
-func ReadRows(ctx context.Context, store checked.Store, ref Ref) (*fragment.Index, *Root, error) {
+func ReadRows(ctx context.Context, store checked.Store, ref fragment.IndexRef) (*fragment.Index, *Root, error) {
 	x, err := Open(ctx, store, ref)
 	if err != nil {
 		return nil, nil, err

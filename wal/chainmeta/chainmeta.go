@@ -6,7 +6,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // Chain returns a chain's identity.
@@ -14,26 +13,12 @@ func Chain(cluster fragment.ClusterID, c *fsm.Chain) segment.Chain {
 	return segment.Chain{Cluster: cluster, Incarnation: c.Incarnation, Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}
 }
 
-// Cut converts one cut.
-func Cut(c fsm.Cut) segment.Cut {
-	return segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
-}
-
-// Cuts converts cuts, into a new slice.
-func Cuts(cuts []fsm.Cut) []segment.Cut {
-	all := make([]segment.Cut, len(cuts))
-	for i, c := range cuts {
-		all[i] = Cut(c)
-	}
-	return all
-}
-
 // Sealed returns the range from a chain's last cut to its seal; nil if it is not sealed.
-func Sealed(c *fsm.Chain) *segment.Cut {
+func Sealed(c *fsm.Chain) *fragment.Cut {
 	if c.State != fsm.ChainSealed {
 		return nil
 	}
-	return &segment.Cut{From: CutsEnd(c), To: c.Seal.At, Index: segment.Ref(c.Seal.Index)}
+	return &fragment.Cut{From: CutsEnd(c), To: c.Seal.At, Index: c.Seal.Index}
 }
 
 // Attachments lists the logs whose last extent is on a chain. Deleted logs in the trash count, so that
@@ -57,10 +42,10 @@ func Attachments(m *fsm.State, e fragment.Epoch) (all []segment.Stay) {
 }
 
 // Indexes returns the indexes of cuts.
-func Indexes(cuts []segment.Cut) []indexstore.Ref {
-	all := make([]indexstore.Ref, len(cuts))
+func Indexes(cuts []fragment.Cut) []fragment.IndexRef {
+	all := make([]fragment.IndexRef, len(cuts))
 	for i, c := range cuts {
-		all[i] = indexstore.Ref(c.Index)
+		all[i] = c.Index
 	}
 	return all
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 )
 
 // The inventory of a chain is its Opening, the index and the Objects of each of AllCuts, and its Tail or its Seal.
@@ -51,8 +50,8 @@ func CutAt(c *fsm.Chain, n uint64) int {
 }
 
 // AllCuts returns a chain's cuts and, as a last one that may be empty, the rest up to its seal.
-func AllCuts(c *fsm.Chain) []segment.Cut {
-	all := Cuts(c.Cuts)
+func AllCuts(c *fsm.Chain) []fragment.Cut {
+	all := slices.Clone(c.Cuts)
 	if c.State == fsm.ChainSealed && !c.Retired {
 		all = append(all, *Sealed(c))
 	}
@@ -88,7 +87,7 @@ func Tail(c *fsm.Chain, end uint64) (all []Object) {
 }
 
 // Rows yields the rows of a cut, the lost ones too. x is its index, which is empty if it is lost.
-func Rows(cut segment.Cut, x *fragment.Index) iter.Seq[Row] {
+func Rows(cut fragment.Cut, x *fragment.Index) iter.Seq[Row] {
 	return func(yield func(Row) bool) {
 		for _, l := range x.Logs {
 			for _, r := range l.Rows {
@@ -104,7 +103,7 @@ func Rows(cut segment.Cut, x *fragment.Index) iter.Seq[Row] {
 
 // Objects returns the fragments and packs that a cut keeps. x is its index, which is empty if it is lost.
 // Nothing tells the objects of a compacted cut then.
-func Objects(e fragment.Epoch, cut segment.Cut, x *fragment.Index) []Object {
+func Objects(e fragment.Epoch, cut fragment.Cut, x *fragment.Index) []Object {
 	rows := make(map[fragment.ObjectID][]Row)
 	for r := range Rows(cut, x) {
 		rows[r.Object()] = append(rows[r.Object()], r)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 )
 
 const epoch = 7
@@ -30,28 +29,28 @@ func indexOf(from, to uint64, rows ...fragment.Row) *fragment.Index {
 func rowOf(r fragment.Row) Row { return Row{Log: 2, Attachment: 3, Row: r} }
 
 func TestCutsAndEndsOfAChain(t *testing.T) {
-	cuts := []fsm.Cut{{From: 1, To: 4}, {From: 4, To: 6}}
+	cuts := []fragment.Cut{{From: 1, To: 4}, {From: 4, To: 6}}
 	for name, c := range map[string]struct {
 		chain           fsm.Chain
 		tailEnd         uint64
-		cuts            []segment.Cut
+		cuts            []fragment.Cut
 		tail            []fragment.ObjectID
 		openingOptional bool
 	}{
-		"never written": {tailEnd: 1, cuts: []segment.Cut{}, openingOptional: true},
-		"only a tail":   {tailEnd: 2, cuts: []segment.Cut{}, tail: []fragment.ObjectID{{N: 1}}},
-		"open":          {chain: fsm.Chain{Cuts: cuts}, tailEnd: 8, cuts: Cuts(cuts), tail: []fragment.ObjectID{{N: 6}, {N: 7}}},
+		"never written": {tailEnd: 1, openingOptional: true},
+		"only a tail":   {tailEnd: 2, tail: []fragment.ObjectID{{N: 1}}},
+		"open":          {chain: fsm.Chain{Cuts: cuts}, tailEnd: 8, cuts: cuts, tail: []fragment.ObjectID{{N: 6}, {N: 7}}},
 		"sealed": {
 			chain: fsm.Chain{Cuts: cuts, State: fsm.ChainSealed, Seal: fsm.Seal{At: 9}},
-			cuts:  append(Cuts(cuts), segment.Cut{From: 6, To: 9}),
+			cuts:  append(slices.Clone(cuts), fragment.Cut{From: 6, To: 9}),
 		},
 		"sealed before its first fragment": {
 			chain: fsm.Chain{State: fsm.ChainSealed, Seal: fsm.Seal{At: 1}},
-			cuts:  []segment.Cut{{From: 1, To: 1}}, openingOptional: true,
+			cuts:  []fragment.Cut{{From: 1, To: 1}}, openingOptional: true,
 		},
 		"retired": {
-			chain: fsm.Chain{State: fsm.ChainSealed, Seal: fsm.Seal{At: 9}, Retired: true},
-			cuts:  []segment.Cut{}, openingOptional: true,
+			chain:           fsm.Chain{State: fsm.ChainSealed, Seal: fsm.Seal{At: 9}, Retired: true},
+			openingOptional: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,14 +71,14 @@ func TestCutsAndEndsOfAChain(t *testing.T) {
 }
 
 func TestCutAt(t *testing.T) {
-	c := &fsm.Chain{Cuts: []fsm.Cut{{From: 1, To: 4}, {From: 4, To: 6}}}
+	c := &fsm.Chain{Cuts: []fragment.Cut{{From: 1, To: 4}, {From: 4, To: 6}}}
 	for n, want := range []int{0, 0, 0, 0, 1, 1, 2, 2} {
 		require.Equal(t, want, CutAt(c, uint64(n)), "object %d", n)
 	}
 }
 
 func TestPlainCutNeedsEveryFragment(t *testing.T) {
-	cut := segment.Cut{From: 4, To: 7}
+	cut := fragment.Cut{From: 4, To: 7}
 	intact := fragment.Row{N: 4, First: 10, Count: 1, Length: 100}
 	lost := fragment.Row{N: 6, First: 11, Count: 1, Lost: true}
 	all := Objects(epoch, cut, indexOf(4, 7, intact, lost))
@@ -100,17 +99,17 @@ func TestSealDoesNotNeedWhatWasCompacted(t *testing.T) {
 	compacted := fragment.Row{N: 4, First: 10, Count: 1}
 	own := fragment.Row{N: 6, First: 11, Count: 1}
 	x := indexOf(4, 7, compacted, own)
-	rest := segment.Cut{From: 6, To: 7}
+	rest := fragment.Cut{From: 6, To: 7}
 	require.Equal(t, []Row{rowOf(own)}, slices.Collect(Rows(rest, x)))
 	require.Equal(t, []fragment.ObjectID{{N: 6}}, ids(Objects(epoch, rest, x)))
 
-	empty := segment.Cut{From: 7, To: 7}
+	empty := fragment.Cut{From: 7, To: 7}
 	require.Empty(t, slices.Collect(Rows(empty, x)))
 	require.Empty(t, Objects(epoch, empty, x))
 }
 
 func TestCompactedCutNeedsWhatItsIndexLists(t *testing.T) {
-	cut := segment.Cut{From: 4, To: 9, Index: segment.Ref{Key: fragment.CompactedIndexKeys(epoch, job)[0]}}
+	cut := fragment.Cut{From: 4, To: 9, Index: fragment.IndexRef{Key: fragment.CompactedIndexKeys(epoch, job)[0]}}
 	packed := fragment.Row{Job: job, N: 1, First: 10, Count: 1} // a pack's number is no place in the chain
 	large := fragment.Row{N: 5, First: 11, Count: 1}
 	lost := fragment.Row{N: 7, First: 12, Count: 1, Lost: true}

@@ -42,7 +42,7 @@ func (s *Set) explainWait(e fragment.Epoch, w *awaitedSeal) {
 	if !ok {
 		return
 	}
-	err := indexstore.CheckEnd(ctx, s.meta.Store, chainmeta.Indexes(chainmeta.Cuts(c.Cuts)))
+	err := indexstore.CheckEnd(ctx, s.meta.Store, chainmeta.Indexes(c.Cuts))
 	if errs.Damaged(err) {
 		w.lost.Store(&err)
 	}

@@ -33,7 +33,6 @@ type Chain struct {
 
 	cutsChanged chan struct{} // wakes tendCuts
 	watched     *fsm.Chain    // what lookAtChains saw last; only it uses this
-	converted   atomic.Pointer[convertedCuts]
 }
 
 // Alive says whether a chain takes batches.

@@ -42,7 +42,7 @@ func (s *Set) tendCuts(c *Chain) {
 		}
 		if m != nil && m.State == fsm.ChainOpen {
 			if m != seen {
-				c.Writer.Compacted(c.cuts(m))
+				c.Writer.Compacted(m.Cuts)
 				s.replaceIfBloated(c)
 				seen = m
 			}
@@ -159,15 +159,15 @@ func (s *Set) CutErr() error {
 	return errors.Join(failures...)
 }
 
-func (s *Set) commitCut(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
-	_, err := s.meta.Propose(ctx, fsm.NewAddCut(e, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
+func (s *Set) commitCut(ctx context.Context, e fragment.Epoch, c fragment.Cut) error {
+	_, err := s.meta.Propose(ctx, fsm.NewAddCut(e, c))
 	return err
 }
 
 // commitMerge replaces several cuts with one. Only a chain's writer merges, because it knows its cuts and has their
 // indexes cached. The few cuts that are unmerged when the chain ends stay unmerged.
-func (s *Set) commitMerge(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
-	_, err := s.meta.Propose(ctx, fsm.NewMergeCuts(e, c.From, c.To, fsm.Ref(c.Index)))
+func (s *Set) commitMerge(ctx context.Context, e fragment.Epoch, c fragment.Cut) error {
+	_, err := s.meta.Propose(ctx, fsm.NewMergeCuts(e, c.From, c.To, c.Index))
 	// A compaction is working on these cuts, or has removed their boundaries.
 	if errs.Has[*fsm.CompactionError](err) || errs.Has[*fsm.CutsError](err) && s.meta.Note(e).Compaction.Version > 0 {
 		return fmt.Errorf("%w: %w", segment.ErrStale, err)

@@ -191,8 +191,8 @@ func (s *Set) segmentOptions(c *Chain) segment.Options {
 		c.published.Store(f.Head.N)
 	}
 	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) && !s.pauser.stops(c) }
-	o.Commit = func(ctx context.Context, cut segment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
-	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }
+	o.Commit = func(ctx context.Context, cut fragment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
+	o.Merge = func(ctx context.Context, cut fragment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }
 	o.Over = func(err error) { s.Over(c, err) }
 	s.meta.View(func(m *fsm.State) {
 		o.Level = m.Cluster().Feature

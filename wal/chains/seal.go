@@ -52,7 +52,7 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 	}
 	request.Applied = c.At.Index
 	request.Chain = chainmeta.Chain(s.meta.Self.Cluster, c.Chain)
-	request.Cuts = chainmeta.Cuts(c.Cuts)
+	request.Cuts = c.Cuts
 	request.Durable = c.DurableHint
 	request.Fresh = func(ctx context.Context) error { return s.meta.CheckFresh(ctx, c) }
 	var err error
@@ -77,7 +77,7 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.meta.Propose(ctx, fsm.NewSeal(e, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	_, err = s.meta.Propose(ctx, fsm.NewSeal(e, fsm.Seal{At: sealed.At, Index: sealed.Index}))
 	if errs.Has[*fsm.StaleSealError](err) {
 		return nil // it is sealed
 	}

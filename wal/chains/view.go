@@ -3,6 +3,7 @@ package chains
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -30,30 +31,15 @@ func (s *Set) View(e fragment.Epoch) (View, error) {
 	}
 	v := View{Meta: c}
 	v.Fresh = func(ctx context.Context) error { return s.meta.CheckFresh(ctx, c) }
+	v.Cuts = slices.Clip(c.Cuts) // a caller's append must not write into the metadata
 	mine := s.Get(e)
 	if mine != nil && c.State != fsm.ChainSealed {
-		v.Chain, v.Cuts, v.Open = mine.Writer.Chain(), mine.cuts(c.Chain), mine.Writer
+		v.Chain, v.Open = mine.Writer.Chain(), mine.Writer
 		return v, nil
 	}
-	v.Chain, v.Cuts = chainmeta.Chain(s.meta.Self.Cluster, c.Chain), chainmeta.Cuts(c.Cuts)
+	v.Chain = chainmeta.Chain(s.meta.Self.Cluster, c.Chain)
 	if v.Sealed = chainmeta.Sealed(c.Chain); v.Sealed != nil {
 		v.Attached = func() []segment.Stay { return s.meta.AttachedTo(e) }
 	}
 	return v, nil
-}
-
-// convertedCuts is the result of chainmeta.Cuts for one version of a chain's metadata.
-type convertedCuts struct {
-	of   *fsm.Chain
-	cuts []segment.Cut
-}
-
-// cuts is chainmeta.Cuts(m.Cuts) without a copy for each read at the tail.
-func (c *Chain) cuts(m *fsm.Chain) []segment.Cut {
-	x := c.converted.Load()
-	if x == nil || x.of != m {
-		x = &convertedCuts{of: m, cuts: chainmeta.Cuts(m.Cuts)}
-		c.converted.Store(x)
-	}
-	return x.cuts
 }

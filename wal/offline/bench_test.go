@@ -19,7 +19,7 @@ func BenchmarkLongChain(b *testing.B) {
 	ctx := b.Context()
 	store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
 	c := segment.Chain{Cluster: fragment.ClusterID{1}, Epoch: 1, Node: node, Boot: 1, Nonce: fragment.Nonce{1}, Window: 64}
-	w, err := segment.Create(ctx, store, c, segment.Options{FragmentBytes: 1, Commit: func(context.Context, segment.Cut) error { return nil }})
+	w, err := segment.Create(ctx, store, c, segment.Options{FragmentBytes: 1, Commit: func(context.Context, fragment.Cut) error { return nil }})
 	if err != nil {
 		b.Fatal(err)
 	}

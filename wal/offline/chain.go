@@ -23,7 +23,7 @@ type chain struct {
 	meta  *fsm.Chain // nil if the metadata do not know the chain
 	// cuts are the chain's cuts up to the last compacted one, which ends at start. Keys
 	// in [1, start) may hold anything, so only the cuts lead to them. start is 0 without such a cut.
-	cuts  []fsm.Cut
+	cuts  []fragment.Cut
 	start uint64
 
 	listedBy checkpoint.ID // the metadata that meta is from
@@ -101,7 +101,7 @@ func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (al
 		}
 		if k, ok := parseIndexKey(e, key); ok {
 			all = append(all, k)
-		} else if _, _, isPart := indexstore.ParsePartKey(key); !isPart {
+		} else if _, _, isPart := checked.ParsePartKey(key); !isPart {
 			strays = append(strays, key)
 		}
 	}
@@ -191,7 +191,7 @@ func (c *chain) closing(ctx context.Context, b *Bucket, g *ledger) *fragment.Ind
 	}
 	last := g.losses[len(g.losses)-1]
 	if c.sealAt() > 0 {
-		if x, err := namedIndex(ctx, b.store, b.segment(c.epoch), segment.Ref(c.meta.Seal.Index)); err == nil {
+		if x, err := namedIndex(ctx, b.store, b.segment(c.epoch), c.meta.Seal.Index); err == nil {
 			return x.Index
 		}
 	}

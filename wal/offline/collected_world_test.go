@@ -94,7 +94,7 @@ func (w *managed) cut(n int, logs ...*model) {
 	w.write(n, logs...)
 	require.NoError(w.t, w.cw.CutNow(w.t.Context()))
 	c := w.cuts[len(w.cuts)-1]
-	w.must(fsm.NewAddCut(w.cw.Chain().Epoch, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
+	w.must(fsm.NewAddCut(w.cw.Chain().Epoch, c))
 }
 
 // large adds a fragment that compaction keeps, with one batch of two entries, and returns its key.
@@ -109,7 +109,7 @@ func (w *managed) large(m *model) string {
 func (w *managed) end() {
 	e, s := w.cw.Chain().Epoch, w.seal(w.cw)
 	w.must(fsm.NewBeginSeal(e, 0, node))
-	w.must(fsm.NewSeal(e, fsm.Seal{At: s.At, Index: fsm.Ref(s.Index)}))
+	w.must(fsm.NewSeal(e, fsm.Seal{At: s.At, Index: s.Index}))
 }
 
 func (w *managed) trim(m *model, before fragment.LSN) { w.must(fsm.NewTrim(m.id, before, m.end())) }
@@ -182,13 +182,13 @@ func (w *managed) forgeEnd(kind fragment.Kind, e fragment.Epoch, n uint64) {
 }
 
 // packOf returns the key of the only pack of a compacted cut.
-func packOf(t *testing.T, cut fsm.Cut) string {
+func packOf(t *testing.T, cut fragment.Cut) string {
 	e, id, err := fragment.ParsePackKey(cut.Index.Key)
 	require.NoError(t, err)
 	return fragment.PackKey(e, id.Job, 1)
 }
 
-func copiesOf(t *testing.T, cut fsm.Cut) []string {
+func copiesOf(t *testing.T, cut fragment.Cut) []string {
 	e, id, err := fragment.ParsePackKey(cut.Index.Key)
 	require.NoError(t, err)
 	keys := fragment.CompactedIndexKeys(e, id.Job)

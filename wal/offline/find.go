@@ -278,7 +278,7 @@ func (s *FoundStay) noteBatches(batches []fragment.Batch) {
 // Cuts returns a series of consecutive, readable indexes of a chain, starting at object from. They end below the
 // chain's end, so the seal's index is not among them, unless the chain has lost objects that only such an index
 // describes. It does not matter whether they were committed: each describes its objects correctly.
-func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []segment.Cut, err error) {
+func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []fragment.Cut, err error) {
 	limit := x.End
 	if x.Incomplete {
 		limit++
@@ -303,7 +303,7 @@ func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []s
 			if err != nil {
 				return nil, err
 			}
-			cuts = append(cuts, segment.Cut{From: k.from, To: k.to, Index: segment.Ref{Key: k.key, Size: uint64(size), Checksum: k.sum}})
+			cuts = append(cuts, fragment.Cut{From: k.from, To: k.to, Index: fragment.IndexRef{Key: k.key, Size: uint64(size), Checksum: k.sum}})
 			next, more = k.to, true
 			break
 		}

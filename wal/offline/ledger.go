@@ -5,7 +5,6 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -32,7 +31,7 @@ type loss struct {
 }
 
 // cutLoss is the loss of a compacted cut whose index cannot be read.
-func cutLoss(cut fsm.Cut, err error) *loss {
+func cutLoss(cut fragment.Cut, err error) *loss {
 	return &loss{n: cut.From, count: cut.To - cut.From, key: cut.Index.Key, err: err}
 }
 

@@ -161,15 +161,15 @@ func (c *chain) knownDurable() uint64 {
 }
 
 // compactedIndex reads the rows and ends of a compacted cut from either copy.
-func (b *Bucket) compactedIndex(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
-	x, _, err := indexstore.ReadRows(ctx, b.store, indexstore.Ref(cut.Index))
+func (b *Bucket) compactedIndex(ctx context.Context, cut fragment.Cut) (*fragment.Index, error) {
+	x, _, err := indexstore.ReadRows(ctx, b.store, cut.Index)
 	return x, err
 }
 
 // compactedStates is compactedIndex with the logs' transactions, which a split index has in its state parts. If only
 // those parts are lost, a read reports the entries that it cannot decide.
-func (b *Bucket) compactedStates(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
-	stored, err := indexstore.Open(ctx, b.store, indexstore.Ref(cut.Index))
+func (b *Bucket) compactedStates(ctx context.Context, cut fragment.Cut) (*fragment.Index, error) {
+	stored, err := indexstore.Open(ctx, b.store, cut.Index)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ import (
 // there, and only the slices that the index has rows of hold entries.
 type CompactedPart struct {
 	Chain segment.Chain // Cluster and Epoch
-	Cut   segment.Cut
+	Cut   fragment.Cut
 	Sure  func(ctx context.Context) (bool, error) // as in Part; nil: all must be there
 }
 

@@ -14,7 +14,7 @@ import (
 // one, it returns a problem. sure is as in Part; if the index need not exist any more, both index and problem are nil.
 // Of an index that is stored in parts, it checks both copies of each, and returns the states without producers.
 // Errors: those of sure; the store's.
-func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref, sure func(ctx context.Context) (bool, error)) (*fragment.Index, *Problem, error) {
+func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref fragment.IndexRef, sure func(ctx context.Context) (bool, error)) (*fragment.Index, *Problem, error) {
 	var x storedIndex
 	found, err := confirmed(ctx, sure, func() (_ []Problem, err error) {
 		x, err = namedIndex(ctx, store, c, ref)
@@ -45,7 +45,7 @@ func firstPartProblem(ctx context.Context, store segment.Store, x storedIndex, s
 	return &found[0], nil
 }
 
-func namedIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref) (storedIndex, error) {
+func namedIndex(ctx context.Context, store segment.Store, c segment.Chain, ref fragment.IndexRef) (storedIndex, error) {
 	k, ok := parseIndexKey(c.Epoch, ref.Key)
 	if !ok || k.sum != ref.Checksum {
 		return storedIndex{}, &fragment.CorruptError{Object: ref.Key, Reason: fmt.Sprintf("the metadata name it as an index of chain %d with checksum %08x", uint64(c.Epoch), ref.Checksum)}

@@ -113,7 +113,7 @@ func (r *Run) chain(ctx context.Context, e fragment.Epoch) (*readerChain, error)
 	}
 	view := &segment.View{
 		Chain:    chainmeta.Chain(r.cfg.Metadata.Cluster().ID, c.meta),
-		Cuts:     chainmeta.Cuts(c.meta.Cuts),
+		Cuts:     c.meta.Cuts,
 		Sealed:   chainmeta.Sealed(c.meta),
 		Attached: func() []segment.Stay { return chainmeta.Attachments(r.cfg.Metadata, e) },
 		Fresh:    r.cfg.Check,

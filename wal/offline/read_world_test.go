@@ -52,8 +52,8 @@ func newWorld(t *testing.T) *world {
 	var err error
 	w.writer, err = segment.Create(t.Context(), w.store, chain, segment.Options{
 		FlushInterval: time.Hour, CutAge: time.Hour,
-		Commit: func(_ context.Context, c segment.Cut) error { // only during CutNow
-			_, err := w.state.Apply(w.state.AppliedIndex()+1, fsm.NewAddCut(epoch, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
+		Commit: func(_ context.Context, c fragment.Cut) error { // only during CutNow
+			_, err := w.state.Apply(w.state.AppliedIndex()+1, fsm.NewAddCut(epoch, c))
 			return err
 		},
 	})

@@ -5,7 +5,6 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -47,7 +46,7 @@ func (s *scanning) firstCut(ctx context.Context, st *position) int {
 }
 
 // compacted reads an attachment's rows of one compacted cut.
-func (s *scanning) compacted(ctx context.Context, g *ledger, st *position, cut fsm.Cut) error {
+func (s *scanning) compacted(ctx context.Context, g *ledger, st *position, cut fragment.Cut) error {
 	x, err := s.bucket.compactedIndex(ctx, cut)
 	if errs.Damaged(err) {
 		g.losses = append(g.losses, cutLoss(cut, err))

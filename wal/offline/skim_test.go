@@ -133,7 +133,7 @@ func TestSplitIndexKeepsTransactions(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 19, l.Stable(), stage.name)
 	}
-	stored, err := indexstore.Open(t.Context(), w.store, indexstore.Ref(w.meta(1).Cuts[0].Index))
+	stored, err := indexstore.Open(t.Context(), w.store, w.meta(1).Cuts[0].Index)
 	require.NoError(t, err)
 	require.NotNil(t, stored.Root)
 }

@@ -7,9 +7,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // cuts verifies the remaining cuts before chain.start.
@@ -38,7 +36,7 @@ func (cc *chainCheck) cuts(ctx context.Context) error {
 
 // compacted verifies a compacted cut. If the metadata turn out to be stale, it takes back
 // what it has reported, because the cut that replaces this one is verified from its start.
-func (cc *chainCheck) compacted(ctx context.Context, cut fsm.Cut) error {
+func (cc *chainCheck) compacted(ctx context.Context, cut fragment.Cut) error {
 	before := *cc.r
 	x, err := cc.compactedIndexes(ctx, cut)
 	if x != nil && err == nil {
@@ -60,8 +58,8 @@ var errIndexLost = errors.New("neither copy of this compacted index can be read"
 
 // compactedIndexes checks both copies of a compacted index. If neither can be read, it
 // enters the cut as lost and returns nil.
-func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
-	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: chainmeta.Cut(cut), Sure: cc.mustExist}
+func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fragment.Cut) (*fragment.Index, error) {
+	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: cut, Sure: cc.mustExist}
 	x, problems, err := p.checkIndex(ctx, cc.partChecks())
 	if err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -100,11 +99,11 @@ func (k *indexChecks) named(ctx context.Context) (final *fragment.Index, err err
 	if c.meta == nil {
 		return nil, nil
 	}
-	for _, cut := range append(slices.Clip(c.meta.Cuts), fsm.Cut{Index: c.meta.Seal.Index}) {
+	for _, cut := range append(slices.Clip(c.meta.Cuts), fragment.Cut{Index: c.meta.Seal.Index}) {
 		if final = nil; cut.Index.Key == "" || cut.Compacted() || k.read[cut.Index.Key] {
 			continue
 		}
-		x, err := namedIndex(ctx, k.cc.store, k.cc.segment(c.epoch), segment.Ref(cut.Index))
+		x, err := namedIndex(ctx, k.cc.store, k.cc.segment(c.epoch), cut.Index)
 		if err := k.parts(ctx, x); err != nil {
 			return nil, err
 		}

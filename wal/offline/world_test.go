@@ -29,7 +29,7 @@ type world struct {
 	cluster     fragment.ClusterID
 	attachments fragment.Attachment
 	logs        map[fragment.LogID]*model
-	cuts        []segment.Cut // of the present chain
+	cuts        []fragment.Cut // of the present chain
 	stays       []segment.Stay
 	history     byte // tells apart the boots that follow a rollback of the bucket
 }
@@ -69,7 +69,7 @@ func (w *world) chain(e fragment.Epoch) *segment.Writer {
 	})
 	w.cuts, w.stays = nil, nil
 	// Fragments end where the test flushes, and nowhere else.
-	cw, err := segment.Create(w.t.Context(), w.store, c, segment.Options{FlushInterval: time.Hour, Commit: func(_ context.Context, c segment.Cut) error {
+	cw, err := segment.Create(w.t.Context(), w.store, c, segment.Options{FlushInterval: time.Hour, Commit: func(_ context.Context, c fragment.Cut) error {
 		w.cuts = append(w.cuts, c)
 		return nil
 	}})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,7 +80,7 @@ func (s *Service) follow(c *fsm.Chain) (*follow, error) {
 			s: s, epoch: c.Epoch, node: c.Node, interest: segment.NewFeedInterest(),
 			filled: make(chan struct{}), changed: make(chan struct{}), logs: make(map[fragment.LogID]*Log),
 		}
-		f.chain = segment.NewFollower(chainmeta.Chain(s.meta.Self.Cluster, c), chainmeta.Cuts(c.Cuts), segment.FollowerOptions{
+		f.chain = segment.NewFollower(chainmeta.Chain(s.meta.Self.Cluster, c), slices.Clone(c.Cuts), segment.FollowerOptions{
 			Durable: f.durable, Reset: f.reset, Closed: f.closed, Txns: f.txns, Cache: s.cfg.Cache, CacheWalked: s.meta.ReadOnly,
 		})
 		f.ctx, f.cancel = context.WithCancel(s.tasks.Context())

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/retry"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/tasks"
 )
 
@@ -112,7 +112,7 @@ func (f *follow) walk() error {
 			f.cancel()
 			return errUnfollowed
 		}
-		f.chain.Committed(chainmeta.Cuts(c.Cuts))
+		f.chain.Committed(slices.Clone(c.Cuts))
 		return f.walkOnce(ctx, func(ctx context.Context) error { return f.s.checkWalk(ctx, c) })
 	})
 	if _, _, known := f.chain.Current(); known {

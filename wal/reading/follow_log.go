@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
 )
@@ -197,14 +196,14 @@ func (s *Service) applyMetadata() {
 	for _, f := range s.follows.chains {
 		cutsKnown[f] = len(f.chain.Cuts())
 	}
-	merged := make(map[*follow][]segment.Cut)
+	merged := make(map[*follow][]fragment.Cut)
 	s.meta.View(func(m *fsm.State) {
 		for e, f := range s.follows.chains {
 			switch c, ok := m.Chain(e); {
 			case !ok || c.State == fsm.ChainSealed:
 				f.cancel() // readers use its index from now on
 			case cutsKnown[f] > len(c.Cuts)+aheadOfCuts:
-				merged[f] = chainmeta.Cuts(c.Cuts)
+				merged[f] = slices.Clone(c.Cuts)
 			}
 		}
 		for l := range s.follows.reading {

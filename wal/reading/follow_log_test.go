@@ -54,7 +54,7 @@ func TestViewWaitsForNoFollower(t *testing.T) {
 			see(state)
 			looked++
 		}
-		f.chain.Committed([]segment.Cut{{From: 1, To: 9}}) // more than it knew
+		f.chain.Committed([]fragment.Cut{{From: 1, To: 9}}) // more than it knew
 	}}
 	done := make(chan struct{})
 	go func() {

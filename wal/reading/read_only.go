@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -14,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/chains"
 	"github.com/wpd-io/wpd/wal/metadata"
 	"github.com/wpd-io/wpd/wal/streams"
@@ -80,7 +80,7 @@ func (f *follow) look() error {
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, walkTimeout)
 	defer cancel()
-	f.chain.Committed(chainmeta.Cuts(c.Cuts)) // the next fragment may be compacted and collected
+	f.chain.Committed(slices.Clone(c.Cuts)) // the next fragment may be compacted and collected
 	err := f.chain.Walk(ctx, f.s.meta.Store, segment.WalkOptions{Fresh: func(context.Context) error { return errUnchecked }})
 	if errors.Is(err, errUnchecked) {
 		return nil

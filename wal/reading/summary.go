@@ -98,7 +98,7 @@ func summarize(ctx context.Context, store checked.Store, parts *semaphore.Weight
 }
 
 // indexesOf returns the indexes of a chain's cuts, and then that of its seal if it has one.
-func indexesOf(c *fsm.Chain) (refs []fsm.Ref) {
+func indexesOf(c *fsm.Chain) (refs []fragment.IndexRef) {
 	for _, cut := range c.Cuts {
 		refs = append(refs, cut.Index)
 	}
@@ -109,7 +109,7 @@ func indexesOf(c *fsm.Chain) (refs []fsm.Ref) {
 }
 
 // batchLen returns how many of refs to read together, at least one. An index without parts stays decoded meanwhile, so their size counts too.
-func batchLen(refs []fsm.Ref) int {
+func batchLen(refs []fragment.IndexRef) int {
 	var bytes uint64
 	for i, ref := range refs {
 		if i == indexesAtOnce || bytes >= batchBytes {
@@ -121,7 +121,7 @@ func batchLen(refs []fsm.Ref) int {
 }
 
 // open reads the first object of each index, and counts the blocks.
-func (z *summarizer) open(ctx context.Context, refs []fsm.Ref) ([]indexstore.Index, error) {
+func (z *summarizer) open(ctx context.Context, refs []fragment.IndexRef) ([]indexstore.Index, error) {
 	indexes := make([]indexstore.Index, len(refs))
 	reads, ctx := errgroup.WithContext(ctx)
 	for i, ref := range refs {
@@ -130,7 +130,7 @@ func (z *summarizer) open(ctx context.Context, refs []fsm.Ref) ([]indexstore.Ind
 			break
 		}
 		reads.Go(func() (err error) {
-			indexes[i], err = indexstore.Open(ctx, z.store, indexstore.Ref(ref))
+			indexes[i], err = indexstore.Open(ctx, z.store, ref)
 			return err
 		})
 	}

@@ -131,7 +131,7 @@ func (w *world) append(id fragment.LogID, node string) {
 // replaceChain seals a node's chain.
 func (w *world) replaceChain(node string) {
 	w.do(fsm.NewBeginSeal(w.open[node], 0, node))
-	w.do(fsm.NewSeal(w.open[node], fsm.Seal{At: 1, Index: fsm.Ref{Key: "index", Size: 1}}))
+	w.do(fsm.NewSeal(w.open[node], fsm.Seal{At: 1, Index: fragment.IndexRef{Key: "index", Size: 1}}))
 	w.open[node] = w.do(fsm.NewGrantChain(node, 1, fsm.Grant{Window: 1})).Epoch
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -16,11 +15,11 @@ import (
 type visit struct {
 	x      *Scrubber
 	epoch  fragment.Epoch
-	at, to uint64          // objects [at, to) are left, and the rest of the last one's segment
-	before *fragment.Index // the index that ends at object at; nil: unknown
-	after  *fragment.Index // the index of the segment that contains at; nil: unknown
-	seen   segment.Ref     // the last index that was read or given up on
-	listed bool            // the chain's listing was done or given up on
+	at, to uint64            // objects [at, to) are left, and the rest of the last one's segment
+	before *fragment.Index   // the index that ends at object at; nil: unknown
+	after  *fragment.Index   // the index of the segment that contains at; nil: unknown
+	seen   fragment.IndexRef // the last index that was read or given up on
+	listed bool              // the chain's listing was done or given up on
 
 	checked map[fragment.ObjectID]bool // objects of compacted cuts that were read or given up on
 }
@@ -29,9 +28,9 @@ type visit struct {
 type stretch struct {
 	from, to uint64 // objects [from, to), the seal included
 	sealed   bool
-	index    *segment.Ref // nil: it has none yet
+	index    *fragment.IndexRef // nil: it has none yet
 	// compacted is the whole cut if it is compacted: its objects have no order.
-	compacted *segment.Cut
+	compacted *fragment.Cut
 }
 
 // left says whether there is anything left to look at.
@@ -52,7 +51,7 @@ func (v *visit) step(ctx context.Context) error {
 		err = v.check(ctx, c, t)
 	}
 	if errors.Is(err, errReplaced) {
-		v.seen, v.after = segment.Ref{}, nil
+		v.seen, v.after = fragment.IndexRef{}, nil
 		return nil
 	}
 	return err
@@ -151,9 +150,9 @@ func (v *visit) earlier(ctx context.Context, c *fsm.Chain, from uint64) (*fragme
 		if x.To != from {
 			continue
 		}
-		chain, ref := v.x.cfg.Chain(c), segment.Ref(x.Index)
+		chain, ref := v.x.cfg.Chain(c), x.Index
 		if x.Compacted() {
-			index, _, err := offline.CompactedPart{Chain: chain, Cut: chainmeta.Cut(x)}.CheckIndex(ctx, v.x.store)
+			index, _, err := offline.CompactedPart{Chain: chain, Cut: x}.CheckIndex(ctx, v.x.store)
 			return index, err
 		}
 		index, _, err := offline.CheckIndex(ctx, v.x.store, chain, ref, v.stillNeeded(func(c *fsm.Chain) bool { return names(c, ref) }))
@@ -170,13 +169,13 @@ func (x *Scrubber) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
 	case i < len(c.Cuts) && c.Cuts[i].Compacted() && n == 0: // the opening is in no index
 		return stretch{from: 0, to: 1}, true
 	case i < len(c.Cuts) && c.Cuts[i].Compacted():
-		cut := chainmeta.Cut(c.Cuts[i])
+		cut := c.Cuts[i]
 		return stretch{from: n, to: cut.To, index: &cut.Index, compacted: &cut}, true
 	case i < len(c.Cuts):
-		ref := segment.Ref(c.Cuts[i].Index)
+		ref := c.Cuts[i].Index
 		return stretch{from: n, to: c.Cuts[i].To, index: &ref}, true
 	case c.State == fsm.ChainSealed && n < x.objectCount(c):
-		ref := segment.Ref(c.Seal.Index)
+		ref := c.Seal.Index
 		return stretch{from: n, to: x.objectCount(c), sealed: true, index: &ref}, true
 	}
 	to := x.objectCount(c)

@@ -7,13 +7,12 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // checkCompacted checks a compacted cut: both copies of its index, then the fragments and
 // packs that the index lists.
-func (v *visit) checkCompacted(ctx context.Context, c *fsm.Chain, cut segment.Cut) error {
+func (v *visit) checkCompacted(ctx context.Context, c *fsm.Chain, cut fragment.Cut) error {
 	named := func(c *fsm.Chain) bool { return names(c, cut.Index) }
 	p := offline.CompactedPart{Chain: v.x.cfg.Chain(c), Cut: cut, Sure: v.unlessReplaced(named)}
 	if v.seen != cut.Index {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -63,12 +63,12 @@ func (v *visit) report(ctx context.Context, still func(*fsm.Chain) bool, again r
 }
 
 // names says whether the metadata name an index object.
-func names(c *fsm.Chain, ref segment.Ref) bool {
-	return c.State == fsm.ChainSealed && segment.Ref(c.Seal.Index) == ref ||
-		slices.ContainsFunc(c.Cuts, func(x fsm.Cut) bool { return segment.Ref(x.Index) == ref })
+func names(c *fsm.Chain, ref fragment.IndexRef) bool {
+	return c.State == fsm.ChainSealed && c.Seal.Index == ref ||
+		slices.ContainsFunc(c.Cuts, func(x fragment.Cut) bool { return x.Index == ref })
 }
 
 // uncompacted reports whether no compacted cut overlaps the stretch.
 func (t stretch) uncompacted(c *fsm.Chain) bool {
-	return !slices.ContainsFunc(c.Cuts, func(x fsm.Cut) bool { return x.From < t.to && t.from < x.To && x.Compacted() })
+	return !slices.ContainsFunc(c.Cuts, func(x fragment.Cut) bool { return x.From < t.to && t.from < x.To && x.Compacted() })
 }

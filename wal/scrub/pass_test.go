@@ -133,7 +133,7 @@ func (w *world) addSealedChain(node string) {
 	})
 	sealed, err := segment.Seal(w.t.Context(), w.Store, segment.SealRequest{Chain: chain, Sealer: chain})
 	require.NoError(w.t, err)
-	w.Must(fsm.NewSeal(e, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	w.Must(fsm.NewSeal(e, fsm.Seal{At: sealed.At, Index: sealed.Index}))
 }
 
 func TestLiveNodesDivideTheChains(t *testing.T) {

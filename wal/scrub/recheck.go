@@ -95,14 +95,14 @@ func (x *Scrubber) recheckObjects(chain segment.Chain, sealAt uint64) recheck {
 	}
 }
 
-func (x *Scrubber) recheckIndex(chain segment.Chain, ref segment.Ref) recheck {
+func (x *Scrubber) recheckIndex(chain segment.Chain, ref fragment.IndexRef) recheck {
 	return func(ctx context.Context, _ offline.Problem) (bool, error) {
 		_, found, err := offline.CheckIndex(ctx, x.store, chain, ref, func(context.Context) (bool, error) { return true, nil })
 		return found != nil, err
 	}
 }
 
-func (x *Scrubber) recheckCompactedIndex(chain segment.Chain, cut segment.Cut) recheck {
+func (x *Scrubber) recheckCompactedIndex(chain segment.Chain, cut fragment.Cut) recheck {
 	return func(ctx context.Context, p offline.Problem) (bool, error) {
 		_, found, err := offline.CompactedPart{Chain: chain, Cut: cut}.CheckIndex(ctx, x.store)
 		return slices.ContainsFunc(found, func(again offline.Problem) bool { return again.Object == p.Object }), err

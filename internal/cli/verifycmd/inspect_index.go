@@ -4,12 +4,13 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // decodePart decodes the blocks of an index part. It reports false if the object's key is not that of a part.
 func (in *inspection) decodePart() bool {
-	_, id, isPart := indexstore.ParsePartKey(in.key)
+	_, id, isPart := checked.ParsePartKey(in.key)
 	if !isPart {
 		return false
 	}

@@ -4,15 +4,15 @@ import (
 	"context"
 	"slices"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // copyChain copies all of a chain but its tail.
 func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	cuts := chainmeta.AllCuts(c)
-	copied := make(map[segment.Cut]bool)
+	copied := make(map[fragment.Cut]bool)
 	sizes := make([]uint64, len(cuts))
 	p.sizes[uint64(c.Epoch)] = sizes
 	if was := p.previous.chain(c.Epoch); was != nil && p.previous.describes(was) {
@@ -20,7 +20,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 			copied[cut] = true
 		}
 		p.previous.copySizes(sizes, cuts, was)
-		if was.State == fsm.ChainSealed && !slices.ContainsFunc(cuts, func(cut segment.Cut) bool { return !copied[cut] }) {
+		if was.State == fsm.ChainSealed && !slices.ContainsFunc(cuts, func(cut fragment.Cut) bool { return !copied[cut] }) {
 			p.count(0, 0, uint64(len(cuts)))
 			return nil
 		}
@@ -33,7 +33,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	if err := p.need(ctx, have, opening, false); err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(slices.Clone(cuts), func(cut segment.Cut) bool { return copied[cut] })
+	missing := slices.DeleteFunc(slices.Clone(cuts), func(cut fragment.Cut) bool { return copied[cut] })
 	defer p.readAhead(ctx, have.indexKeys(missing))()
 	for i, cut := range cuts {
 		if !copied[cut] {
@@ -61,7 +61,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 }
 
 // copyCut copies the index of the last of cuts, and the objects that the cut keeps. It returns the size of their entries.
-func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut) (size uint64, _ error) {
+func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []fragment.Cut) (size uint64, _ error) {
 	x, err := p.copyIndex(ctx, have, cuts)
 	if err != nil {
 		return 0, err

@@ -78,7 +78,7 @@ type runChecker struct {
 	mender *pass           // replaces what is damaged; may be nil
 
 	// What was met in a newer run.
-	cuts    map[segment.Cut]bool
+	cuts    map[fragment.Cut]bool
 	objects *objectSet
 	parts   map[string]bool // by the key of the first copy
 
@@ -92,7 +92,7 @@ type runChecker struct {
 
 func newRunChecker(ctx context.Context, store segment.Store, out RunCheck) (*runChecker, error) {
 	marked, err := readMarks(ctx, store)
-	return &runChecker{out: out, marked: marked, cuts: make(map[segment.Cut]bool), objects: &objectSet{}, parts: make(map[string]bool)}, err
+	return &runChecker{out: out, marked: marked, cuts: make(map[fragment.Cut]bool), objects: &objectSet{}, parts: make(map[string]bool)}, err
 }
 
 func (c *runChecker) checkRun(ctx context.Context, store segment.Store, newest *record, k runKey) error {
@@ -143,7 +143,7 @@ func (c *runChecker) checkChain(ctx context.Context, chain *fsm.Chain, tail uint
 	return c.checkObjects(ctx, rest)
 }
 
-func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut) error {
+func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut fragment.Cut) error {
 	if c.cuts[cut] || cut.Index.Key == "" {
 		return nil
 	}
@@ -153,7 +153,7 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut segment
 			return err
 		}
 	}
-	x, root, err := indexstore.ReadRows(ctx, c.view, indexstore.Ref(cut.Index))
+	x, root, err := indexstore.ReadRows(ctx, c.view, cut.Index)
 	if err != nil {
 		if err := c.report(ctx, cut.Index.Key, err); err != nil {
 			return err

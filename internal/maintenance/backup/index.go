@@ -18,11 +18,11 @@ import (
 const partsAtOnce = 8
 
 // copyIndex stores the index of the last of cuts, and returns its rows and ends. It is empty if it is lost.
-func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cut) (*fragment.Index, error) {
+func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []fragment.Cut) (*fragment.Index, error) {
 	ref := cuts[len(cuts)-1].Index
 	var b []byte
 	var lacking []string
-	for _, key := range indexstore.Ref(ref).Keys() {
+	for _, key := range ref.Keys() {
 		var there []byte
 		if have.keys[key] {
 			var err error
@@ -60,12 +60,12 @@ func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cu
 	return p.readRows(ctx, x, have.epoch, cuts)
 }
 
-func matches(b []byte, ref segment.Ref) bool {
+func matches(b []byte, ref fragment.IndexRef) bool {
 	return uint64(len(b)) == ref.Size && fragment.Checksum(b) == ref.Checksum
 }
 
 // readStoredIndex reads one copy of an index or a root, and checks it against the metadata.
-func readStoredIndex(ctx context.Context, store segment.Store, key string, ref segment.Ref) ([]byte, error) {
+func readStoredIndex(ctx context.Context, store segment.Store, key string, ref fragment.IndexRef) ([]byte, error) {
 	return readChecked(ctx, store, key, func(key string, b []byte) error {
 		if !matches(b, ref) {
 			return &fragment.CorruptError{Object: key, Reason: "its size or checksum differs from the metadata"}
@@ -128,7 +128,7 @@ func (p *pass) mendPart(ctx context.Context, e fragment.Epoch, id checked.PartID
 
 // readRows returns the rows of an index whose parts have been copied. Parts that the target has lost since
 // an earlier run are stored again. If the source has lost them too, the rows come from the fragments.
-func (p *pass) readRows(ctx context.Context, x indexstore.Index, e fragment.Epoch, cuts []segment.Cut) (*fragment.Index, error) {
+func (p *pass) readRows(ctx context.Context, x indexstore.Index, e fragment.Epoch, cuts []fragment.Cut) (*fragment.Index, error) {
 	rows, err := x.ReadRows(ctx, p.Target)
 	if !errs.Damaged(err) {
 		return rows, err
@@ -156,7 +156,7 @@ func (p *pass) replaceParts(ctx context.Context, e fragment.Epoch, parts []index
 
 // readIndex reads an index or a root from the source. A damaged one is read from its second copy, or
 // encoded again from its fragments.
-func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []segment.Cut) ([]byte, error) {
+func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []fragment.Cut) ([]byte, error) {
 	ref := cuts[len(cuts)-1].Index
 	if b, err := readStoredIndex(ctx, p.ahead.source, ref.Key, ref); !errs.Damaged(err) {
 		return b, err
@@ -178,10 +178,10 @@ func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []segment.C
 }
 
 // encodeAgain returns the object that the last of cuts names, as its writer encoded it.
-func (p *pass) encodeAgain(ctx context.Context, e fragment.Epoch, cuts []segment.Cut) (fragment.Object, error) {
+func (p *pass) encodeAgain(ctx context.Context, e fragment.Epoch, cuts []fragment.Cut) (fragment.Object, error) {
 	cut, cluster := cuts[len(cuts)-1], p.state.Cluster().ID
 	if cut.Compacted() {
-		x, err := indexstore.Open(ctx, p.Source, indexstore.Ref(cut.Index))
+		x, err := indexstore.Open(ctx, p.Source, cut.Index)
 		switch {
 		case err != nil:
 			return fragment.Object{}, err
@@ -199,7 +199,7 @@ func (p *pass) encodeAgain(ctx context.Context, e fragment.Epoch, cuts []segment
 	}
 	var before indexstore.Index
 	if len(cuts) > 1 {
-		if before, err = indexstore.Open(ctx, p.Source, indexstore.Ref(cuts[len(cuts)-2].Index)); err != nil {
+		if before, err = indexstore.Open(ctx, p.Source, cuts[len(cuts)-2].Index); err != nil {
 			return fragment.Object{}, err
 		}
 	}

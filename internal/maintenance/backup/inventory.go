@@ -109,7 +109,7 @@ func (v *inventory) fragmentKeys(first, last uint64) iter.Seq2[string, bool] {
 }
 
 // indexKeys yields the keys of the cuts' indexes, and whether the target has each.
-func (v *inventory) indexKeys(cuts []segment.Cut) iter.Seq2[string, bool] {
+func (v *inventory) indexKeys(cuts []fragment.Cut) iter.Seq2[string, bool] {
 	return func(yield func(string, bool) bool) {
 		for _, cut := range cuts {
 			if !yield(cut.Index.Key, v.keys[cut.Index.Key]) {

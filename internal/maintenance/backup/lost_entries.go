@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 	"github.com/wpd-io/wpd/wal/trash"
 )
@@ -60,7 +59,7 @@ func keptRanges(s *fsm.State, e fragment.Epoch, rows ...chainmeta.Row) (kept []R
 }
 
 // checkRows reports the lost rows of a cut, and notes which LSNs have a row. x is its index, which is empty if it is lost.
-func (p *pass) checkRows(e fragment.Epoch, cut segment.Cut, x *fragment.Index) {
+func (p *pass) checkRows(e fragment.Epoch, cut fragment.Cut, x *fragment.Index) {
 	if x.To == 0 {
 		p.unindexed[e] = true
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 )
@@ -89,7 +90,7 @@ func (p *pass) isIntact(ctx context.Context, store segment.Store, key string) (b
 		return false, nil
 	}
 	var err error
-	if _, part, isPart := indexstore.ParsePartKey(key); isPart {
+	if _, part, isPart := checked.ParsePartKey(key); isPart {
 		_, err = readChecked(ctx, store, key, part.Check)
 	} else {
 		_, err = readAs(ctx, store, key, indexstore.Decode)

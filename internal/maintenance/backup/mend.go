@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 )
@@ -91,8 +90,8 @@ func (p *pass) mend(ctx context.Context, keys []string, check func(key string, b
 }
 
 // mendIndex mends the index of an older run, and its parts. What stays damaged is left to the caller's check.
-func (p *pass) mendIndex(ctx context.Context, e fragment.Epoch, ref segment.Ref) error {
-	err := p.mend(ctx, indexstore.Ref(ref).Keys(), func(key string, b []byte) error {
+func (p *pass) mendIndex(ctx context.Context, e fragment.Epoch, ref fragment.IndexRef) error {
+	err := p.mend(ctx, ref.Keys(), func(key string, b []byte) error {
 		if !matches(b, ref) {
 			return &fragment.CorruptError{Object: key, Reason: "it is not the index that the metadata name"}
 		}
@@ -100,7 +99,7 @@ func (p *pass) mendIndex(ctx context.Context, e fragment.Epoch, ref segment.Ref)
 	})
 	var x indexstore.Index
 	if err == nil {
-		x, err = indexstore.Open(ctx, p.Target, indexstore.Ref(ref))
+		x, err = indexstore.Open(ctx, p.Target, ref)
 	}
 	if errs.Damaged(err) {
 		return nil

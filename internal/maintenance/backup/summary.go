@@ -149,8 +149,8 @@ func (p *previous) describes(was *fsm.Chain) bool {
 }
 
 // copySizes sets the sizes of those cuts that the previous backup has in its chain was.
-func (p *previous) copySizes(sizes []uint64, cuts []segment.Cut, was *fsm.Chain) {
-	known := make(map[segment.Cut]uint64)
+func (p *previous) copySizes(sizes []uint64, cuts []fragment.Cut, was *fsm.Chain) {
+	known := make(map[fragment.Cut]uint64)
 	for i, cut := range chainmeta.AllCuts(was) {
 		if before := p.Sizes[uint64(was.Epoch)]; i < len(before) {
 			known[cut] = before[i]

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/maintenance/gc/collect"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -173,7 +174,7 @@ func (r *record) endOfUncommitted(key string) string {
 		}
 		return indexstore.PartsPrefix(e, 0)
 	}
-	if e, id, ok := indexstore.ParsePartKey(key); ok && (r.Backup.sealed(e) || id.To <= r.Backup.Tails[uint64(e)]) {
+	if e, id, ok := checked.ParsePartKey(key); ok && (r.Backup.sealed(e) || id.To <= r.Backup.Tails[uint64(e)]) {
 		return ""
 	}
 	return path.Dir(key) + "0" // '0' follows '/'
@@ -220,7 +221,7 @@ func (r *record) uncommitted(key string) bool {
 	if e, _, to, _, err := fragment.ParseIndexKey(key); err == nil {
 		return beyond(e, to)
 	}
-	if e, id, ok := indexstore.ParsePartKey(key); ok {
+	if e, id, ok := checked.ParsePartKey(key); ok {
 		if id.Job.IsZero() {
 			return beyond(e, id.To)
 		}

@@ -18,7 +18,6 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // Meta is the replicated metadata. The contracts are those of metadata.Source.
@@ -247,7 +246,7 @@ type pass struct {
 
 // openedCut is the index of a cut, with what is needed of it.
 type openedCut struct {
-	cut   segment.Cut
+	cut   fragment.Cut
 	index cutIndex
 	needs []need
 }
@@ -293,8 +292,7 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 // gather loads the next run of adjacent cuts of one kind, from object next on; nil if there is none.
 // It passes over the cuts that are still settled.
 func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compacted bool) (r *run, err error) {
-	all := chain.Compactable()
-	cuts := chainmeta.Cuts(all)
+	cuts := chain.Compactable()
 	id := p.chainID(chain)
 	for i, cut := range cuts {
 		if cut.From < next || cut.From >= p.end || cut.Compacted() != compacted {
@@ -343,7 +341,7 @@ func (p *pass) chainID(chain *fsm.Chain) segment.Chain {
 }
 
 // open reads the index of the last of cuts. Errors: those of readIndex.
-func (p *pass) open(ctx context.Context, id segment.Chain, cuts []segment.Cut) (openedCut, error) {
+func (p *pass) open(ctx context.Context, id segment.Chain, cuts []fragment.Cut) (openedCut, error) {
 	cut := cuts[len(cuts)-1]
 	if p.opened.cut == cut {
 		return p.opened, nil

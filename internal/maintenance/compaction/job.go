@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 )
 
 // waitRecheck is when an object that waits for retention is looked at again, if nothing else changes.
@@ -89,7 +88,7 @@ func (j *job) outlineOfResult(x *fragment.Index) outline {
 	for i, l := range x.Logs {
 		needs[i] = j.run.stays[stayKey{l.Log, l.Attachment}].need
 	}
-	cut := segment.Cut{From: x.From, To: x.To}
+	cut := fragment.Cut{From: x.From, To: x.To}
 	result := newRun(j.run.cluster, j.run.chain, cut)
 	result.take(cut, cutIndex{Index: x}, needs)
 	return outlineOf(result, (*object).mergeable)

@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // mergePacks runs the merges that are due among the cuts that the pass has seen. A merge frees no space, so it waits
@@ -93,7 +92,7 @@ func (p *pass) runMerge(ctx context.Context, chain *fsm.Chain, m merge) (whole b
 // gatherMerge loads the cuts of a merge. Errors: those of readIndex.
 func (p *pass) gatherMerge(ctx context.Context, chain *fsm.Chain, m merge) (r *run, _ error) {
 	id := p.chainID(chain)
-	cuts := chainmeta.Cuts(chain.Compactable())
+	cuts := chain.Compactable()
 	for i, cut := range cuts {
 		if cut.From < m.from || cut.To > m.to {
 			continue

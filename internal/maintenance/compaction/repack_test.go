@@ -65,8 +65,8 @@ func smallFragments(t *testing.T) (w *chaintest.World, a, b fragment.LogID) {
 	return w, a, b
 }
 
-func index(t *testing.T, w *chaintest.World, c fsm.Cut) *fragment.Index {
-	x, err := segment.ReadIndex(t.Context(), w.Store, segment.Chain{Epoch: epoch}, []segment.Cut{{From: c.From, To: c.To, Index: segment.Ref(c.Index)}})
+func index(t *testing.T, w *chaintest.World, c fragment.Cut) *fragment.Index {
+	x, err := segment.ReadIndex(t.Context(), w.Store, segment.Chain{Epoch: epoch}, []fragment.Cut{{From: c.From, To: c.To, Index: c.Index}})
 	require.NoError(t, err)
 	return x
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -99,7 +98,7 @@ type object struct {
 	merged bool   // its live rows are read as they are written: see mergeReader
 }
 
-func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *run {
+func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first fragment.Cut) *run {
 	return &run{
 		cluster: cluster, chain: chain, from: first.From, to: first.From, compacted: first.Compacted(), oldest: math.MaxInt64,
 		firstKey: first.Index.Key,
@@ -109,7 +108,7 @@ func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *ru
 
 // add takes in the next cut, whose index is x. It reports false, and marks the run as full,
 // if the cut does not fit.
-func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
+func (r *run) add(cut fragment.Cut, x cutIndex, needs []need) bool {
 	size := sizeOf(x, needs)
 	fits := r.rows+size.rows <= runRowsMax && r.bytes < runBytesMax
 	if r.compacted {
@@ -126,7 +125,7 @@ func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
 func (r *run) size() indexSize { return indexSize{rows: r.rows, states: len(r.states)} }
 
 // take is add without a limit.
-func (r *run) take(cut segment.Cut, x cutIndex, needs []need) {
+func (r *run) take(cut fragment.Cut, x cutIndex, needs []need) {
 	r.cuts++
 	r.rows += sizeOf(x, needs).rows
 	r.to = cut.To

@@ -57,7 +57,7 @@ func (p *pass) settle(r *run) {
 }
 
 // stillSettled reports whether a cut on its own needs no more work than at the last visit.
-func (p *pass) stillSettled(cut segment.Cut) (settled, bool) {
+func (p *pass) stillSettled(cut fragment.Cut) (settled, bool) {
 	s, ok := p.wasSettled[cut.Index.Key]
 	due := !s.due.IsZero() && !time.Now().Before(s.due)
 	stricter := p.eager && !s.eager // than the last visit
@@ -74,7 +74,7 @@ func (p *pass) stillSettled(cut segment.Cut) (settled, bool) {
 
 // nextConcerns reports whether the cut behind the settled cuts[i] makes work of it. It is true if that
 // cut cannot be read: the run then meets the error again, and reports it.
-func (p *pass) nextConcerns(ctx context.Context, id segment.Chain, cuts []segment.Cut, i int, s settled) bool {
+func (p *pass) nextConcerns(ctx context.Context, id segment.Chain, cuts []fragment.Cut, i int, s settled) bool {
 	if i+1 == len(cuts) || !cuts[i+1].Compacted() {
 		return false
 	}
@@ -89,7 +89,7 @@ func (p *pass) nextConcerns(ctx context.Context, id segment.Chain, cuts []segmen
 }
 
 // keepSettled passes a cut that was not read on to the next visit.
-func (p *pass) keepSettled(cut segment.Cut, s settled) {
+func (p *pass) keepSettled(cut fragment.Cut, s settled) {
 	p.settled[cut.Index.Key] = s
 	p.outlines[cut.Index.Key] = s.outline
 	if !s.due.IsZero() {

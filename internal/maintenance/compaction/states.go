@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // secureStates makes sure that the producers at the end of a run of new cuts outlive its fragments,
@@ -18,8 +18,8 @@ func (p *pass) secureStates(ctx context.Context, r *run) (bool, error) {
 	if r.compacted || len(r.stateParts) == 0 {
 		return true, nil
 	}
-	cuts := chainmeta.Cuts(r.chain.Compactable())
-	first := slices.IndexFunc(cuts, func(c segment.Cut) bool { return c.From == r.from })
+	cuts := r.chain.Compactable()
+	first := slices.IndexFunc(cuts, func(c fragment.Cut) bool { return c.From == r.from })
 	lost, err := p.lostStateParts(ctx, r, cuts[:first])
 	if err == nil && len(lost) > 0 {
 		err = p.restoreStateParts(ctx, r, cuts[:first+r.cuts], lost)
@@ -32,10 +32,10 @@ func (p *pass) secureStates(ctx context.Context, r *run) (bool, error) {
 
 // lostStateParts returns the positions of the run's state parts that have no intact copy. It leaves out those
 // that a compacted cut just before the run has too: their fragments are gone, and they can be most of the states.
-func (p *pass) lostStateParts(ctx context.Context, r *run, before []segment.Cut) (lost []int, err error) {
+func (p *pass) lostStateParts(ctx context.Context, r *run, before []fragment.Cut) (lost []int, err error) {
 	shared := make(map[checked.PartID]bool)
 	if n := len(before); n > 0 && before[n-1].Compacted() {
-		x, err := indexstore.Open(ctx, p.cfg.Store, indexstore.Ref(before[n-1].Index))
+		x, err := indexstore.Open(ctx, p.cfg.Store, before[n-1].Index)
 		if err != nil && !errs.Damaged(err) { // without that index, every part is read
 			return nil, err
 		}
@@ -62,7 +62,7 @@ func (p *pass) lostStateParts(ctx context.Context, r *run, before []segment.Cut)
 
 // restoreStateParts stores lost parts under their old keys, because later cuts and the seal may share them.
 // cuts end with the run.
-func (p *pass) restoreStateParts(ctx context.Context, r *run, cuts []segment.Cut, lost []int) error {
+func (p *pass) restoreStateParts(ctx context.Context, r *run, cuts []fragment.Cut, lost []int) error {
 	if err := p.overtaken(ctx, r.chain); err != nil {
 		return err
 	}

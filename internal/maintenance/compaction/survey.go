@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // Fate is what an eager compaction would do with an object. All but Kept end in its deletion.
@@ -86,7 +85,7 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 			return err
 		}
 	}
-	c.cuts = chainmeta.Cuts(cuts)
+	c.cuts = cuts
 	// The order is that of Compactor.Chain: the results of new cuts decide about older ones.
 	if chain.State != fsm.ChainSealed {
 		if err := c.uncut(ctx); err != nil {
@@ -112,10 +111,10 @@ type chainSurvey struct {
 	*Survey
 	chain *fsm.Chain
 	id    segment.Chain
-	cuts  []segment.Cut
+	cuts  []fragment.Cut
 
 	run     *run
-	indexes []segment.Cut                 // of the run
+	indexes []fragment.Cut                // of the run
 	roots   []*indexstore.Root            // of those that are split
 	slices  map[fragment.ObjectID][]Slice // of the run
 	rows    int                           // in slices
@@ -147,7 +146,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 		if !ok || f.applied > c.Applied {
 			break
 		}
-		if err := c.add(segment.Cut{From: from, To: from + 1}, cutIndex{Index: &fragment.Index{From: from, To: from + 1, Logs: f.logs}}); err != nil {
+		if err := c.add(fragment.Cut{From: from, To: from + 1}, cutIndex{Index: &fragment.Index{From: from, To: from + 1, Logs: f.logs}}); err != nil {
 			return err
 		}
 	}
@@ -172,7 +171,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 			}}})
 		}
 		c.Uncut.put(chainObject{c.id.Epoch, o.N}, uncutFragment{o.Head.Applied, x.Logs})
-		if err := c.add(segment.Cut{From: x.From, To: x.To}, cutIndex{Index: x}); err != nil {
+		if err := c.add(fragment.Cut{From: x.From, To: x.To}, cutIndex{Index: x}); err != nil {
 			return err
 		}
 	}
@@ -244,7 +243,7 @@ func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
 
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
-func (c *chainSurvey) add(cut segment.Cut, x cutIndex) error {
+func (c *chainSurvey) add(cut fragment.Cut, x cutIndex) error {
 	needs, ofTrash := c.needs(x.Index)
 	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, needs) {
 		if err := c.flush(); err != nil {
@@ -328,13 +327,13 @@ func (r *run) lost() map[fragment.ObjectID]bool {
 	return lost
 }
 
-func (c *chainSurvey) visitIndexes(cuts []segment.Cut, rewritten bool) error {
+func (c *chainSurvey) visitIndexes(cuts []fragment.Cut, rewritten bool) error {
 	fate := Kept
 	if rewritten {
 		fate = Replaced
 	}
 	for _, cut := range cuts {
-		for _, key := range indexstore.Ref(cut.Index).Keys() {
+		for _, key := range cut.Index.Keys() {
 			if err := c.Visit(Forecast{Key: key, Fate: fate, Bytes: cut.Index.Size}); err != nil {
 				return err
 			}

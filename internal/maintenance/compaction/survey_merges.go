@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -16,7 +15,7 @@ import (
 type surveyedRun struct {
 	outline
 	packs     []surveyedPack // that stay, unless they are merged
-	indexes   []segment.Cut
+	indexes   []fragment.Cut
 	roots     []*indexstore.Root
 	rewritten bool // its indexes are
 	fresh     bool // its cuts are not compacted yet

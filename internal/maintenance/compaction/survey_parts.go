@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -24,7 +25,7 @@ func (c *chainSurvey) noteParts(parts []indexstore.Part, kept bool) {
 
 // noteSeal records the parts of the seal's index, which stay. A lost one is reported with its range.
 func (c *chainSurvey) noteSeal(ctx context.Context) error {
-	x, err := indexstore.Open(ctx, c.Store, indexstore.Ref(c.chain.Seal.Index))
+	x, err := indexstore.Open(ctx, c.Store, c.chain.Seal.Index)
 	if errs.Damaged(err) {
 		return nil
 	}
@@ -43,7 +44,7 @@ func (c *chainSurvey) noteRoots(roots []*indexstore.Root, rewritten bool) {
 // unnamed returns the objects whose compaction frees an index or a part. It reports false for a part of a
 // named index, for one that a compaction wrote, and for any other key.
 func (c *chainSurvey) unnamed(key string) (from, to uint64, ok bool) {
-	if _, id, isPart := indexstore.ParsePartKey(key); isPart {
+	if _, id, isPart := checked.ParsePartKey(key); isPart {
 		_, named := c.parts[id]
 		return id.To - 1, id.To, !named && id.Job.IsZero() && id.To > 0
 	}

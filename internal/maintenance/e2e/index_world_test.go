@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -159,7 +160,7 @@ func (w *indexWorld) problems(store *blobstore.Bucket) []offline.Problem {
 // parts returns the keys of all copies of index parts.
 func parts(mem *blobtest.Mem) (keys []string) {
 	for _, key := range mem.Keys("index/") {
-		if _, _, ok := indexstore.ParsePartKey(key); ok {
+		if _, _, ok := checked.ParsePartKey(key); ok {
 			keys = append(keys, key)
 		}
 	}

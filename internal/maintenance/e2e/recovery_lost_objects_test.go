@@ -241,10 +241,10 @@ func newest(prefix string) func(*damaged) []string {
 }
 
 // compacted returns the index of the last compacted cut.
-func (d *damaged) compacted() (ref indexstore.Ref) {
+func (d *damaged) compacted() (ref fragment.IndexRef) {
 	for _, cut := range d.last.Cuts {
 		if cut.Compacted() {
-			ref = indexstore.Ref(cut.Index)
+			ref = cut.Index
 		}
 	}
 	return ref

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/trash"
 )
@@ -79,5 +80,5 @@ func (s *Service) freeOverdue(ctx context.Context, r *Report) error {
 
 // hasNewCuts reports whether a chain is sealed, and a part of it was never compacted.
 func hasNewCuts(c *fsm.Chain) bool {
-	return c.State == fsm.ChainSealed && slices.ContainsFunc(c.Compactable(), func(cut fsm.Cut) bool { return !cut.Compacted() })
+	return c.State == fsm.ChainSealed && slices.ContainsFunc(c.Compactable(), func(cut fragment.Cut) bool { return !cut.Compacted() })
 }

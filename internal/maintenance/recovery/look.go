@@ -139,10 +139,10 @@ func chainsLeft(s *fsm.State, found []*offline.FoundChain) (epochs []fragment.Ep
 }
 
 // findCuts returns the cuts that the metadata lack, of the chains that are open or unknown there.
-func (r *Recovery) findCuts(ctx context.Context, chains []*offline.FoundChain) (map[fragment.Epoch][]fsm.Cut, error) {
-	all := make(map[fragment.Epoch][]fsm.Cut)
+func (r *Recovery) findCuts(ctx context.Context, chains []*offline.FoundChain) (map[fragment.Epoch][]fragment.Cut, error) {
+	all := make(map[fragment.Epoch][]fragment.Cut)
 	for _, x := range chains {
-		var before []fsm.Cut
+		var before []fragment.Cut
 		switch c, known := r.State().Chain(x.Epoch); {
 		case !known:
 			before = r.collected.Cuts(x.Epoch)
@@ -160,8 +160,8 @@ func (r *Recovery) findCuts(ctx context.Context, chains []*offline.FoundChain) (
 		if err != nil {
 			return nil, err
 		}
-		for _, c := range cuts {
-			all[x.Epoch] = append(all[x.Epoch], fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)})
+		if len(cuts) > 0 {
+			all[x.Epoch] = append(all[x.Epoch], cuts...)
 		}
 	}
 	return all, nil
@@ -210,7 +210,7 @@ func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 // compacted reports whether a chain has a compacted cut. Stays that lie in those are not always found.
 func compacted(s *fsm.State, e fragment.Epoch) bool {
 	c, ok := s.Chain(e)
-	return ok && slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted)
+	return ok && slices.ContainsFunc(c.Cuts, fragment.Cut.Compacted)
 }
 
 // ended reports whether the metadata know that a stay is over. Its log needs no LSNs skipped

@@ -41,7 +41,7 @@ type sealing struct {
 type chainToSeal struct {
 	request segment.SealRequest
 	found   *offline.FoundChain // may be nil
-	seal    *segment.Cut        // nil unless the metadata have it
+	seal    *fragment.Cut       // nil unless the metadata have it
 }
 
 // sealAll seals chains until a look finds no new one, and returns that look. From its seal on, nothing is acknowledged
@@ -114,7 +114,7 @@ func (s *sealing) chains(f adopt.Found) (all []*chainToSeal) {
 	}
 	for c := range s.State().Chains() {
 		if c.State == fsm.ChainSealed && !c.Retired && !s.convert {
-			q := segment.SealRequest{Chain: chainmeta.Chain(s.ClusterID(), c), Cuts: chainmeta.Cuts(c.Cuts)}
+			q := segment.SealRequest{Chain: chainmeta.Chain(s.ClusterID(), c), Cuts: slices.Clone(c.Cuts)}
 			all = append(all, &chainToSeal{request: q, seal: chainmeta.Sealed(c)})
 		}
 	}
@@ -154,7 +154,7 @@ func (s *sealing) seal(ctx context.Context, c *chainToSeal, f adopt.Found, last 
 	}
 	bucketShowsEnd := q.Tail == nil && !rebuilt.Changed && len(sealed.Lost) == 0
 	if c.seal == nil && (!s.preview || !bucketShowsEnd) {
-		s.seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
+		s.seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: sealed.Index}
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (s *sealing) addTo(report *adopt.Report) {
 func (r *Recovery) unsealed(f adopt.Found) (all []segment.SealRequest) {
 	for c := range r.State().Unsealed() {
 		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
-		q.Cuts = chainmeta.Cuts(c.Cuts)
+		q.Cuts = slices.Clone(c.Cuts)
 		q.Attached = chainmeta.Attachments(r.State(), c.Epoch)
 		all = append(all, q)
 	}
@@ -214,7 +214,7 @@ func (r *Recovery) completeRequest(q *segment.SealRequest, x *offline.FoundChain
 			q.Attached = append(q.Attached, segment.Stay{Log: stay.Log, Attachment: stay.Attachment, First: max(stay.First, 1)})
 		}
 	}
-	q.Cuts = append(q.Cuts, chainmeta.Cuts(f.Cuts[q.Chain.Epoch])...)
+	q.Cuts = append(q.Cuts, f.Cuts[q.Chain.Epoch]...)
 	q.Chain.Cluster = r.ClusterID()
 	q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
 	q.Applied = r.Applied()

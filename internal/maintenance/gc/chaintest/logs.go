@@ -108,12 +108,12 @@ func (w *World) Seal() {
 	w.Must(fsm.NewBeginSeal(Epoch, 0, node))
 	sealed, err := segment.Seal(w.t.Context(), w.Store, segment.SealRequest{Chain: w.chain, Cuts: w.view().Cuts, Sealer: w.chain})
 	require.NoError(w.t, err)
-	w.Must(fsm.NewSeal(Epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	w.Must(fsm.NewSeal(Epoch, fsm.Seal{At: sealed.At, Index: sealed.Index}))
 }
 
 func (w *World) view() segment.View {
 	c := w.Chain()
-	return segment.View{Chain: w.chain, Cuts: chainmeta.Cuts(c.Cuts), Sealed: chainmeta.Sealed(c)}
+	return segment.View{Chain: w.chain, Cuts: c.Cuts, Sealed: chainmeta.Sealed(c)}
 }
 
 // Read returns the batches of a log from its trim point on, the ranges that are lost, and

@@ -58,8 +58,8 @@ func New(t testing.TB) *World {
 	var err error
 	w.writer, err = segment.Create(t.Context(), w.Store, w.chain, segment.Options{
 		Lease: w.flowing.Load, CutAge: 1000 * time.Hour,
-		Commit: func(ctx context.Context, c segment.Cut) error {
-			_, err := w.Propose(ctx, fsm.NewAddCut(Epoch, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
+		Commit: func(ctx context.Context, c fragment.Cut) error {
+			_, err := w.Propose(ctx, fsm.NewAddCut(Epoch, c))
 			return err
 		},
 	})

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
@@ -49,7 +48,7 @@ func afterFirst(next func() (string, error, bool)) iter.Seq2[string, error] {
 // readUpcoming reads the next small indexes of f.upcoming into the cache. One that cannot be read is
 // reported when it is needed.
 func (f *finder) readUpcoming(ctx context.Context) {
-	var cuts []fsm.Cut
+	var cuts []fragment.Cut
 	for len(f.upcoming) > 0 && len(cuts) < chainsAtOnce {
 		c := f.upcoming[0]
 		f.upcoming = f.upcoming[1:]
@@ -61,7 +60,7 @@ func (f *finder) readUpcoming(ctx context.Context) {
 	failures := make([]error, len(cuts))
 	var reading sync.WaitGroup
 	for i, c := range cuts {
-		reading.Go(func() { indexes[i], failures[i] = indexstore.Open(ctx, f.store, indexstore.Ref(c.Index)) })
+		reading.Go(func() { indexes[i], failures[i] = indexstore.Open(ctx, f.store, c.Index) })
 	}
 	reading.Wait()
 	for i, c := range cuts {

@@ -32,7 +32,7 @@ type chainVersion struct {
 	compaction fsm.Compaction
 }
 
-// cutMark is the fsm.Ref of a compacted cut, in less space.
+// cutMark is the fragment.IndexRef of a compacted cut, in less space.
 type cutMark struct {
 	job            fragment.Job
 	size, checksum uint32
@@ -51,7 +51,7 @@ func markOf(c *fsm.Chain) chainMark {
 }
 
 // jobOf returns the compaction that made a cut, if one did.
-func jobOf(c fsm.Cut) (fragment.Job, bool) {
+func jobOf(c fragment.Cut) (fragment.Job, bool) {
 	_, id, err := fragment.ParsePackKey(c.Index.Key)
 	return id.Job, err == nil
 }
@@ -108,7 +108,7 @@ func (m chainMark) firstJob(point checkpoint.ID) fragment.Job {
 }
 
 // cutsSince returns the compacted cuts that a chain has gained and lost since it was marked.
-func (f *finder) cutsSince(c *fsm.Chain, was chainMark) (added []fsm.Cut, replaced []cutMark) {
+func (f *finder) cutsSince(c *fsm.Chain, was chainMark) (added []fragment.Cut, replaced []cutMark) {
 	stays := make(map[fragment.Job]bool)
 	for _, cut := range c.Cuts {
 		switch job, compacted := jobOf(cut); {
@@ -163,14 +163,14 @@ func (f *finder) chainChanges(ctx context.Context, c *fsm.Chain, was chainMark) 
 	}
 	var inherited []string
 	for id := range parts {
-		if listed := slices.ContainsFunc(ranges, func(r fsm.Cut) bool { return r.From < id.To && id.To <= r.To }); !listed {
+		if listed := slices.ContainsFunc(ranges, func(r fragment.Cut) bool { return r.From < id.To && id.To <= r.To }); !listed {
 			keys := id.Keys(e)
 			inherited = append(inherited, keys[:]...)
 		}
 	}
 	slices.Sort(inherited)
 	pack := func(ctx context.Context, key string) (Reason, error) {
-		return f.packOf(ctx, key, func(*fsm.Chain) []fsm.Cut { return added })
+		return f.packOf(ctx, key, func(*fsm.Chain) []fragment.Cut { return added })
 	}
 	return append(all,
 		listing{given(inherited), f.index},
@@ -184,7 +184,7 @@ func (f *finder) namedBy(ctx context.Context, e fragment.Epoch, cuts []cutMark) 
 	parts = make(map[checked.PartID]bool)
 	for _, m := range cuts {
 		keys := fragment.CompactedIndexKeys(e, m.job)
-		x, root, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref{Key: keys[0], Size: uint64(m.size), Checksum: m.checksum})
+		x, root, err := indexstore.ReadRows(ctx, f.store, fragment.IndexRef{Key: keys[0], Size: uint64(m.size), Checksum: m.checksum})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -202,12 +202,12 @@ func (f *finder) namedBy(ctx context.Context, e fragment.Epoch, cuts []cutMark) 
 }
 
 // rangesOf joins adjacent cuts.
-func rangesOf(cuts []fsm.Cut) (ranges []fsm.Cut) {
+func rangesOf(cuts []fragment.Cut) (ranges []fragment.Cut) {
 	for _, c := range cuts {
 		if n := len(ranges); n > 0 && ranges[n-1].To == c.From {
 			ranges[n-1].To = c.To
 		} else {
-			ranges = append(ranges, fsm.Cut{From: c.From, To: c.To})
+			ranges = append(ranges, fragment.Cut{From: c.From, To: c.To})
 		}
 	}
 	return ranges

@@ -99,8 +99,8 @@ func (c *Collector) advance(s search) {
 
 // indexCache remembers what some indexes name, up to cachedMax ids.
 type indexCache struct {
-	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
-	parts  map[fsm.Ref][]checked.PartID    // by any index
+	needed map[fragment.IndexRef][]fragment.ObjectID // by compacted index: the objects that it keeps
+	parts  map[fragment.IndexRef][]checked.PartID    // by any index
 	ids    int
 }
 
@@ -111,20 +111,20 @@ func (c *indexCache) admit(ids int) bool {
 		return false
 	}
 	if c.needed == nil {
-		c.needed = make(map[fsm.Ref][]fragment.ObjectID)
-		c.parts = make(map[fsm.Ref][]checked.PartID)
+		c.needed = make(map[fragment.IndexRef][]fragment.ObjectID)
+		c.parts = make(map[fragment.IndexRef][]checked.PartID)
 	}
 	c.ids += entryCost + ids
 	return true
 }
 
-func (c *indexCache) putNeeded(ref fsm.Ref, ids []fragment.ObjectID) {
+func (c *indexCache) putNeeded(ref fragment.IndexRef, ids []fragment.ObjectID) {
 	if _, known := c.needed[ref]; !known && c.admit(len(ids)) {
 		c.needed[ref] = ids
 	}
 }
 
-func (c *indexCache) putParts(ref fsm.Ref, ids []checked.PartID) {
+func (c *indexCache) putParts(ref fragment.IndexRef, ids []checked.PartID) {
 	if _, known := c.parts[ref]; !known && c.admit(len(ids)) {
 		c.parts[ref] = ids
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/checkpoint"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/chainmeta"
 )
@@ -68,8 +69,8 @@ type finder struct {
 	state *fsm.State
 	check *check // nil: every dead object may go
 
-	read   map[fsm.Ref]bool // the indexes in the cache that this finder has read itself
-	unread int              // failed reads of indexes since the last that worked
+	read   map[fragment.IndexRef]bool // the indexes in the cache that this finder has read itself
+	unread int                        // failed reads of indexes since the last that worked
 
 	loaded scope     // what kept is about
 	kept   objectSet // nil: an index is lost, so all is kept
@@ -78,11 +79,11 @@ type finder struct {
 	parts chainParts
 	lost  lostRows
 
-	upcoming []fsm.Cut // cuts whose indexes the plans are going to need: see readUpcoming
+	upcoming []fragment.Cut // cuts whose indexes the plans are going to need: see readUpcoming
 }
 
 func (c *Collector) finder(store segment.Store, s *fsm.State) *finder {
-	return &finder{Collector: c, store: store, state: s, read: make(map[fsm.Ref]bool)}
+	return &finder{Collector: c, store: store, state: s, read: make(map[fragment.IndexRef]bool)}
 }
 
 // listing is some keys, and the judge of those.
@@ -247,7 +248,7 @@ func (f *finder) chainObject(ctx context.Context, key string) (Reason, error) {
 // index judges the index of a cut, a merge or a seal. One that the metadata do not name may
 // yet be committed, unless its range is compacted.
 func (f *finder) index(ctx context.Context, key string) (Reason, error) {
-	if e, id, ok := indexstore.ParsePartKey(key); ok {
+	if e, id, ok := checked.ParsePartKey(key); ok {
 		return f.part(ctx, e, id)
 	}
 	e, from, to, _, err := fragment.ParseIndexKey(key)
@@ -272,11 +273,11 @@ func (f *finder) index(ctx context.Context, key string) (Reason, error) {
 
 // pack judges a pack or a compacted index. Only a job that has ended leaves garbage.
 func (f *finder) pack(ctx context.Context, key string) (Reason, error) {
-	return f.packOf(ctx, key, func(c *fsm.Chain) []fsm.Cut { return c.Cuts })
+	return f.packOf(ctx, key, func(c *fsm.Chain) []fragment.Cut { return c.Cuts })
 }
 
 // packOf is pack, if only some cuts of a chain can need the object.
-func (f *finder) packOf(ctx context.Context, key string, cuts func(*fsm.Chain) []fsm.Cut) (Reason, error) {
+func (f *finder) packOf(ctx context.Context, key string, cuts func(*fsm.Chain) []fragment.Cut) (Reason, error) {
 	e, id, err := fragment.ParsePackKey(key)
 	c, known := f.state.Chain(e)
 	switch {
@@ -300,7 +301,7 @@ func (f *finder) checkpoint(_ context.Context, key string) (Reason, error) {
 
 // keeps reports whether one of the cuts needs an object. It is true with every error, and an
 // error is returned only once per scope.
-func (f *finder) keeps(ctx context.Context, s scope, cuts []fsm.Cut, id fragment.ObjectID) (bool, error) {
+func (f *finder) keeps(ctx context.Context, s scope, cuts []fragment.Cut, id fragment.ObjectID) (bool, error) {
 	// What an earlier sweep has read may keep an object, but not condemn it: if the index was
 	// lost since then, the objects that it replaced are all that is left.
 	if f.loaded != s {
@@ -318,7 +319,7 @@ func (f *finder) keeps(ctx context.Context, s scope, cuts []fsm.Cut, id fragment
 }
 
 // load sets kept. With fresh, it does not rely on what earlier sweeps have read.
-func (f *finder) load(ctx context.Context, cuts []fsm.Cut, fresh bool) error {
+func (f *finder) load(ctx context.Context, cuts []fragment.Cut, fresh bool) error {
 	kept := make(objectSet)
 	f.kept, f.fresh = nil, true
 	for _, c := range cuts {
@@ -346,12 +347,12 @@ func (f *finder) load(ctx context.Context, cuts []fsm.Cut, fresh bool) error {
 }
 
 // readIndex returns the objects that a compacted cut needs.
-func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID, error) {
+func (f *finder) readIndex(ctx context.Context, c fragment.Cut) ([]fragment.ObjectID, error) {
 	e, index, err := fragment.ParsePackKey(c.Index.Key)
 	if err != nil {
 		return nil, err
 	}
-	x, root, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref(c.Index))
+	x, root, err := indexstore.ReadRows(ctx, f.store, c.Index)
 	if err != nil {
 		return nil, f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", c.From, c.To, uint64(e)))
 	}
@@ -359,7 +360,7 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID,
 }
 
 // noteIndex returns the objects that a compacted cut needs, and offers them to the cache. index is that of the cut.
-func (f *finder) noteIndex(c fsm.Cut, index fragment.ObjectID, x *fragment.Index, root *indexstore.Root) []fragment.ObjectID {
+func (f *finder) noteIndex(c fragment.Cut, index fragment.ObjectID, x *fragment.Index, root *indexstore.Root) []fragment.ObjectID {
 	f.noteRoot(c.Index, root)
 	ids := append(make([]fragment.ObjectID, 0, 1+len(x.Objects)), index)
 	for _, o := range x.Objects {

@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
-	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
 // Guard makes a Collector read what has replaced a dead object, before it deletes that object. If the
@@ -245,7 +244,7 @@ func placeOf(key string) (_ place, ofChain bool) {
 		indexes := fragment.CompactedIndexKeys(e, id.Job)
 		return place{epoch: e, job: id.Job, hasEntries: !slices.Contains(indexes[:], key)}, true
 	}
-	if e, id, ok := indexstore.ParsePartKey(key); ok {
+	if e, id, ok := checked.ParsePartKey(key); ok {
 		return place{epoch: e, n: id.To - 1}, true
 	}
 	e, _, to, _, err := fragment.ParseIndexKey(key)

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/chainmeta"
@@ -54,9 +53,8 @@ func (k *check) checkCuts(ctx context.Context, chain *fsm.Chain, at place) error
 		cuts = cuts[i:min(i+1, len(cuts))]
 	}
 	since := k.since(chain.Epoch)
-	for _, c := range cuts {
-		cut := chainmeta.Cut(c)
-		if job, _ := jobOf(c); !compactedSince(cut, since) || job.Compare(at.job) <= 0 {
+	for _, cut := range cuts {
+		if job, _ := jobOf(cut); !compactedSince(cut, since) || job.Compare(at.job) <= 0 {
 			continue
 		}
 		if err := k.once(cut.Index, func() error { return k.checkCut(ctx, chain.Epoch, cut, since) }); err != nil {
@@ -67,13 +65,13 @@ func (k *check) checkCuts(ctx context.Context, chain *fsm.Chain, at place) error
 }
 
 // compactedSince reports whether the compaction since, or a later one, has made a cut.
-func compactedSince(cut segment.Cut, since fragment.Job) bool {
+func compactedSince(cut fragment.Cut, since fragment.Job) bool {
 	_, id, err := fragment.ParsePackKey(cut.Index.Key)
 	return err == nil && id.Job.Compare(since) >= 0
 }
 
 // checkCut reads the index of a cut, and its packs from the job since on.
-func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut, since fragment.Job) error {
+func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut fragment.Cut, since fragment.Job) error {
 	if err := k.chains.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -86,7 +84,7 @@ func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut,
 	}
 	var opened indexstore.Index
 	open := func() (err error) {
-		opened, err = indexstore.Open(ctx, k.store, indexstore.Ref(cut.Index))
+		opened, err = indexstore.Open(ctx, k.store, cut.Index)
 		return err
 	}
 	small := cut.Index.Size <= upcomingBytesMax
@@ -114,7 +112,7 @@ func (k *check) checkCut(ctx context.Context, e fragment.Epoch, cut segment.Cut,
 }
 
 // slicesToRead returns the needed slices of a cut that are in packs from the job since on, or that a review includes.
-func (k *check) slicesToRead(e fragment.Epoch, cut segment.Cut, x *fragment.Index, since fragment.Job) (all []slice) {
+func (k *check) slicesToRead(e fragment.Epoch, cut fragment.Cut, x *fragment.Index, since fragment.Job) (all []slice) {
 	needs := make(map[fragment.Attachment]fsm.Ranges)
 	for row := range chainmeta.Rows(cut, x) {
 		inNewPack := !row.Lost && !row.Job.IsZero() && row.Job.Compare(since) >= 0

@@ -16,18 +16,18 @@ var hasLostRows = fragment.ObjectID{}
 
 // lostRows are the entries that an index has lost rows for, and whose loss is not accepted.
 type lostRows struct {
-	index   fsm.Ref
+	index   fragment.IndexRef
 	entries []fsm.LostEntries
 }
 
 // fillsLostRow reports whether a fragment of the cut that was loaded last has entries which its index has given up. A
 // lost row names only one of the fragments that an operator may put back for a recovery. It is true with every error.
-func (f *finder) fillsLostRow(ctx context.Context, e fragment.Epoch, cut fsm.Cut, n uint64) (bool, error) {
+func (f *finder) fillsLostRow(ctx context.Context, e fragment.Epoch, cut fragment.Cut, n uint64) (bool, error) {
 	if !f.kept.has(hasLostRows) {
 		return false, nil
 	}
 	if f.lost.index != cut.Index {
-		x, _, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref(cut.Index))
+		x, _, err := indexstore.ReadRows(ctx, f.store, cut.Index)
 		if err != nil {
 			return true, f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", cut.From, cut.To, uint64(e)))
 		}

@@ -45,8 +45,8 @@ func (f *finder) unfinished(c *fsm.Chain, job fragment.Job) bool {
 // chainParts is what a finder has read of one chain's roots.
 type chainParts struct {
 	epoch fragment.Epoch
-	roots []fsm.Ref // see indexesOf
-	read  []bool    // for each of them
+	roots []fragment.IndexRef // see indexesOf
+	read  []bool              // for each of them
 	named map[checked.PartID]bool
 	lost  bool // a root cannot be read, so all parts are kept
 }
@@ -65,7 +65,7 @@ func (f *finder) named(ctx context.Context, c *fsm.Chain, id checked.PartID) (bo
 		}
 		ids, cached := f.cache.parts[p.roots[i]]
 		if !cached {
-			x, err := indexstore.Open(ctx, f.store, indexstore.Ref(p.roots[i]))
+			x, err := indexstore.Open(ctx, f.store, p.roots[i])
 			if err != nil {
 				p.lost = true
 				return true, f.unreadIndex(ctx, err, fmt.Sprintf("the index parts of chain %d", uint64(c.Epoch)))
@@ -81,7 +81,7 @@ func (f *finder) named(ctx context.Context, c *fsm.Chain, id checked.PartID) (bo
 }
 
 // noteRoot returns the parts of an index, and offers them to the cache. root is nil if it has none.
-func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) (ids []checked.PartID) {
+func (f *finder) noteRoot(ref fragment.IndexRef, root *indexstore.Root) (ids []checked.PartID) {
 	for _, p := range root.Parts() {
 		ids = append(ids, p.ID)
 	}
@@ -91,7 +91,7 @@ func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) (ids []checked.Par
 }
 
 // indexesOf returns the indexes of a chain's cuts and of its seal.
-func indexesOf(c *fsm.Chain) (all []fsm.Ref) {
+func indexesOf(c *fsm.Chain) (all []fragment.IndexRef) {
 	for _, cut := range c.Cuts {
 		all = append(all, cut.Index)
 	}

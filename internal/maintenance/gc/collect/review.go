@@ -170,7 +170,7 @@ func (r *Review) baseRows(ctx context.Context, indexes *segment.Reader, log frag
 	}
 	view := segment.View{
 		Chain:    chainmeta.Chain(r.State.Cluster().ID, c),
-		Cuts:     chainmeta.Cuts(c.Cuts),
+		Cuts:     c.Cuts,
 		Sealed:   chainmeta.Sealed(c),
 		Attached: func() []segment.Stay { return chainmeta.Attachments(r.State, c.Epoch) },
 	}

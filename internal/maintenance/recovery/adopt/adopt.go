@@ -40,7 +40,7 @@ type Found struct {
 	Chains []*offline.FoundChain // the chains that the metadata lacks, does not record as sealed, or may be wrong about
 	// Cuts lists each chain's consecutive cuts. They start at fragment 1, or after the last
 	// cut that the metadata has.
-	Cuts map[fragment.Epoch][]fsm.Cut
+	Cuts map[fragment.Epoch][]fragment.Cut
 	// Seals has the seal of each chain that the metadata does not record as sealed. A preview
 	// may lack some.
 	Seals map[fragment.Epoch]fsm.Seal

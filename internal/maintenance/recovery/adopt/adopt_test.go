@@ -27,7 +27,7 @@ func TestRecoveryHasNoLimitOfExtents(t *testing.T) {
 			Node: fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.FeatureLevel},
 			Found: Found{
 				Chains: []*offline.FoundChain{chain},
-				Seals:  map[fragment.Epoch]fsm.Seal{chain.Epoch: {At: 1, Index: fsm.Ref{Key: "i", Size: 1}}},
+				Seals:  map[fragment.Epoch]fsm.Seal{chain.Epoch: {At: 1, Index: fragment.IndexRef{Key: "i", Size: 1}}},
 			},
 		})
 		require.NoError(t, err)

@@ -43,7 +43,7 @@ func (a *adoption) listChains(ctx context.Context, chains []*fsm.Chain) ([]listi
 	g, ctx := errgroup.WithContext(ctx)
 	for i, c := range chains {
 		list := reindex.ListFragments
-		if slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted) {
+		if slices.ContainsFunc(c.Cuts, fragment.Cut.Compacted) {
 			list = reindex.ListObjects
 		}
 		all[i].damaged = a.in.Found.Rebuilt[c.Epoch].Damaged
@@ -165,8 +165,8 @@ func (a *adoption) listsAll(ctx context.Context, c *fsm.Chain, there listing) (b
 }
 
 // CompactedIndex reads the rows and ends of a compacted cut.
-func CompactedIndex(ctx context.Context, bucket segment.Store, cut fsm.Cut) (*fragment.Index, error) {
-	x, _, err := indexstore.ReadRows(ctx, bucket, indexstore.Ref(cut.Index))
+func CompactedIndex(ctx context.Context, bucket segment.Store, cut fragment.Cut) (*fragment.Index, error) {
+	x, _, err := indexstore.ReadRows(ctx, bucket, cut.Index)
 	return x, err
 }
 
@@ -174,7 +174,7 @@ func (a *adoption) view(c *fsm.Chain) segment.View {
 	attached := chainmeta.Attachments(a.state, c.Epoch)
 	return segment.View{
 		Chain:    segment.Chain{Cluster: a.in.Cluster, Epoch: c.Epoch, Window: uint64(c.Window)},
-		Cuts:     chainmeta.Cuts(c.Cuts),
+		Cuts:     c.Cuts,
 		Sealed:   chainmeta.Sealed(c),
 		Attached: func() []segment.Stay { return attached },
 	}

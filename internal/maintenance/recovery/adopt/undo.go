@@ -108,7 +108,7 @@ func withUndos(s *fsm.State, undos []copies.Undo) *fsm.State {
 		}
 		c := *old
 		c.Retired = false
-		c.Cuts = []fsm.Cut{{From: 1, To: c.Seal.At, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(e, noJob)[0])}}
+		c.Cuts = []fragment.Cut{{From: 1, To: c.Seal.At, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(e, noJob)[0])}}
 		c.Seal.Index = reindex.MissingIndex(fragment.IndexKey(e, c.Seal.At, c.Seal.At, 0))
 		chains = append(chains, c)
 	}

@@ -91,7 +91,7 @@ func (w *world) openChain(name string) fragment.Epoch {
 	e := w.must(fsm.NewGrantChain(name, 1, fsm.Grant{Window: 4})).Epoch
 	c, _ := w.live.Chain(e)
 	writer, err := segment.Create(w.t.Context(), w.bucket, chainmeta.Chain(clusterID, c), segment.Options{
-		Commit: func(context.Context, segment.Cut) error { return nil }, // cut commits it
+		Commit: func(context.Context, fragment.Cut) error { return nil }, // cut commits it
 		CutAge: 1000 * time.Hour,
 	})
 	require.NoError(w.t, err)
@@ -104,7 +104,7 @@ func (w *world) cut(e fragment.Epoch) {
 	require.NoError(w.t, w.writers[e].CutNow(w.t.Context()))
 	cuts := w.writers[e].Cuts()
 	last := cuts[len(cuts)-1]
-	w.must(fsm.NewAddCut(e, fsm.Cut{From: last.From, To: last.To, Index: fsm.Ref(last.Index)}))
+	w.must(fsm.NewAddCut(e, last))
 }
 
 // seal ends a chain before the recovery.
@@ -114,11 +114,11 @@ func (w *world) seal(e fragment.Epoch) {
 	w.must(fsm.NewSeal(e, w.sealInBucket(e, c.Cuts)))
 }
 
-func (w *world) sealInBucket(e fragment.Epoch, cuts []fsm.Cut) fsm.Seal {
+func (w *world) sealInBucket(e fragment.Epoch, cuts []fragment.Cut) fsm.Seal {
 	chain := w.writers[e].Chain()
-	sealed, err := segment.Seal(w.t.Context(), w.bucket, segment.SealRequest{Chain: chain, Cuts: chainmeta.Cuts(cuts), Sealer: chain})
+	sealed, err := segment.Seal(w.t.Context(), w.bucket, segment.SealRequest{Chain: chain, Cuts: slices.Clone(cuts), Sealer: chain})
 	require.NoError(w.t, err)
-	return fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
+	return fsm.Seal{At: sealed.At, Index: sealed.Index}
 }
 
 func (w *world) create(name string, c fsm.LogConfig) fragment.LogID {
@@ -210,7 +210,7 @@ func (w *world) preview() Input {
 		c, known := w.base.Chain(e)
 		return known && c.State == fsm.ChainSealed
 	})
-	found := Found{Cuts: make(map[fragment.Epoch][]fsm.Cut)}
+	found := Found{Cuts: make(map[fragment.Epoch][]fragment.Cut)}
 	found.Chains, err = finder.Find(ctx, epochs)
 	require.NoError(w.t, err)
 	for _, e := range epochs {

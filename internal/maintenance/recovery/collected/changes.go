@@ -73,7 +73,7 @@ func (c *Changes) known(s *fsm.State) (chains []fsm.Chain) {
 }
 
 // Cuts returns the cuts of a compacted chain from its first fragment on; nil for any other chain.
-func (c *Changes) Cuts(e fragment.Epoch) []fsm.Cut {
+func (c *Changes) Cuts(e fragment.Epoch) []fragment.Cut {
 	if c == nil || c.compacted[e] == nil {
 		return nil
 	}

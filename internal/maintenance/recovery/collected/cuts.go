@@ -19,7 +19,7 @@ import (
 
 // compactedChain is a chain whose cuts in the base lead to objects that are gone.
 type compactedChain struct {
-	cuts      []fsm.Cut
+	cuts      []fragment.Cut
 	lostIndex bool // so the stays may lack entries that were not dropped
 	swept     bool // all that some later job has replaced is gone, which no loss of a few objects explains
 
@@ -37,7 +37,7 @@ type examination struct {
 	packs     map[fragment.ObjectID]bool // and compacted indexes, as number 0
 	indexes   []plainIndex               // by start, the longest first
 
-	complete     map[fsm.Ref]bool           // of the known cuts that were looked at
+	complete     map[fragment.IndexRef]bool // of the known cuts that were looked at
 	referenced   map[fragment.ObjectID]bool // the indexes of later jobs, and the objects that the newest of them keep
 	unreferenced map[fragment.ObjectID]bool // objects of later jobs that no readable index accounts for
 }
@@ -51,7 +51,7 @@ type plainIndex struct {
 func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain, error) {
 	x := &examination{
 		Request: r, epoch: e, known: &fsm.Chain{},
-		packs: make(map[fragment.ObjectID]bool), complete: make(map[fsm.Ref]bool), unreferenced: make(map[fragment.ObjectID]bool),
+		packs: make(map[fragment.ObjectID]bool), complete: make(map[fragment.IndexRef]bool), unreferenced: make(map[fragment.ObjectID]bool),
 	}
 	if c, ok := r.Base.Chain(e); ok {
 		x.known = c
@@ -87,7 +87,7 @@ func (r Request) examine(ctx context.Context, e fragment.Epoch) (*compactedChain
 
 // chooseCuts returns those of the newest compactions that must take the place of the base's cuts, in order, and where
 // the last of them ends. It sets found.swept.
-func (x *examination) chooseCuts(ctx context.Context, newest []fsm.Cut, found *compactedChain) (taken []fsm.Cut, end uint64, _ error) {
+func (x *examination) chooseCuts(ctx context.Context, newest []fragment.Cut, found *compactedChain) (taken []fragment.Cut, end uint64, _ error) {
 	for _, cut := range slices.Backward(newest) {
 		intact, err := x.intact(ctx, cut.From, cut.To)
 		if err != nil {
@@ -132,7 +132,7 @@ func (x *examination) list(ctx context.Context) error {
 
 // newestCompactions returns the cuts of the later jobs that no newer job overlaps, in order. It sets x.referenced and x.unreferenced.
 // A job that was never committed counts too: it has copied what its inputs had.
-func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, _ error) {
+func (x *examination) newestCompactions(ctx context.Context) (newest []fragment.Cut, _ error) {
 	x.referenced = make(map[fragment.ObjectID]bool)
 	for _, id := range slices.Backward(slices.SortedFunc(maps.Keys(x.packs), fragment.ObjectID.Compare)) {
 		if id.N != 0 || !x.isLater(x.epoch, id.Job) {
@@ -172,7 +172,7 @@ func (x *examination) newestCompactions(ctx context.Context) (newest []fsm.Cut, 
 }
 
 // readCut returns the cut of an index that has these copies.
-func (x *examination) readCut(ctx context.Context, keys ...string) (_ fsm.Cut, index indexstore.Index, err error) {
+func (x *examination) readCut(ctx context.Context, keys ...string) (_ fragment.Cut, index indexstore.Index, err error) {
 	for _, key := range keys {
 		var data []byte
 		index, err = checked.Twice(func() (none indexstore.Index, err error) {
@@ -183,20 +183,20 @@ func (x *examination) readCut(ctx context.Context, keys ...string) (_ fsm.Cut, i
 		})
 		if err == nil {
 			from, to, _ := index.Range()
-			return fsm.Cut{From: from, To: to, Index: fsm.Ref{Key: keys[0], Size: uint64(len(data)), Checksum: fragment.Checksum(data)}}, index, nil
+			return fragment.Cut{From: from, To: to, Index: fragment.IndexRef{Key: keys[0], Size: uint64(len(data)), Checksum: fragment.Checksum(data)}}, index, nil
 		}
 		if !errs.Damaged(err) {
 			break
 		}
 	}
-	return fsm.Cut{}, index, err
+	return fragment.Cut{}, index, err
 }
 
 // knownEnd returns the fragment after the base's last cut.
 func (x *examination) knownEnd() uint64 { return chainmeta.CutsEnd(x.known) }
 
 // knownFrom returns the base's cuts that end after fragment n.
-func (x *examination) knownFrom(n uint64) []fsm.Cut {
+func (x *examination) knownFrom(n uint64) []fragment.Cut {
 	return x.known.Cuts[chainmeta.CutAt(x.known, n):]
 }
 
@@ -214,7 +214,7 @@ func (x *examination) intact(ctx context.Context, from, to uint64) (bool, error)
 }
 
 // isSwept reports whether the indexes of the base and the fragments that a later cut replaces are all gone.
-func (x *examination) isSwept(later fsm.Cut) bool {
+func (x *examination) isSwept(later fragment.Cut) bool {
 	for _, cut := range x.knownFrom(later.From) {
 		if cut.From < later.To && x.hasIndex(cut) {
 			return false
@@ -231,7 +231,7 @@ func (x *examination) isSwept(later fsm.Cut) bool {
 }
 
 // hasIndex reports whether the index of a cut is listed.
-func (x *examination) hasIndex(cut fsm.Cut) bool {
+func (x *examination) hasIndex(cut fragment.Cut) bool {
 	if _, id, err := fragment.ParsePackKey(cut.Index.Key); err == nil {
 		return x.packs[id]
 	}
@@ -239,18 +239,18 @@ func (x *examination) hasIndex(cut fsm.Cut) bool {
 }
 
 // isComplete reports whether the index and the objects of a cut are there.
-func (x *examination) isComplete(ctx context.Context, cut fsm.Cut) (bool, error) {
+func (x *examination) isComplete(ctx context.Context, cut fragment.Cut) (bool, error) {
 	if !cut.Compacted() {
 		return x.hasIndex(cut) && covers(x.fragments, cut.From, cut.To), nil
 	}
 	if complete, ok := x.complete[cut.Index]; ok {
 		return complete, nil
 	}
-	rows, _, err := indexstore.ReadRows(ctx, x.Store, indexstore.Ref(cut.Index))
+	rows, _, err := indexstore.ReadRows(ctx, x.Store, cut.Index)
 	if err != nil && !errs.Damaged(err) {
 		return false, err
 	}
-	x.complete[cut.Index] = err == nil && !slices.ContainsFunc(chainmeta.Objects(x.epoch, chainmeta.Cut(cut), rows), x.lacks)
+	x.complete[cut.Index] = err == nil && !slices.ContainsFunc(chainmeta.Objects(x.epoch, cut, rows), x.lacks)
 	return x.complete[cut.Index], nil
 }
 
@@ -290,7 +290,7 @@ func (x *examination) endOfLostCuts(ctx context.Context) (uint64, error) {
 }
 
 // consecutive returns the chain's cuts: the taken ones, what fills the rest up to end, and the base's later ones.
-func (x *examination) consecutive(ctx context.Context, taken []fsm.Cut, end uint64) (cuts []fsm.Cut, _ error) {
+func (x *examination) consecutive(ctx context.Context, taken []fragment.Cut, end uint64) (cuts []fragment.Cut, _ error) {
 	later := x.knownFrom(end)
 	switch {
 	case len(later) > 0 && later[0].From < end:
@@ -320,7 +320,7 @@ func (x *examination) consecutive(ctx context.Context, taken []fsm.Cut, end uint
 
 // filler returns a cut that begins at from and does not go beyond limit. If nothing describes those fragments, it
 // is a compacted cut with an index that the bucket lacks.
-func (x *examination) filler(ctx context.Context, from, limit uint64) (fsm.Cut, error) {
+func (x *examination) filler(ctx context.Context, from, limit uint64) (fragment.Cut, error) {
 	if known := x.knownFrom(from); len(known) > 0 && known[0].From == from && known[0].To <= limit {
 		if complete, err := x.isComplete(ctx, known[0]); complete || err != nil {
 			return known[0], err
@@ -342,7 +342,7 @@ func (x *examination) filler(ctx context.Context, from, limit uint64) (fsm.Cut, 
 		}
 	}
 	job.Index += from
-	return fsm.Cut{From: from, To: limit, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(x.epoch, job)[0])}, nil
+	return fragment.Cut{From: from, To: limit, Index: reindex.MissingIndex(fragment.CompactedIndexKeys(x.epoch, job)[0])}, nil
 }
 
 // covers reports whether the objects [from, to) are all listed.

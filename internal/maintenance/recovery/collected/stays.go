@@ -39,7 +39,7 @@ func (x *examination) findStays(ctx context.Context, found *compactedChain) erro
 	var end uint64
 	for _, cut := range cuts {
 		end = cut.To
-		index, _, err := indexstore.ReadRows(ctx, x.Store, indexstore.Ref(cut.Index))
+		index, _, err := indexstore.ReadRows(ctx, x.Store, cut.Index)
 		if errs.Damaged(err) {
 			found.lostIndex = true
 			continue

@@ -122,9 +122,9 @@ func (c *chainRepair) addTail(ctx context.Context) error {
 	return err
 }
 
-func (c *chainRepair) addCut(ctx context.Context, cut segment.Cut, seenParts map[string]bool) error {
+func (c *chainRepair) addCut(ctx context.Context, cut fragment.Cut, seenParts map[string]bool) error {
 	e := c.meta.Epoch
-	x, err := c.addIndex(ctx, indexstore.Ref(cut.Index), seenParts)
+	x, err := c.addIndex(ctx, cut.Index, seenParts)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (c *chainRepair) addCut(ctx context.Context, cut segment.Cut, seenParts map
 }
 
 // addIndex takes the lost objects of an index, and returns its rows; nil if they are lost.
-func (c *chainRepair) addIndex(ctx context.Context, ref indexstore.Ref, seenParts map[string]bool) (*fragment.Index, error) {
+func (c *chainRepair) addIndex(ctx context.Context, ref fragment.IndexRef, seenParts map[string]bool) (*fragment.Index, error) {
 	if _, err := c.takeLost(ctx, ref.Keys()); err != nil {
 		return nil, err
 	}

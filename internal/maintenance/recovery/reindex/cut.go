@@ -12,9 +12,9 @@ import (
 // draft is the index of a cut while it is checked or rebuilt.
 type draft struct {
 	index *fragment.Index
-	old   stored        // the index that ended where this one does
-	later []segment.Cut // the cuts after it, and the seal's range
-	job   fragment.Job  // see jobOf
+	old   stored         // the index that ended where this one does
+	later []fragment.Cut // the cuts after it, and the seal's range
+	job   fragment.Job   // see jobOf
 
 	rebuilt bool                  // the rows are not those of the old index
 	oldJobs map[fragment.Job]bool // of the lost compacted indexes that it replaces
@@ -28,7 +28,7 @@ type draft struct {
 }
 
 // rebuildFirst returns a cut with an intact index that begins where todo does, and the cuts after it.
-func (r *rebuild) rebuildFirst(ctx context.Context, todo []segment.Cut) (cut segment.Cut, later []segment.Cut, err error) {
+func (r *rebuild) rebuildFirst(ctx context.Context, todo []fragment.Cut) (cut fragment.Cut, later []fragment.Cut, err error) {
 	d, err := r.newDraft(ctx, todo)
 	if err != nil {
 		return cut, nil, err
@@ -54,7 +54,7 @@ func (r *rebuild) rebuildFirst(ctx context.Context, todo []segment.Cut) (cut seg
 }
 
 // newDraft returns a draft with the ends of the logs, and with the rows that an index or a replay gives.
-func (r *rebuild) newDraft(ctx context.Context, todo []segment.Cut) (*draft, error) {
+func (r *rebuild) newDraft(ctx context.Context, todo []fragment.Cut) (*draft, error) {
 	first := todo[0]
 	old, err := r.readIndex(ctx, first)
 	if err != nil {
@@ -78,7 +78,7 @@ func (r *rebuild) newDraft(ctx context.Context, todo []segment.Cut) (*draft, err
 
 // draftWithoutRows is newDraft for a cut whose index is lost, and cannot be replayed in full. Only what follows such a cut
 // tells where its logs end. So it takes in the next cuts that have lost their rows too, up to the last compacted one.
-func (r *rebuild) draftWithoutRows(ctx context.Context, todo []segment.Cut) (d *draft, err error) {
+func (r *rebuild) draftWithoutRows(ctx context.Context, todo []fragment.Cut) (d *draft, err error) {
 	n := 1
 	for n < len(todo) && r.indexes.cutsWithoutRows[todo[n]] {
 		n++
@@ -118,7 +118,7 @@ func copyOf(x *fragment.Index) *fragment.Index {
 }
 
 // base returns the last cut that is done, if there is one.
-func (r *rebuild) base() []segment.Cut {
+func (r *rebuild) base() []fragment.Cut {
 	done := r.result.Cuts
 	return slices.Clone(done[max(len(done)-1, 0):])
 }
@@ -132,7 +132,7 @@ func (r *rebuild) replay(ctx context.Context, d *draft) error {
 		return nil
 	}
 	d.replayTried = true
-	replayed, err := segment.ReadIndex(ctx, r.store, r.Chain, append(r.base(), segment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}))
+	replayed, err := segment.ReadIndex(ctx, r.store, r.Chain, append(r.base(), fragment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}))
 	if errs.Damaged(err) {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (r *rebuild) replay(ctx context.Context, d *draft) error {
 // replayPartly sets d.partial. At the chain's end, the logs that lost fragments may have had skip LSNs, as at a seal.
 func (r *rebuild) replayPartly(ctx context.Context, d *draft) (err error) {
 	x := d.index
-	v := segment.View{Chain: r.Chain, Cuts: r.base(), Sealed: &segment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}}
+	v := segment.View{Chain: r.Chain, Cuts: r.base(), Sealed: &fragment.Cut{From: x.From, To: x.To, Index: r.noIndex(x.From, x.To)}}
 	v.Chain.Window = max(v.Chain.Window, 1)
 	if len(d.later) == 0 {
 		v.Attached = r.attached

@@ -39,7 +39,7 @@ type Store interface {
 type Request struct {
 	segment.SealRequest
 	// Seal is the range from the last cut to the seal. If it is nil, Run seals the chain.
-	Seal *segment.Cut
+	Seal *fragment.Cut
 	// State tells which entries the logs still need. All entries of an attachment that it does not know yet count
 	// as needed. It must not change during Run.
 	State *fsm.State
@@ -60,7 +60,7 @@ func ForReading(s *fsm.State, c *fsm.Chain) Request {
 	r := Request{Seal: chainmeta.Sealed(c), State: s, InMemory: true}
 	r.Chain = chainmeta.Chain(s.Cluster().ID, c)
 	r.Sealer = r.Chain
-	r.Cuts = chainmeta.Cuts(c.Cuts)
+	r.Cuts = slices.Clone(c.Cuts)
 	r.Durable = c.DurableHint
 	r.Attached = chainmeta.Attachments(s, c.Epoch)
 	return r
@@ -68,8 +68,8 @@ func ForReading(s *fsm.State, c *fsm.Chain) Request {
 
 // Result is a sealed chain whose indexes are all intact. Cuts and Seal make a segment.View of it.
 type Result struct {
-	Cuts []segment.Cut // all of them; those that needed no new index are as in the request
-	Seal segment.Cut   // from the last cut to the seal
+	Cuts []fragment.Cut // all of them; those that needed no new index are as in the request
+	Seal fragment.Cut   // from the last cut to the seal
 	// Changed says that an index had to be rebuilt. Its key may be the old one.
 	Changed bool
 	// StatesLost are the logs whose state at the seal lacks something that only lost objects had.
@@ -172,7 +172,7 @@ func (r *rebuild) statesLost() (logs []fragment.LogID) {
 }
 
 // rebuildCuts goes through the cuts and the seal's range, which is the last of todo.
-func (r *rebuild) rebuildCuts(ctx context.Context, todo []segment.Cut) error {
+func (r *rebuild) rebuildCuts(ctx context.Context, todo []fragment.Cut) error {
 	seal := r.result.Seal
 	r.result.Cuts = nil
 	for {
@@ -188,16 +188,16 @@ func (r *rebuild) rebuildCuts(ctx context.Context, todo []segment.Cut) error {
 		todo = later
 		if len(todo) == 0 { // the seal's range has become a cut, as by a compaction
 			seal.From = seal.To
-			todo = []segment.Cut{seal}
+			todo = []fragment.Cut{seal}
 		}
 	}
 }
 
 // MissingIndex returns a reference to an index that the bucket lacks. Run rebuilds such an index. So does package
 // segment when it reads one, unless its cut is compacted.
-func MissingIndex(key string) fsm.Ref { return fsm.Ref{Key: key, Size: 1} }
+func MissingIndex(key string) fragment.IndexRef { return fragment.IndexRef{Key: key, Size: 1} }
 
 // noIndex returns the MissingIndex of the objects [from, to).
-func (r *rebuild) noIndex(from, to uint64) segment.Ref {
-	return segment.Ref(MissingIndex(fragment.IndexKey(r.Chain.Epoch, from, to, 0)))
+func (r *rebuild) noIndex(from, to uint64) fragment.IndexRef {
+	return fragment.IndexRef(MissingIndex(fragment.IndexKey(r.Chain.Epoch, from, to, 0)))
 }

@@ -114,7 +114,7 @@ func (m *model) chain() *fsm.Chain {
 }
 
 func viewOf(c *fsm.Chain) segment.View {
-	return segment.View{Chain: chainmeta.Chain(fragment.ClusterID{1}, c), Cuts: chainmeta.Cuts(c.Cuts), Sealed: chainmeta.Sealed(c)}
+	return segment.View{Chain: chainmeta.Chain(fragment.ClusterID{1}, c), Cuts: slices.Clone(c.Cuts), Sealed: chainmeta.Sealed(c)}
 }
 
 func bucketOf(mem *blobtest.Mem) *blobstore.Bucket {
@@ -125,7 +125,7 @@ func bucketOf(mem *blobtest.Mem) *blobstore.Bucket {
 func (m *model) damage(rng *rand.Rand) (mem *blobtest.Mem, keys []string) {
 	mem = m.mem.Clone()
 	var named []string
-	for _, cut := range append(viewOf(m.chain()).Cuts, segment.Cut{Index: segment.Ref(m.chain().Seal.Index)}) {
+	for _, cut := range append(viewOf(m.chain()).Cuts, fragment.Cut{Index: m.chain().Seal.Index}) {
 		named = append(named, cut.Index.Key)
 	}
 	kinds := [][]string{named, named, m.mem.Keys("chains/"), m.mem.Keys("index/"), m.mem.Keys("packs/")}
@@ -170,7 +170,7 @@ func (m *model) recover(store reindex.Store, q reindex.Request) (reindex.Result,
 	}
 	if q.Seal == nil {
 		apply(fsm.NewBeginSeal(epoch, 0, m.chain().Node))
-		apply(fsm.NewSeal(epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+		apply(fsm.NewSeal(epoch, fsm.Seal{At: sealed.At, Index: sealed.Index}))
 	}
 	c, _ := s.Chain(epoch)
 	for _, command := range result.Commands(c) {

@@ -23,12 +23,12 @@ func (r *rebuild) seal(ctx context.Context) (segment.Sealed, error) {
 	if errors.Is(err, indexstore.ErrEndLost) {
 		o := indexstore.Encode(r.Chain.Cluster, r.Chain.Epoch, &fragment.Index{From: 1, To: from})
 		q := r.SealRequest
-		q.Cuts = []segment.Cut{{From: 1, To: from, Index: refOf(emptyIndexKey, o.Parts...)}}
+		q.Cuts = []fragment.Cut{{From: 1, To: from, Index: refOf(emptyIndexKey, o.Parts...)}}
 		sealed, err = segment.Seal(ctx, withoutIndexes{r.store, slices.Concat(o.Parts...)}, q)
 		sealed.Index = r.noIndex(from, sealed.At)
 		sealed.Content = nil
 	}
-	r.result.Seal = segment.Cut{From: from, To: sealed.At, Index: sealed.Index}
+	r.result.Seal = fragment.Cut{From: from, To: sealed.At, Index: sealed.Index}
 	return sealed, err
 }
 

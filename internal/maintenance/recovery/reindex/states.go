@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
@@ -147,7 +146,7 @@ func (r *rebuild) mayLackProducers(x *fragment.Index, stateParts []indexstore.Pa
 	hasProducers := slices.ContainsFunc(x.States, func(s fragment.LogState) bool {
 		return len(s.Producers) > 0 || s.Stream != nil || s.Kafka != nil || s.Txns != nil
 	})
-	i, followed := slices.BinarySearchFunc(r.Cuts, x.To, func(c segment.Cut, n uint64) int { return cmp.Compare(c.From, n) })
+	i, followed := slices.BinarySearchFunc(r.Cuts, x.To, func(c fragment.Cut, n uint64) int { return cmp.Compare(c.From, n) })
 	return !hasProducers && followed && r.Cuts[i].Compacted()
 }
 
@@ -238,7 +237,7 @@ func (r *rebuild) listUnreferenced(ctx context.Context) error {
 	}
 	named := make(map[string]bool)
 	for _, cut := range append(slices.Clip(r.Cuts), r.result.Seal) {
-		for _, key := range indexstore.Ref(cut.Index).Keys() {
+		for _, key := range cut.Index.Keys() {
 			named[key] = true
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
@@ -26,14 +25,14 @@ type survey struct {
 	lostParts       map[checked.PartID]bool
 	used            map[fragment.ObjectID]bool // the objects that a row is in
 	lostRows        map[stay][]fsm.Range
-	cutsWithoutRows map[segment.Cut]bool
+	cutsWithoutRows map[fragment.Cut]bool
 }
 
 // survey reads every index and part of cuts. It replaces a lost or damaged twin by the other one.
-func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, error) {
+func (r *rebuild) survey(ctx context.Context, cuts []fragment.Cut) (*survey, error) {
 	s := &survey{
 		seenParts: make(map[checked.PartID]bool), lostParts: make(map[checked.PartID]bool),
-		used: make(map[fragment.ObjectID]bool), lostRows: make(map[stay][]fsm.Range), cutsWithoutRows: make(map[segment.Cut]bool),
+		used: make(map[fragment.ObjectID]bool), lostRows: make(map[stay][]fsm.Range), cutsWithoutRows: make(map[fragment.Cut]bool),
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(indexesAtOnce)
@@ -53,7 +52,7 @@ func (r *rebuild) survey(ctx context.Context, cuts []segment.Cut) (*survey, erro
 }
 
 // add notes an index, and returns those of its parts that no other index has brought.
-func (s *survey) add(cut segment.Cut, x stored) (parts []checked.PartID) {
+func (s *survey) add(cut fragment.Cut, x stored) (parts []checked.PartID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range x.root.Parts() {
@@ -80,11 +79,11 @@ func (s *survey) add(cut segment.Cut, x stored) (parts []checked.PartID) {
 	return parts
 }
 
-func (r *rebuild) repairCompactedTwin(ctx context.Context, cut segment.Cut) error {
+func (r *rebuild) repairCompactedTwin(ctx context.Context, cut fragment.Cut) error {
 	if !cut.Compacted() {
 		return nil
 	}
-	_, err := r.repairTwins(ctx, indexstore.Ref(cut.Index).Keys(), func(data []byte) bool { return refOf(cut.Index.Key, data) == cut.Index })
+	_, err := r.repairTwins(ctx, cut.Index.Keys(), func(data []byte) bool { return refOf(cut.Index.Key, data) == cut.Index })
 	return err
 }
 
@@ -148,8 +147,8 @@ type stored struct {
 
 // readIndex reads the index of a cut without its state parts. It leaves out the rows from before the cut, which the
 // index of a seal has if its range was compacted.
-func (r *rebuild) readIndex(ctx context.Context, cut segment.Cut) (stored, error) {
-	x, root, err := indexstore.ReadRows(ctx, r.store, indexstore.Ref(cut.Index))
+func (r *rebuild) readIndex(ctx context.Context, cut fragment.Cut) (stored, error) {
+	x, root, err := indexstore.ReadRows(ctx, r.store, cut.Index)
 	if errs.Damaged(err) {
 		return stored{root: root}, nil
 	}

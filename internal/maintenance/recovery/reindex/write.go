@@ -12,21 +12,19 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/indexstore"
-	"github.com/wpd-io/wpd/wal/chainmeta"
 )
 
 // Commands returns the commands that give a sealed chain the indexes of the result.
 func (r Result) Commands(c *fsm.Chain) (all []*fsmpb.Command) {
-	has := make(map[segment.Cut]bool)
+	has := make(map[fragment.Cut]bool)
 	for _, cut := range c.Cuts {
-		has[chainmeta.Cut(cut)] = true
+		has[cut] = true
 	}
-	seal := fsm.Seal{At: r.Seal.To, Index: fsm.Ref(r.Seal.Index)}
+	seal := fsm.Seal{At: r.Seal.To, Index: r.Seal.Index}
 	for _, cut := range r.Cuts {
 		if !has[cut] {
-			all = append(all, fsm.NewReplaceIndexes(c.Epoch, &fsm.Cut{From: cut.From, To: cut.To, Index: fsm.Ref(cut.Index)}, seal))
+			all = append(all, fsm.NewReplaceIndexes(c.Epoch, &cut, seal))
 		}
 	}
 	if len(all) == 0 && seal != c.Seal {
@@ -45,7 +43,7 @@ func (r *rebuild) jobOf(d *draft) fragment.Job {
 }
 
 // write stores the index of a draft. An index that is not compacted usually gets the bytes and keys of the lost one.
-func (r *rebuild) write(ctx context.Context, d *draft) (segment.Cut, *indexstore.Root, error) {
+func (r *rebuild) write(ctx context.Context, d *draft) (fragment.Cut, *indexstore.Root, error) {
 	x := d.index
 	e := r.Chain.Epoch
 	w := indexstore.Writer{Cluster: r.Chain.Cluster, Epoch: e, Create: r.putPart}
@@ -55,24 +53,24 @@ func (r *rebuild) write(ctx context.Context, d *draft) (segment.Cut, *indexstore
 	}
 	stored, o, err := w.Write(ctx, x, r.beforeParts)
 	if err != nil {
-		return segment.Cut{}, nil, err
+		return fragment.Cut{}, nil, err
 	}
 	ref := refOf(fragment.IndexKey(e, x.From, x.To, fragment.Checksum(o.Parts...)), o.Parts...)
 	if x.Compacted {
 		ref.Key = fragment.CompactedIndexKeys(e, w.Job)[0]
 	}
 	if _, err := indexstore.Decode(ref.Key, slices.Concat(o.Parts...)); err != nil {
-		return segment.Cut{}, nil, fmt.Errorf("encode: %w", err)
+		return fragment.Cut{}, nil, fmt.Errorf("encode: %w", err)
 	}
-	for _, key := range indexstore.Ref(ref).Keys() {
+	for _, key := range ref.Keys() {
 		if err := put(ctx, r.store, key, o.Parts...); err != nil {
-			return segment.Cut{}, nil, err
+			return fragment.Cut{}, nil, err
 		}
 	}
 	for _, p := range stored.Root.Parts() {
 		delete(r.indexes.lostParts, p.ID)
 	}
-	return segment.Cut{From: x.From, To: x.To, Index: ref}, stored.Root, nil
+	return fragment.Cut{From: x.From, To: x.To, Index: ref}, stored.Root, nil
 }
 
 func (r *rebuild) putPart(ctx context.Context, key string, data ...[]byte) error {
@@ -104,8 +102,8 @@ func put(ctx context.Context, store Store, key string, parts ...[]byte) error {
 	return nil
 }
 
-func refOf(key string, parts ...[]byte) segment.Ref {
-	ref := segment.Ref{Key: key, Checksum: fragment.Checksum(parts...)}
+func refOf(key string, parts ...[]byte) fragment.IndexRef {
+	ref := fragment.IndexRef{Key: key, Checksum: fragment.Checksum(parts...)}
 	for _, p := range parts {
 		ref.Size += uint64(len(p))
 	}
