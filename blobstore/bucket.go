@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/link"
 )
 
-// Bucket adds retries, limits and known outcomes to an object store; see package blobstore. Its methods may be called
-// concurrently.
+// Bucket adds retries, limits and known outcomes to an object store. The package comment has its guarantees. Its
+// methods may be called concurrently.
 type Bucket struct {
 	raw     Raw
 	url     string

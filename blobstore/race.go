@@ -1,6 +1,3 @@
-// MERGED Package race runs several concurrent creates of one key, each with different bytes, and judges the outcome. A store
-// on which two of them succeed cannot fence a writer.
-
 package blobstore
 
 import (
@@ -13,6 +10,9 @@ import (
 	"strings"
 	"sync"
 )
+
+// A race is several concurrent creates of one key, each with different bytes. A store on which two of them succeed
+// cannot fence a writer.
 
 // RaceHeadBytes is the size of a body's head: the sender's name and a newline, padded. That many bytes at the start of an
 // object identify its sender.
@@ -44,13 +44,10 @@ type RaceClaim struct {
 	Err     string      `json:"err,omitempty"` // of an unknown outcome
 }
 
-// RaceCreate is that of a blobstore.Raw: one attempt.
-type RaceCreate func(ctx context.Context, key string, parts [][]byte) error
-
-// Race sends n concurrent creates of one key, each of size bytes but at least RaceHeadBytes. They are identified by a number
-// and by name, which must be unique among the processes of the race. It returns when all have finished, or ctx has
-// ended.
-func Race(ctx context.Context, create RaceCreate, key, name string, n, size int) []RaceClaim {
+// Race sends n concurrent creates of one key, each of size bytes but at least RaceHeadBytes. create makes one attempt, as
+// [Raw.Create] does. The creates are identified by a number and by name, which must be unique among the processes of the
+// race. Race returns when all have finished, or ctx has ended.
+func Race(ctx context.Context, create func(ctx context.Context, key string, parts [][]byte) error, key, name string, n, size int) []RaceClaim {
 	claims := make([]RaceClaim, n)
 	start := make(chan struct{})
 	filler := make([]byte, max(size-RaceHeadBytes, 0)) // only read
@@ -91,7 +88,7 @@ const winnersNamedMax = 3
 
 // JudgeRace returns what is wrong with a race, or "". there is the owner of the object that can be read afterwards, or ""
 // if there is none. A racer that was refused may still be the owner, because a proxy may have sent its create twice.
-// That is safe, and [blobstore.Bucket.RaceCreate] detects it.
+// That is safe, and [Bucket.Create] detects it.
 func JudgeRace(claims []RaceClaim, there string) string {
 	var winners []string
 	known := false

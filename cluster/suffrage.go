@@ -1,6 +1,3 @@
-// MERGED Package membership checks the settings that say how a cluster is created, and decides which members
-// of the Raft group vote: as many as are configured, alive, and spread over the zones.
-
 package cluster
 
 import (
@@ -24,7 +21,7 @@ type voteMember struct {
 	For time.Duration
 }
 
-// votePolicy is what the group should look like.
+// votePolicy decides which members of the Raft group vote: as many as are configured, alive, and spread over the zones.
 type votePolicy struct {
 	Voters int
 	// Stable is how long a member must have been healthy to get a vacant vote.

@@ -17,11 +17,7 @@ func (n *Node) trackBusiest(report func() cluster.Report) func() cluster.Report 
 		var tracker cluster.RateTracker
 		for retry.Sleep(n.draining, cluster.RateEvery) == nil {
 			busiest, sum := tracker.Sample(n.appendedBytes)
-			r := &cluster.Report{SteadyBytesPerSec: sum}
-			for _, l := range busiest {
-				r.Busiest = append(r.Busiest, cluster.LogRate(l))
-			}
-			last.Store(r)
+			last.Store(&cluster.Report{SteadyBytesPerSec: sum, Busiest: busiest})
 		}
 	})
 	return func() cluster.Report {

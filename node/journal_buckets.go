@@ -147,7 +147,7 @@ func probeJournalBucket(ctx context.Context, b *blobstore.Bucket) error {
 	if strings.HasPrefix(b.URL(), "mem:") {
 		return nil
 	}
-	return drivers.Check(ctx, b)
+	return blobstore.CheckSafety(ctx, b)
 }
 
 // journalBuckets are the journal buckets of a node.

@@ -5,13 +5,12 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/drivers"
 )
 
 // checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
 type checkedBucket struct{ *blobstore.Bucket }
 
-func (b checkedBucket) Probe(ctx context.Context) error { return drivers.Check(ctx, b.Bucket) }
+func (b checkedBucket) Probe(ctx context.Context) error { return blobstore.CheckSafety(ctx, b.Bucket) }
 
 // needsProbe is a variable so that a test can measure a whole start on a Store.
 var needsProbe = func(c *Config) bool { return c.Store == nil }
@@ -48,7 +47,7 @@ func (b afterCheck) Create(ctx context.Context, key string, parts ...[]byte) err
 
 // probe checks a bucket before anything rests on it.
 func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
-	err := drivers.Check(ctx, b)
+	err := blobstore.CheckSafety(ctx, b)
 	broken, ok := errors.AsType[*blobstore.ProbeError](err)
 	switch {
 	case ok && !c.UnsafeBucket:

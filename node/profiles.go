@@ -1,10 +1,5 @@
 //go:build !wpd_no_http
 
-// MERGED Package profiles serves the profiles of the process to go tool pprof and go tool trace.
-//
-// It stands in for net/http/pprof, whose import adds routes to http.DefaultServeMux. A
-// program that embeds a node would then serve them without any authorization.
-
 package node
 
 import (
@@ -25,6 +20,10 @@ import (
 
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
+
+// These handlers serve the profiles of the process to go tool pprof and go tool trace. They stand in for net/http/pprof,
+// whose import adds routes to http.DefaultServeMux. A program that embeds a node would then serve them without any
+// authorization.
 
 const (
 	profilesPrefix = "/debug/pprof/"

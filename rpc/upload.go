@@ -1,8 +1,3 @@
-// MERGED Package upload carries an atomic append that is larger than a message, from a client or between nodes.
-//
-// The first message announces the size. So the receiver refuses an oversized request at once, and reserves all
-// memory in one step: requests that are partly received cannot block each other.
-
 package rpc
 
 import (
@@ -20,7 +15,12 @@ import (
 	"github.com/wpd-io/wpd/wal/txn"
 )
 
-// UploadPiece is one message of a stream.
+// An upload carries an atomic append that is larger than a message, from a client or between nodes.
+//
+// The first message announces the size. So the receiver refuses an oversized request at once, and reserves all
+// memory in one step: requests that are partly received cannot block each other.
+
+// UploadPiece is one message of an upload.
 type UploadPiece = logv1.AppendAtomicStreamRequest
 
 const (
@@ -107,7 +107,7 @@ type UploadReceiver struct {
 	patience time.Duration
 }
 
-// NewUploadReceiver returns a UploadReceiver whose requests wait so long for memory.
+// NewUploadReceiver returns an UploadReceiver whose requests wait so long for memory.
 func NewUploadReceiver(patience time.Duration) *UploadReceiver {
 	return &UploadReceiver{memory: NewUploadPool(uploadMemoryMax), patience: patience}
 }

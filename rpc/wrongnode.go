@@ -1,9 +1,3 @@
-// MERGED Package wrongnode detects a connection that leads to another node than the one that its calls are meant for. Each
-// call names its node, and any other node refuses it before it does anything. The caller then drops the connection,
-// because only a new one resolves the host name again.
-//
-// A call without a name is served.
-
 package rpc
 
 import (
@@ -18,6 +12,10 @@ import (
 
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
+
+// A connection can lead to another node than the one that its calls are meant for. So each call names its node, and any
+// other node refuses it before it does anything. The caller then drops the connection, because only a new one resolves
+// the host name again. A call without a name is served.
 
 // calleeKey has the identity of the node that a call is meant for.
 const calleeKey = "wpd-callee"

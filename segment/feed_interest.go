@@ -34,7 +34,7 @@ type tailWaiters struct {
 	recent bool // one has left since the last call of Expire
 }
 
-// NewFeedInterest returns an FeedInterest in no log.
+// NewFeedInterest returns a FeedInterest without logs.
 func NewFeedInterest() *FeedInterest {
 	return &FeedInterest{changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*tailWaiters)}
 }

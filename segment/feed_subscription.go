@@ -1,9 +1,3 @@
-// MERGED Package feedslices decides which slices a chain's feed carries, so that a reader at another node needs no GET for them.
-//
-// The following node keeps the logs that its readers wait for in an [FeedInterest], and sends them to the writer. The
-// writer keeps them in the [FeedSubscription] of that node's feed. A feed starts without any log. A slice that is not
-// sent is read from the bucket.
-
 package segment
 
 import (
@@ -16,6 +10,12 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+// A chain's feed carries some slices, so that a reader at another node needs no GET for them.
+//
+// The following node keeps the logs that its readers wait for in a FeedInterest, and sends them to the writer. The
+// writer keeps them in the FeedSubscription of that node's feed. A feed starts without any log. A slice that is not
+// sent is read from the bucket.
 
 const (
 	// feedSliceBytesMax bounds the slices of one fragment in one feed. At list prices, that many bytes between two zones

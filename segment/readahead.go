@@ -1,9 +1,3 @@
-// MERGED Package readahead hides a store's latency from code that reads many small objects in a known order.
-//
-// That code stays sequential, and so do its checks. Objects never change, so bytes that were read a little earlier are
-// as good as fresh ones. That an object is missing is never taken from an earlier read, because callers compare the
-// time of that observation with their staleness checks.
-
 package segment
 
 import (
@@ -25,14 +19,19 @@ const (
 	aheadObjectBytes = 64 << 10
 )
 
-// ReadAhead is a Store that reads ahead of its callers. Safe for concurrent use.
+// ReadAhead is a Store that hides the latency of another from code that reads many small objects in a known order. Safe
+// for concurrent use.
+//
+// That code stays sequential, and so do its checks. Objects never change, so bytes that were read a little earlier are
+// as good as fresh ones. That an object is missing is never taken from an earlier read, because callers compare the
+// time of that observation with their staleness checks.
 type ReadAhead struct {
 	Store
 	ctx    context.Context // of the reads ahead
 	cancel context.CancelFunc
 	reads  sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows, and object.asked
+	mu      sync.Mutex // guards what follows, and aheadObject.asked
 	nextKey func() (string, bool)
 	endKeys func()
 	window  []*aheadObject // in the order of the keys

@@ -36,10 +36,12 @@
 //
 // # Parts
 //
-// This package has the state of each log's writer, and the one write path (write.go). Below
-// wal/internal, package reading serves reads, package chains opens and seals chains, and package
-// metadata talks to Meta. Each of them imports only the later ones. Package producers has the state of
-// HTTP streams, Kafka producers and transactions, and the steps by which a write changes it.
+// This package has the state of each log's writer, and the one write path (write.go). [Trash] keeps what a
+// change releases, and [ValueSpans] keeps large values whole.
+//
+// Package reading serves reads, package chains opens and seals chains, and package metadata talks to
+// Meta. Each of them imports only the later ones. Package producers has the state of producers, HTTP
+// streams and transactions, and the steps by which a write changes it.
 //
 // # Lock order
 //

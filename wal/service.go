@@ -90,7 +90,9 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, CacheBytes: cfg.CacheBytes, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.logs.forgetDeleted, Journals: journals,
-		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) { return s.trash.Inherited(ctx, m) },
+		Inherited: func(ctx context.Context, m *fsm.Log) (fragment.LogState, error) {
+			return s.trash.inheritedState(ctx, m)
+		},
 	})
 	s.scrub = newScrubber(s)
 	s.forks = &forkPlanner{meta: s.meta, logs: s.logs, reads: s.reads, entries: s, snapshots: s.Snapshots()}

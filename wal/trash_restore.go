@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/changelog"
+	"github.com/wpd-io/wpd/wal/importing"
 	"github.com/wpd-io/wpd/wal/metadata"
 	"github.com/wpd-io/wpd/wal/streams"
 	"github.com/wpd-io/wpd/wal/topics"
@@ -128,14 +129,14 @@ func (r *trashRestore) create(ctx context.Context) error {
 	r.warnOfOtherTopic()
 	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, nowMicros(), creator, r.forkPoints(states, ends))
 	command.GetRestoreTrash().Groups = r.allowedGroups(auth.From(ctx))
-	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
+	if command.GetRestoreTrash().KeyId, err = r.logs.keys.ForRestore(ctx, r.item, r.answer.Name, r.copies); err != nil {
 		return err
 	}
 	if risk := r.riskFromLimits(); risk != "" {
 		command.GetRestoreTrash().Hold = api.RecoveryHold
 		r.warn("Entries of %q %s, so retention is paused for it. Read them or raise its limit, and then run: wpd gc resume --retention %[1]s", r.answer.Name, risk)
 	}
-	if r.Stateless && r.item.Logs[0].Config.Journal {
+	if r.logs.cfg.refusesJournals() && r.item.Logs[0].Config.Journal {
 		command.GetRestoreTrash().NoJournal = true
 		r.warn("%q had durability journal, and has durability bucket now, because this node is stateless and has no journal_buckets.", r.answer.Name)
 	}
@@ -272,7 +273,7 @@ func (r *trashRestore) lastStates(ctx context.Context) ([]fragment.LogState, err
 	g.SetLimit(endsAtOnce)
 	for p, l := range r.item.Logs {
 		g.Go(func() (err error) {
-			states[p], err = r.StateOf(each, l.Log)
+			states[p], err = r.stateOf(each, l.Log)
 			return err
 		})
 	}
@@ -422,5 +423,33 @@ func (r *trashRestore) finish(ctx context.Context) error {
 		command = fsm.NewFinishRestore(r.item)
 	}
 	_, err := r.meta.Propose(ctx, command)
+	return err
+}
+
+// allowedGroups returns the groups that the restore may give offsets to; nil: all. Under its own name, a topic only
+// gives each group back what it had. Under another name it adds to the groups, as the copy into a fork does.
+func (r *trashRestore) allowedGroups(caller *auth.Call) *fsmpb.GroupPatterns {
+	patterns, all := caller.GroupPatterns()
+	hasGroups := r.node.Positions != nil && r.node.HasGroups()
+	if all || !hasGroups || r.answer.Name == r.item.Name() {
+		return nil
+	}
+	return &fsmpb.GroupPatterns{Patterns: patterns}
+}
+
+// settleMirrored decides what a restored copy of a mirror is. A mirror finds its copies by name, so under the old name
+// it goes on with it. Under another name no mirror would ever complete the copy, so it becomes an ordinary topic, as a
+// fork does. It can be repeated.
+func (r *trashRestore) settleMirrored(ctx context.Context) error {
+	was := r.item.Logs[0].Import
+	if !was.Active() || !importing.IsMirrored(was.Source) {
+		return nil
+	}
+	if r.answer.Name == r.item.Name() {
+		r.warn("%q is a mirror's copy again, and takes no other appends. Run wpd mirror to go on with it: that names each group which no longer gets the source's offsets.", r.answer.Name)
+		return nil
+	}
+	r.warn("%q has the records that a mirror had copied. It is an ordinary topic, because a mirror goes on with a copy only under the old name.", r.answer.Name)
+	_, err := r.meta.Propose(ctx, fsm.NewPromoteImport(r.item.Restored))
 	return err
 }

@@ -29,8 +29,8 @@ type logEnd struct {
 	at  fragment.LSN
 }
 
-// Inherited returns the state with which a fork begins. It is empty unless an unfinished restore has made the fork.
-func (s *Trash) Inherited(ctx context.Context, m *fsm.Log) (fragment.LogState, error) {
+// inheritedState returns the state with which a fork begins. It is empty unless an unfinished restore has made the fork.
+func (s *Trash) inheritedState(ctx context.Context, m *fsm.Log) (fragment.LogState, error) {
 	state, _, err := s.inherited(ctx, m)
 	return state, err
 }
@@ -46,7 +46,7 @@ func (s *Trash) inherited(ctx context.Context, m *fsm.Log) (_ fragment.LogState,
 	s.mu.Unlock()
 	if !ok {
 		var err error
-		if last, err = s.StateOf(ctx, source); err != nil {
+		if last, err = s.stateOf(ctx, source); err != nil {
 			return fragment.LogState{}, false, err
 		}
 	}
@@ -147,11 +147,11 @@ func (r *trashRestore) recordState(ctx context.Context, id fragment.LogID) error
 		if err != nil {
 			return err
 		}
-		state, err := r.StateOf(ctx, l)
+		state, err := r.stateOf(ctx, l)
 		if err != nil || state.Attachment != 0 {
 			return err
 		}
-		err = r.Record(ctx, id)
+		err = r.attachOnce(ctx, id)
 		if errs.Has[*api.ElsewhereError](err) || errors.Is(err, api.ErrMoved) {
 			err = retry.Sleep(ctx, recordPause)
 		}
@@ -159,4 +159,31 @@ func (r *trashRestore) recordState(ctx context.Context, id fragment.LogID) error
 			return err
 		}
 	}
+}
+
+// stateOf returns the state of a log at the end of what the bucket has of its extents.
+func (s *Trash) stateOf(ctx context.Context, m *fsm.Log) (state fragment.LogState, err error) {
+	err = s.meta.RetryStale(ctx, func() (err error) {
+		state, _, err = s.logs.reads.StateOf(ctx, m)
+		return err
+	})
+	return state, err
+}
+
+// attachOnce attaches a log, which puts its state into the bucket. It gives the log up again, so that its first use
+// places it. Errors: *api.ElsewhereError.
+func (r *trashRestore) attachOnce(ctx context.Context, id fragment.LogID) error {
+	s := r.logs
+	l, err := s.logs.acquire(ctx, id)
+	if err != nil {
+		return err
+	}
+	defer l.release()
+	if _, err := s.attached(ctx, l, l.handoverCount()); err != nil {
+		return err
+	}
+	if err := (participant{s}).writeOwedMarkers(ctx, l); err != nil {
+		return err
+	}
+	return s.Release(ctx, id)
 }

@@ -1,7 +1,3 @@
-// MERGED Package values keeps trims from cutting through large values. It records the values' spans in the metadata,
-// closes the spans that were abandoned, looks for a value at a trim point, and searches for the values whose spans
-// a recovery has lost. Any node can do that.
-
 package wal
 
 import (
@@ -18,19 +14,18 @@ import (
 	"github.com/wpd-io/wpd/wal/metadata"
 )
 
-// valueLogs are the calls of logservice.Logs that this package needs.
-type valueLogs interface {
-	largevalue.Logs
-	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, time.Duration, error)
-}
-
-// ValueSpans is safe for concurrent use.
+// ValueSpans keeps trims from cutting through large values. It records the values' spans in the metadata, closes the spans
+// that were abandoned, looks for a value at a trim point, and searches for the values whose spans a recovery has lost.
+// Any node can do that. Safe for concurrent use.
 type ValueSpans struct {
 	meta *metadata.Client
-	logs valueLogs
+	logs *Service
 	// pending is the result of selectPending, kept from call to call.
 	pending *fsm.Selection
 }
+
+// Values returns the calls that keep large values whole. It is for the router and the node.
+func (s *Service) Values() ValueSpans { return s.values }
 
 // selectPending selects the logs that Expire or SearchAll must look at.
 func selectPending() *fsm.Selection {

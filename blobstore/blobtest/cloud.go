@@ -1,7 +1,7 @@
 package blobtest
 
 import (
-	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/cloudmodel"
 )
 

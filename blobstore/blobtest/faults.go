@@ -6,9 +6,11 @@ import (
 	"iter"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
@@ -385,4 +387,16 @@ func (f *Faults) Close() error {
 	f.closing.Do(func() { close(f.closed) })
 	_ = f.until(context.Background(), func() bool { return f.held == 0 }) // cannot fail: the context never ends
 	return f.raw.Close()
+}
+
+// RequestCounter counts requests, for tests of what an idle node costs. It leaves out the read with which each node looks
+// for a recovery.
+type RequestCounter struct{ atomic.Int64 }
+
+// Hook is for Faults.Hook.
+func (r *RequestCounter) Hook(_ context.Context, op Op) error {
+	if op.Kind != Read || !strings.HasPrefix(op.Key, fragment.IncarnationsPrefix()) {
+		r.Add(1)
+	}
+	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/blobstore/storecall"
 )

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 )
 

@@ -21,4 +21,6 @@
 //
 // The doctor works under its own scratch prefix and removes what it creates. It
 // can run beside a cluster that uses the same bucket.
+//
+// [RawLimit] measures the store's throughput and latency for benchmarks.
 package doctor

@@ -1,7 +1,3 @@
-// MERGED Package rawlimit measures what an object store can do by itself, through the driver that wpd uses: creating new
-// objects, and reading them whole. Benchmarks compare wpd's speed with it, in their own process or through a server. It
-// creates its objects under a prefix, and removes them on request.
-
 package doctor
 
 import (
@@ -15,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/wpd-io/wpd/blobstore" // the name under which users know its types
+	"github.com/wpd-io/wpd/blobstore"
 )
 
 // ScratchPrefix is the prefix of the objects that a server creates for its clients' measurements. No regular object of
@@ -30,7 +26,9 @@ const RawObjectBytesMax = 8 << 20
 // objects.
 const rawHeadBytes = 64
 
-// RawLimit creates objects under a prefix, no key twice. Safe for concurrent use.
+// RawLimit measures what an object store can do by itself, through the driver that wpd uses: creating new objects, and
+// reading them whole. Benchmarks compare wpd's speed with it, in their own process or through a server. It creates its
+// objects under a prefix, no key twice, and removes them on request. Safe for concurrent use.
 type RawLimit struct {
 	bucket *blobstore.Bucket
 	prefix string
@@ -109,7 +107,7 @@ func (l *RawLimit) create(ctx context.Context, bytes int) error {
 }
 
 // Read reads all objects that were made and not removed, each whole, concurrency at
-// once, and drops their bytes. It must not run while RawRun does. Errors are those of
+// once, and drops their bytes. It must not run while Run does. Errors are those of
 // Bucket.ReadRange.
 func (l *RawLimit) Read(ctx context.Context, concurrency int) (RawResult, error) {
 	g, ctx := errgroup.WithContext(ctx)
@@ -131,7 +129,7 @@ func (l *RawLimit) Read(ctx context.Context, concurrency int) (RawResult, error)
 
 func (l *RawLimit) key(n int64) string { return fmt.Sprintf("%s%08d", l.prefix, n) }
 
-// Remove removes all objects made, concurrency at once. It must not run while RawRun
+// Remove removes all objects made, concurrency at once. It must not run while Run
 // does.
 func (l *RawLimit) Remove(ctx context.Context, concurrency int) error {
 	g, ctx := errgroup.WithContext(ctx)

@@ -28,7 +28,7 @@ var ErrURL = errors.New("bad bucket URL")
 //	mem://                        in memory, a new one each time, for tests
 //
 // Any other scheme opens if the program has registered it with gocloud's
-// blob.DefaultURLMux; see [FromGoCloud] for what the driver must do.
+// blob.DefaultURLMux; see [blobstore.FromGoCloud] for what the driver must do.
 //
 // With ?prefix=a/b/ all keys live under that prefix, which must end in "/". The
 // other parameters and the credentials are those of gocloud.dev/blob; unknown

@@ -79,7 +79,7 @@ func TestExpressSettings(t *testing.T) {
 			}
 			s := fakes3.StartExpress(t, fakes3.ExpressOptions{PageKeys: 3, PutLatency: time.Millisecond})
 			b := openExpress(t, s.URL()+c.params, io.Discard)
-			require.NoError(t, drivers.Check(t.Context(), bucketjournal.WithSortedListings(b)))
+			require.NoError(t, blobstore.CheckSafety(t.Context(), bucketjournal.WithSortedListings(b)))
 			large := bytes.Repeat([]byte("large"), 60_000)
 			require.NoError(t, b.Create(t.Context(), "k", large))
 			require.NoError(t, b.Create(t.Context(), "k", large), "it is known for our own")
@@ -101,7 +101,7 @@ func TestExpressRefusesUnsortedUse(t *testing.T) {
 	s := fakes3.StartExpress(t, fakes3.ExpressOptions{})
 	b := openExpress(t, s.URL(), io.Discard)
 	for _, view := range []*blobstore.Bucket{b, b.Background(), b.Through(func(raw blobstore.Raw) blobstore.Raw { return raw })} {
-		err := drivers.Check(t.Context(), view)
+		err := blobstore.CheckSafety(t.Context(), view)
 		require.ErrorIs(t, err, blobstore.ErrUnsorted)
 		require.ErrorContains(t, err, "journal_buckets")
 		var listing []error

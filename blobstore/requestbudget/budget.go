@@ -1,5 +1,6 @@
-// Package requestbudget keeps a node's requests to the bucket within a budget, says when they
-// cost more than users expect, and forecasts latency and cost for the ready budgets.
+// Package requestbudget prices a node's requests to the bucket, and keeps them within a budget. It has the list prices of
+// object stores, and the flag --prices that overrides them. It says when requests cost more than users expect, and
+// forecasts latency and cost for the ready budgets.
 package requestbudget
 
 import (

@@ -1,5 +1,3 @@
-// MERGED Package price has the list prices of object stores, and the flag --prices that overrides them.
-
 package requestbudget
 
 import (

@@ -1,6 +1,3 @@
-// MERGED Package commanddoc makes the pages of docs/reference/commands from the commands' help:
-// an index, and a page for each top-level command with its subcommands.
-
 package cli
 
 import (
@@ -17,7 +14,7 @@ const (
 	generated = `<!-- Generated from the help by "go generate ./cmd/wpd". Do not edit. -->`
 )
 
-// flagSection are flags that many commands take. The pages describe them once.
+// flagSection has flags that many commands take. The pages describe them once.
 type flagSection struct {
 	Title string // as it stands in a sentence, for example "connection flags"
 	Flags *pflag.FlagSet
@@ -25,7 +22,8 @@ type flagSection struct {
 	Page string
 }
 
-// commandPages returns the text of each page by its file name.
+// commandPages makes the pages of docs/reference/commands from the commands' help: an index, and a page for each top-level
+// command with its subcommands. It returns the text of each page by its file name.
 func commandPages(root *cobra.Command, shared []flagSection) map[string]string {
 	common := commonFlags(root, shared)
 	pages := map[string]string{indexPage: indexOfPages(root, shared, common)}

@@ -1,5 +1,3 @@
-// MERGED Package versioncmd implements wpd version.
-
 package cli
 
 import (

@@ -1,6 +1,3 @@
-// MERGED Package loglimit limits how often a message is logged, so that a client or a
-// peer that causes the message cannot fill the disk.
-
 package telemetry
 
 import (
@@ -11,8 +8,8 @@ import (
 // logInterval is the least time between two messages of one LogLimiter.
 const logInterval = time.Second
 
-// LogLimiter allows one message a second and counts the others. The zero value is
-// ready to use. It is safe for concurrent use.
+// LogLimiter allows one message a second and counts the others, so that a client or a peer that causes the message cannot
+// fill the disk. The zero value is ready to use. It is safe for concurrent use.
 type LogLimiter struct {
 	mu      sync.Mutex
 	last    time.Time // when Allow last reported true

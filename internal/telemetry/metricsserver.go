@@ -1,5 +1,3 @@
-// MERGED Package metricsserver serves the Prometheus metrics of a command that runs for long, and is no node.
-
 package telemetry
 
 import (
@@ -14,7 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// ServeMetrics serves a command's metrics, and those of the process, at /metrics until stop is called.
+// ServeMetrics serves a command's metrics, and those of the process, at /metrics until stop is called. It is for a command
+// that runs for long, and is no node.
 func ServeMetrics(addr string, logger *slog.Logger, metrics prometheus.Collector) (stop func(), err error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {

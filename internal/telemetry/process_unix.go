@@ -11,7 +11,7 @@ import (
 )
 
 // ProcessCPU is the processor time that this process has used, in user and system
-// mode.
+// mode. It is 0 if the system does not tell.
 func ProcessCPU() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -1,6 +1,3 @@
-// MERGED Package voters judges from the leader's list of nodes whether a cluster keeps its majority
-// when a node stops.
-
 package client
 
 import (
@@ -10,6 +7,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
+
+// These functions judge from the leader's list of nodes whether a cluster keeps its majority when a node stops.
 
 // trailsMax is how many Raft indexes a healthy node may be behind the leader.
 const trailsMax = 256

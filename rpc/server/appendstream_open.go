@@ -1,13 +1,3 @@
-// MERGED Package appendstream is a node's side of a streaming append. It does for a client in any language what a
-// wpd.Writer does for itself: it pipelines one producer's batches, and sends them again after a take-over.
-//
-// The node keeps nothing between streams. The client numbers its entries, and holds the producer's identity as an
-// opaque value, with which a later stream resumes under the same epoch and generation. The log's producer table
-// then makes it harmless that two streams send the same batch.
-//
-// That no longer holds once the client sends other entries under the sequences of refused ones. So if a copy of
-// those may still be on its way, the node raises the producer's epoch before it reports the refusal.
-
 package server
 
 import (
@@ -42,7 +32,7 @@ type streamSet struct {
 	watcher streamWatcher
 }
 
-// newStreamSet returns streamSet that need no closing.
+// newStreamSet returns a streamSet. It needs no closing.
 func newStreamSet(c streamSetConfig) *streamSet {
 	budget := inflight.NewBudget(c.NodeBytes, c.NodeBytes/inflight.ReserveShare)
 	return &streamSet{cfg: c, budget: budget, watcher: streamWatcher{fences: c.Logs}}

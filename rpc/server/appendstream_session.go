@@ -49,7 +49,7 @@ func (x *streamSet) encode(s streamSession) string {
 
 var errBadResume = fmt.Errorf("%w: resume is not a value that this cluster has given out; pass it unchanged", api.ErrInvalid)
 
-// Decode returns the session of an streamOpened.Resume. The caller must check the permission on its log.
+// Decode returns the session of a streamOpened.Resume. The caller must check the permission on its log.
 func (x *streamSet) Decode(resume string) (streamSession, error) {
 	b, err := base64.RawURLEncoding.DecodeString(resume)
 	whole := err == nil

@@ -2,6 +2,7 @@ package checked
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -145,4 +146,19 @@ func (n Name) checkOwner(cluster string) error {
 
 func (n Name) misplacedRecord(format string, args ...any) error {
 	return &RecordError{Object: n.Key, Reason: fmt.Sprintf(format, args...), Misplaced: true}
+}
+
+// NoncesOfTwoBoots reports whether two nonces in hex are intact and differ. The records under nodes/ have no checksum. But
+// nonces are random, so two that differ in a single digit are one nonce with a flipped byte.
+func NoncesOfTwoBoots(a, b string) bool {
+	if _, err := hex.DecodeString(a + b); err != nil || len(a) != len(b) {
+		return false
+	}
+	differing := 0
+	for i := range len(a) {
+		if a[i] != b[i] {
+			differing++
+		}
+	}
+	return differing > 1
 }

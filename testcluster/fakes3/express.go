@@ -1,9 +1,3 @@
-// MERGED Package fakeexpress makes a directory bucket of S3 Express One Zone out of [fakes3], for tests through AWS's SDK.
-//
-// It follows AWS's documentation, and was not compared with the service. In front of the store, it verifies signatures
-// and sessions, shuffles listings, and refuses what a directory bucket lacks. Where the documentation
-// names no error code, the code is a guess, so a client must not depend on it.
-
 package fakes3
 
 import (
@@ -30,13 +24,18 @@ const (
 	region = "us-east-1"
 )
 
-// ExpressOptions configures a Express. The zero value is ready to use.
+// ExpressOptions configures an Express. The zero value is ready to use.
 type ExpressOptions struct {
 	PutLatency time.Duration // how long a PUT takes
 	PageKeys   int           // the most keys in a page of a listing; 0 means 1,000
 }
 
-// Express is an [http.Handler] for path-style requests. It is safe for concurrent use.
+// Express makes a directory bucket of S3 Express One Zone out of a [Server], for tests through AWS's SDK. It is an
+// [http.Handler] for path-style requests, and safe for concurrent use.
+//
+// It follows AWS's documentation, and was not compared with the service. In front of the store, it verifies signatures
+// and sessions, shuffles listings, and refuses what a directory bucket lacks. Where the documentation
+// names no error code, the code is a guess, so a client must not depend on it.
 type Express struct {
 	opts     ExpressOptions
 	endpoint string

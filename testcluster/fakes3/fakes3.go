@@ -1,10 +1,10 @@
 // Package fakes3 is a small S3 in memory: objects
 // of one request, conditional creates, ranged reads, listings, deletes. It is
-// for tests that need a store behind HTTP where no real one is installed. It
-// checks no signatures, and any bucket that is named exists.
+// for tests that need a store behind HTTP where no real one is installed. A
+// [Server] checks no signatures, and any bucket that is named exists.
 //
 // It is the only stand-in for S3, and whatever else a test needs wraps it. [Unsafe] gets conditions wrong,
-// package tamper adds faults, and testcluster/fakes3 makes it a directory bucket.
+// package tamper adds faults, and [Express] makes it a directory bucket.
 package fakes3
 
 import (

@@ -30,7 +30,7 @@
 // testcluster audits it. A fault counts only if it provably had an effect.
 //
 // At random moments a run copies the bucket and the journals, and makes backups. After the audit it
-// recovers each copy, with and without its journals; see package sim. A quiet run has no storms
+// recovers each copy, with and without its journals; see recoveries_copy.go. A quiet run has no storms
 // and no load. It takes one step at a time, such as a move or a cycle, and makes its copies between steps.
 //
 // A run with lulls restarts all nodes several times, with minutes between the faults in which nothing is appended.

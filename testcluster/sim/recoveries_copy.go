@@ -16,7 +16,8 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-// bucketCopy is what is left of a cluster after a disaster, and what its recovery must bring back.
+// bucketCopy is what is left of a cluster after a disaster, and what its recovery must bring back. It is recovered,
+// started, and compared with the original's history.
 type bucketCopy struct {
 	Bucket        blobstore.Raw
 	Keys          node.EncryptionConfig

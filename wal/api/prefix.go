@@ -1,6 +1,3 @@
-// MERGED Package prefixread has the contract of a read of all logs under a prefix, which the node, its front ends and the
-// client share. docs/internals/architecture/reading.md says how a node serves it.
-
 package api
 
 import (
@@ -11,6 +8,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 )
+
+// A read of a prefix returns the entries of all logs whose names begin with it. The node, its front ends and the client
+// share this contract. docs/internals/architecture/reading.md says how a node serves it.
 
 // The values of PrefixRequest.From that are no position.
 const (
@@ -25,7 +25,7 @@ const PrefixLossIsNext = "lost entries come next; call again from the last posit
 // PrefixRequest opens a PrefixStream.
 type PrefixRequest struct {
 	Prefix string // empty: all logs that are not internal
-	From   string // Earliest, PrefixTail, or the position of a PrefixPage
+	From   string // PrefixEarliest, PrefixTail, or the position of a PrefixPage
 	Follow bool   // go on after the page that has CaughtUp
 	// AllowStale ends a read before the open transactions. Otherwise it waits for them as the default level does.
 	AllowStale bool
@@ -103,3 +103,7 @@ func CheckPrefix(prefix string) error {
 	return fmt.Errorf("%w: no log's name begins with %.300q; give the first characters of the names, such as account/, without a wildcard",
 		ErrInvalid, prefix)
 }
+
+// MetadataValueHeaders, in a gRPC call, asks for the final entry of a large value as it is stored: with the header that
+// describes the value, and without value_bytes. The Go client sends it, because its entries expose that header.
+const MetadataValueHeaders = "wpd-value-headers"

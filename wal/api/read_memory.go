@@ -1,13 +1,13 @@
-// MERGED Package readmem lets a caller in a node's process control the memory that its read takes.
-// The options travel in api.ReadRequest.Memory, and are never sent to another node.
-
 package api
 
 import "context"
 
-// ReadMemory apply to a stream and to the reads that it makes for itself, such as those of a
-// log's base. A nil *ReadMemory has the defaults. The stream keeps the pointer, so the caller may
-// change the options between two calls of the stream.
+// ReadMemory lets a caller in a node's process control the memory that its read takes. It travels in ReadRequest.Memory,
+// and is never sent to another node. It applies to a stream and to the reads that the stream makes for itself, such as
+// those of a log's base.
+//
+// A nil *ReadMemory has the defaults. The stream keeps the pointer, so the caller may change the options between two
+// calls of the stream.
 type ReadMemory struct {
 	// FetchGate may be nil.
 	FetchGate ReadGate
@@ -17,7 +17,7 @@ type ReadMemory struct {
 	// FreesChunks says that the caller changes no chunk's list of batches, and frees the chunk's ReadBuffer when it is
 	// done with it. The stream then allocates almost nothing for a chunk.
 	FreesChunks bool
-	// PrivateChunks says that the caller has to copy the batches of a chunk unless that is api.Chunk.Private. It needs FreesChunks.
+	// PrivateChunks says that the caller has to copy the batches of a chunk unless that is Chunk.Private. It needs FreesChunks.
 	PrivateChunks bool
 	// CopiedBytes says that the caller copies a chunk of up to so many bytes, and lets go of it, before it waits for
 	// anything. Such a chunk may lie in much larger buffers, and may have several slices.

@@ -1,13 +1,11 @@
-// MERGED Package readopts has the options of a wpd.Reader, including those that only this module can set.
-
 package api
 
 import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// ReaderOptions is what the wpd.ReadOptions of one read have set. It is defined here so that
-// this package can make options that users of package wpd cannot.
+// ReaderOptions is what the wpd.ReadOptions of one read have set. It is defined here so that the commands and the front
+// ends can have options that package wpd does not offer.
 type ReaderOptions struct {
 	Request   ReadRequest
 	Where     string

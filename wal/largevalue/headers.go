@@ -3,6 +3,10 @@
 // The value exists once that entry does, and has its LSN. docs/internals/format.md specifies the headers.
 //
 // Nodes store these entries like all others. The clients, the filter and the front ends give them meaning.
+//
+// A [Splitter] cuts a stream of bytes into chunks and appends them. A [ChunkReader] joins the chunks and verifies them
+// against the Splitter's [Sum]. Snapshots and PostgreSQL's backups use these two as well, so the caller decides how
+// entries are marked as chunks, and where the Sum is kept.
 package largevalue
 
 import (

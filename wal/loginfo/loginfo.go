@@ -1,5 +1,6 @@
-// Package loginfo turns a log's metadata into its description. A node and package offline both use
-// it, so that a listing of a bucket has every field that a node takes from the metadata.
+// Package loginfo turns a log's metadata into its description, and converts its settings to and from their form in the
+// metadata, by the table of package logsettings. A node and package offline both use it, so that a listing of a bucket
+// has every field that a node takes from the metadata.
 package loginfo
 
 import (

@@ -1,5 +1,3 @@
-// MERGED Package storedconfig converts a log's settings to and from their form in the metadata, by the table of package logsettings.
-
 package loginfo
 
 import (

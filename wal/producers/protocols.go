@@ -1,14 +1,3 @@
-// MERGED Package protocols holds what a log's writer keeps for HTTP streams, idempotent Kafka producers and
-// transactions. All three pass the same steps, under the log's lock:
-//
-//  1. Load takes the state from the chains that held the log before.
-//  2. Store puts all of it into the record that attaches the log. The chain keeps it in its cuts from then on.
-//  3. A write is checked against the state, and notes what it would alter in a ProtocolChange.
-//  4. Record puts that change beside the write's batches, so that both are stored or neither is.
-//  5. Apply alters the state, once the chain has taken the record.
-//
-// Only Load, Merge and Apply alter the state. A write can therefore be checked and recorded again after a chain has refused it.
-
 package producers
 
 import (
@@ -20,8 +9,18 @@ import (
 	"github.com/wpd-io/wpd/wal/topics"
 )
 
-// ProtocolState is the state of one log as of its assigned tail, so it may not be durable yet. The zero value is
-// that of a new log. Not safe for concurrent use.
+// ProtocolState is what a log's writer keeps for HTTP streams, idempotent Kafka producers and transactions. It is as of
+// the log's assigned tail, so it may not be durable yet. The zero value is that of a new log. Not safe for concurrent use.
+//
+// All three pass the same steps, under the log's lock:
+//
+//  1. Load takes the state from the chains that held the log before.
+//  2. Store puts all of it into the record that attaches the log. The chain keeps it in its cuts from then on.
+//  3. A write is checked against the state, and notes what it would alter in a ProtocolChange.
+//  4. Record puts that change beside the write's batches, so that both are stored or neither is.
+//  5. Apply alters the state, once the chain has taken the record.
+//
+// Only Load, Merge and Apply alter the state. A write can therefore be checked and recorded again after a chain has refused it.
 type ProtocolState struct {
 	stream *fragment.StreamState // nil: there is none
 	kafka  kafkaTable

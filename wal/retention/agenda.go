@@ -1,10 +1,3 @@
-// MERGED Package agenda tells a periodic task which logs it must examine, at a cost that does not grow with the idle ones.
-//
-// In the background a node handles the logs that it writes and, while it leads, those without a writer. What a task
-// concludes about a log may depend on the log's record, on its tail and on the time. So a log is due when its record
-// has changed, when it has grown, and at the time that the task has named. Only a writer sees a log grow, so a log is
-// also due when a node begins to handle it: after a change of the record, a seal, or an election.
-
 package retention
 
 import (
@@ -38,20 +31,13 @@ const (
 	setBackMin = fragment.Micros(time.Minute / time.Microsecond)
 )
 
-// AgendaMeta is the replicated metadata. The contracts are those of cluster.Member.
-type AgendaMeta interface {
-	FreezeApplied() (*fsm.Frozen, error)
-	Identity() string
-	Leads() bool
-}
-
 // Grown returns the logs that this node has stored entries of in the bucket since the last call. Their tails show those
 // entries already. Unless complete is set, any other log that the node writes may have grown too.
 type Grown func() (logs []fragment.LogID, complete bool)
 
 // AgendaConfig is what an Agenda works with.
 type AgendaConfig struct {
-	Meta  AgendaMeta
+	Meta  Meta
 	Grown Grown
 	// Match reports whether the task concerns a log. It must depend only on the record.
 	Match func(*fsm.Log) bool
@@ -59,8 +45,14 @@ type AgendaConfig struct {
 	Left func(fragment.LogID)
 }
 
-// Agenda has the due times of one task on one node, and the task's notes of type T about each log.
-// Only one round may be active at a time, apart from previews.
+// Agenda tells a periodic task which logs it must examine, at a cost that does not grow with the idle ones. It has the due
+// times of one task on one node, and the task's notes of type T about each log. Only one round may be active at a time,
+// apart from previews.
+//
+// In the background a node handles the logs that it writes and, while it leads, those without a writer. What a task
+// concludes about a log may depend on the log's record, on its tail and on the time. So a log is due when its record
+// has changed, when it has grown, and at the time that the task has named. Only a writer sees a log grow, so a log is
+// also due when a node begins to handle it: after a change of the record, a seal, or an election.
 type Agenda[T any] struct {
 	cfg  AgendaConfig
 	pace *rate.Limiter

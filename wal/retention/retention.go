@@ -2,8 +2,9 @@
 // the logs' indexes and proposes them. The fsm then skips those of logs that were configured
 // in between, and enforces holds.
 //
-// It remembers, per log, when the oldest entry is due and how large the log is. A pass
-// therefore does not look at an idle log that has nothing to expire.
+// Its [Agenda] remembers, per log, when the oldest entry is due and how large the log is. A pass
+// therefore does not look at an idle log that has nothing to expire. Compaction by key uses an
+// Agenda too.
 package retention
 
 import (
@@ -25,7 +26,9 @@ import (
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
-	AgendaMeta
+	FreezeApplied() (*fsm.Frozen, error)
+	Identity() string
+	Leads() bool
 	View(func(*fsm.State))
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
 	ClockSkew() (skew time.Duration, ok bool)

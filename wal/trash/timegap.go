@@ -1,9 +1,3 @@
-// MERGED Package timegap notices that a node's clock has jumped, or that a cluster has not run for long. A node cannot tell
-// the second from a clock that was set wrong while it was stopped, so it treats both as a gap.
-//
-// After a gap, what expires passes through the trash, and the window of the trash begins anew. That restart is also
-// the record of the gap, by which other nodes and later processes know of it.
-
 package trash
 
 import (
@@ -28,7 +22,7 @@ const (
 // ExpiryOwner has the share of the trash that expiries take, so they push out no item of a token.
 const ExpiryOwner = "(expiry)"
 
-// TimeGap is the latest gap. The zero value means that there was none.
+// TimeGap is the latest gap that a GapWatch has found. The zero value means that there was none.
 type TimeGap struct {
 	Time fragment.Micros // when it was noticed
 	// Recent says that what expires now must pass through the trash.
@@ -37,7 +31,11 @@ type TimeGap struct {
 	Unrecorded bool
 }
 
-// GapWatch looks for gaps on one node. Safe for concurrent use.
+// GapWatch notices that a node's clock has jumped, or that a cluster has not run for long. A node cannot tell the second
+// from a clock that was set wrong while it was stopped, so it treats both as a gap. Safe for concurrent use.
+//
+// After a gap, what expires passes through the trash, and the window of the trash begins anew. That restart is also
+// the record of the gap, by which other nodes and later processes know of it.
 type GapWatch struct {
 	wall    func() time.Time // without a monotonic reading
 	started time.Time        // by wall

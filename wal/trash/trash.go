@@ -1,6 +1,6 @@
-// Package trash is what the parts of a node share about the trash: how items are purged,
-// and what the trash needs from the rest of the node. Package fsm keeps the items, and
-// wal fills and empties the trash.
+// Package trash has the rules of the trash that the parts of a node share: what its items still need, how they are purged,
+// and when a gap in time sends expired entries through it. It also says what the trash needs from the rest of the node.
+// Package fsm keeps the items, and wal fills and empties the trash.
 package trash
 
 import (

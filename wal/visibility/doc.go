@@ -13,7 +13,7 @@
 //  5. The batch's transaction decides whether it is shown: OutcomeOf and ByMarker, or Decide for both.
 //
 // A reader never guesses. It reports the LSNs that it cannot read, authenticate or decide as an *api.DataLossError,
-// and goes on behind them.
+// and goes on behind them. AcceptedLosses tells which of those an operator has given up.
 //
 // The readers differ on purpose at an open transaction. A node waits for it or ends the read, and an offline read ends
 // there: see Stable. A restore ends the transaction as the backup's coordinator had decided, or else aborts it.

@@ -1,6 +1,3 @@
-// MERGED Package lost tells which lost entries of a log an operator has given up. The node's own readers go on past
-// those, and wait at any other loss, because a copy may still be put back.
-
 package visibility
 
 import (
@@ -11,6 +8,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+// An accepted loss is a range of lost entries that an operator has given up. The node's own readers go on past those, and
+// wait at any other loss, because a copy may still be put back.
 
 const (
 	// describedMax bounds the ranges in the description of a log.

@@ -1,4 +1,4 @@
-// MERGED Package history compares what the clients of examples/grpc were given and have printed with their log.
+//go:build unix
 
 package main
 
@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// history is all that is known of one run.
+// history is all that is known of one run: what the clients were given and have printed, and their log.
 type history struct {
 	Log       []string // the data of all entries, from LSN 1 on
 	Clients   []clientHistory

@@ -1,5 +1,5 @@
-// Package localdisk tells how much space is free on a local disk, takes advisory locks on open files and
-// directories, compares paths, and notices when a directory in use is unmounted or replaced.
+// Package localdisk has what a node needs of a local file system beyond package os: free space, advisory locks, the
+// comparison of paths, the owner of new files, and a check that a directory in use is not unmounted or replaced.
 package localdisk
 
 // MinFreeDefault is how many bytes a node keeps free in its data directory by default:

@@ -1,11 +1,3 @@
-// MERGED Package dirowner gives what root creates to the owner and group of the directory that it is in. Otherwise a
-// command under sudo would leave files that the service cannot use. For any other user, it changes nothing.
-//
-// Each file changes its owner when it is created, because the service may be running, and the command may be killed.
-// The process stays root, because it may need files that only root can read.
-//
-// A change that fails is a warning and no error: root can still use the file, and may be its only user.
-
 package localdisk
 
 import (
@@ -17,6 +9,14 @@ import (
 	"slices"
 	"sync"
 )
+
+// What root creates goes to the owner and group of the directory that it is in. Otherwise a command under sudo would
+// leave files that the service cannot use. For any other user, these functions change no owner.
+//
+// Each file changes its owner when it is created, because the service may be running, and the command may be killed.
+// The process stays root, because it may need files that only root can read.
+//
+// A change that fails is a warning and no error: root can still use the file, and may be its only user.
 
 // InheritOwner passes a file or directory that root has just created to the owner of its parent.
 // It leaves symbolic links alone, and files that have several names.

@@ -1,6 +1,3 @@
-// MERGED Package buildtags names the build tags that leave parts out of a program that embeds a node.
-// docs/reference/details/clients.md#build-tags describes them for users.
-
 package release
 
 import (
@@ -8,7 +5,8 @@ import (
 	"fmt"
 )
 
-// BuildTag is a build tag.
+// BuildTag leaves a part out of a program that embeds a node. docs/reference/details/clients.md#build-tags describes the
+// tags for users.
 type BuildTag string
 
 // The tags, and what each leaves out.

@@ -1,4 +1,5 @@
-// Package release holds wpd's version number. CONTRIBUTING.md says how a release is made.
+// Package release says what this program is built from: wpd's version number, the commit, and the build tags.
+// CONTRIBUTING.md says how a release is made.
 package release
 
 //go:generate go run ../../dev/versioncopies ../../..

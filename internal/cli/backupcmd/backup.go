@@ -1,4 +1,4 @@
-// Package backupcmd implements wpd backup.
+// Package backupcmd implements wpd backup and wpd restore.
 package backupcmd
 
 import (

@@ -1,5 +1,3 @@
-// MERGED Package restorecmd implements wpd restore.
-
 package backupcmd
 
 import (

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Child is this program once more, in a process that can be killed.
+// Child is the wpd executable once more, in a process that can be killed.
 type Child struct {
 	cmd    *exec.Cmd
 	Stdin  io.WriteCloser

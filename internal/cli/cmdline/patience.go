@@ -1,6 +1,3 @@
-// MERGED Package patience implements --patience for commands that transfer one stream of bytes. It takes the time
-// between two reads of the input, or two writes of the output, for a time without progress at the service.
-
 package cmdline
 
 import (
@@ -28,7 +25,8 @@ const (
 // ErrPatienceOver is the cause with which a transfer's context ends when the limit has passed.
 var ErrPatienceOver = errors.New("there was no progress for as long as --patience allows")
 
-// PatientTransfer says how long to wait for the service, and where to report.
+// PatientTransfer implements --patience for a command that transfers one stream of bytes. It takes the time between two
+// reads of the input, or two writes of the output, for a time without progress at the service.
 type PatientTransfer struct {
 	Limit    time.Duration // 0: for ever
 	Notices  io.Writer

@@ -1,7 +1,3 @@
-// MERGED Package sandbox starts a stopped single node without changing its data directory or its
-// bucket. The node runs on a temporary copy of the directory, and what it writes to the bucket
-// stays in memory. A start on the real ones would record a boot and open a chain.
-
 package connect
 
 import (
@@ -15,12 +11,18 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/drivers"
 	"github.com/wpd-io/wpd/blobstore/overlay"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/base/localdisk"
+	"github.com/wpd-io/wpd/internal/security/keys/keystore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment/journal"
 )
+
+// A sandbox starts a stopped single node without changing its data directory or its bucket. The node runs on a temporary
+// copy of the directory, and what it writes to the bucket stays in memory. A start on the real ones would record a boot
+// and open a chain.
 
 // These names in a data directory are those of package cluster.
 const lockName, versionName, raftName = "LOCK", "VERSION", "raft"
@@ -130,3 +132,25 @@ type sandboxError struct {
 
 func (e *sandboxError) Error() string { return strings.ReplaceAll(e.err.Error(), e.copy, e.original) }
 func (e *sandboxError) Unwrap() error { return e.err }
+
+// openSandboxKeyStore returns a key store whose changes stay in memory. The sandbox owns it if the node of bucketURL does.
+func openSandboxKeyStore(ctx context.Context, url, bucketURL string) (_ *blobstore.Bucket, done func() error, _ error) {
+	below, err := drivers.Open(ctx, url, blobstore.Options{ReadOnly: true})
+	if errors.Is(err, fs.ErrNotExist) { // a node would create the directory
+		memory, err := drivers.Open(ctx, "mem://", blobstore.Options{})
+		if err != nil {
+			return nil, nil, err
+		}
+		return memory, memory.Close, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	// The listing has the new objects too, because a node opens a new key store by listing it.
+	store := withChangesInMemory(ctx, below, overlay.Options{KeepBelow: true})
+	done = func() error { return errors.Join(store.Close(), below.Close()) }
+	if err := keystore.MoveOwner(ctx, store, bucketURL, ""); err != nil { // the sandbox's bucket has no URL
+		return nil, nil, errors.Join(err, done())
+	}
+	return store, done, nil
+}

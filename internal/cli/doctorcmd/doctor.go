@@ -231,14 +231,14 @@ const tryClearVerdict = "use another store; if this one was repaired since, run 
 func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Bucket) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
-	verdict, err := drivers.RecordedFailure(ctx, bucket)
+	verdict, err := blobstore.RecordedFailure(ctx, bucket)
 	switch {
 	case err != nil:
 		return err
 	case verdict == nil && c.clearVerdict:
 		fmt.Fprintln(cmd.ErrOrStderr(), "there is no verdict to clear")
 	case c.clearVerdict:
-		if err := bucket.Delete(ctx, drivers.UnsafeKey); err != nil {
+		if err := bucket.Delete(ctx, blobstore.VerdictKey); err != nil {
 			return fmt.Errorf("clear the verdict: %w", err)
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")

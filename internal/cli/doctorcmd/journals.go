@@ -161,7 +161,7 @@ func (f *journalFinding) refuse(why error, try string) {
 
 // earlierJournalVerdict is earlierVerdict for a journal bucket.
 func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Command, bucket *blobstore.Bucket, f *journalFinding) error {
-	verdict, err := drivers.RecordedFailure(ctx, bucket)
+	verdict, err := blobstore.RecordedFailure(ctx, bucket)
 	if verdict == nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (c *doctorConfig) earlierJournalVerdict(ctx context.Context, cmd *cobra.Com
 		f.refuse(verdict, tryClearVerdict)
 		return nil
 	}
-	if err := bucket.Delete(ctx, drivers.UnsafeKey); err != nil {
+	if err := bucket.Delete(ctx, blobstore.VerdictKey); err != nil {
 		return fmt.Errorf("clear the verdict: %w", err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "cleared the verdict of an earlier check of the journal bucket %s\n", f.URL)

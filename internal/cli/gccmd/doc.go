@@ -1,2 +1,2 @@
-// Package gccmd implements the commands about space in the bucket: wpd gc and wpd du.
+// Package gccmd implements the commands about space in the bucket: wpd gc, wpd du and wpd trash.
 package gccmd

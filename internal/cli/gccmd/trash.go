@@ -1,5 +1,3 @@
-// MERGED Package trashcmd implements wpd trash.
-
 package gccmd
 
 import (

@@ -1,5 +1,3 @@
-// MERGED Package cursorcmd implements wpd cursor. A read under a cursor is in package readrun.
-
 package logcmd
 
 import (

@@ -1,3 +1,3 @@
-// Package logcmd implements wpd log: it creates, lists, shows, changes, forks, trims, holds and
-// deletes logs.
+// Package logcmd implements wpd log and wpd cursor. It creates, lists, shows, changes, forks, trims, holds and deletes
+// logs. A read under a cursor is in package readcmd.
 package logcmd

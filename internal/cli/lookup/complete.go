@@ -1,5 +1,3 @@
-// MERGED Package complete offers the names of logs and topics to a shell's completion.
-
 package lookup
 
 import (

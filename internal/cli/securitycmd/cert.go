@@ -1,5 +1,3 @@
-// MERGED Package certcmd implements wpd cert.
-
 package securitycmd
 
 import (

@@ -1,5 +1,3 @@
-// MERGED Package contextcmd implements wpd context. Package connect stores the contexts and uses them.
-
 package securitycmd
 
 import (

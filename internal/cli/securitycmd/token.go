@@ -1,4 +1,3 @@
-// Package securitycmd implements wpd token.
 package securitycmd
 
 import (

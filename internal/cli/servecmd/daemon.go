@@ -56,7 +56,8 @@ func BindServe(cmd *cobra.Command) {
 	_ = cmd.Flags().MarkHidden("end-with-stdin") // it is there
 }
 
-// Daemon is a node that this process runs until it is told to stop.
+// Daemon runs a node as a server process: it opens the node from the settings, logs, reports readiness and shuts down
+// within a time limit. wpd serve, wpd dev and the benchmarks share it.
 type Daemon struct {
 	*config.Settings
 	Out    io.Writer        // for the log, and for people

@@ -1,4 +1,3 @@
-// Package topiccmd implements wpd topic: it creates, lists, shows, changes, forks and deletes
-// topics. Its subcommands append, read, tail and export are in appendcmd, readcmd and exportcmd,
-// beside those for a log.
+// Package topiccmd implements wpd topic, wpd group for Kafka's consumer groups, and wpd transaction. The subcommands
+// append, read, tail and export of wpd topic are in appendcmd, readcmd and exportcmd, beside those for a log.
 package topiccmd

@@ -1,5 +1,3 @@
-// MERGED Package transactioncmd implements wpd transaction.
-
 package topiccmd
 
 import (

@@ -1,4 +1,4 @@
-// Package verifycmd implements wpd verify.
+// Package verifycmd implements wpd verify, which checks a bucket, and wpd inspect, which prints the stored objects.
 package verifycmd
 
 import (

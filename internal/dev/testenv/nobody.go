@@ -1,8 +1,5 @@
 //go:build unix
 
-// MERGED Package nobody runs a test as the unprivileged user "nobody". Tests of file permissions need
-// that, because most CI runs as root, and the file system denies root nothing.
-
 package testenv
 
 import (
@@ -22,6 +19,8 @@ const nobodyID = 65534
 // in a process of its own, which must say that it has passed. t.TempDir is that
 // user's own then; what t holds already stays behind. t is a whole test, not
 // a part of one.
+//
+// Tests of file permissions need that, because most CI runs as root, and the file system denies root nothing.
 func RunAsNobody(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	if os.Geteuid() != 0 {

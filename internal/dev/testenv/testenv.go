@@ -1,5 +1,11 @@
-// Package testenv sets up the process of a test binary so that its tests take less time.
-// The packages whose tests run for more than a few seconds call [Prepare] in their TestMain.
+// Package testenv decides which tests run and at what size, and sets up the process of a test binary.
+//
+// The quick tests of "go test ./..." must pass on a busy machine. A test that depends on real time, or
+// a variant that takes minutes, calls [FullOnly] or scales itself with [Pick]. The script .ci/full
+// sets WPD_TEST_FULL=1, which turns everything on. Before a release it also sets WPD_TEST_SIZE=gate:
+// every test then runs, but with the gate's seeds and sizes.
+//
+// The packages whose tests run for more than a few seconds call [Prepare] in their TestMain, so that they take less time.
 package testenv
 
 import (

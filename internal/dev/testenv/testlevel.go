@@ -1,10 +1,3 @@
-// MERGED Package testlevel separates the quick tests of "go test ./..." from the full run.
-//
-// The quick tests must pass on a busy machine. A test that depends on real time, or
-// a variant that takes minutes, calls [FullOnly] or scales itself with [Pick]. The script .ci/full
-// sets WPD_TEST_FULL=1, which turns everything on. Before a release it also sets WPD_TEST_SIZE=gate:
-// every test then runs, but with the gate's seeds and sizes.
-
 package testenv
 
 import (

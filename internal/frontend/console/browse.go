@@ -1,10 +1,3 @@
-// MERGED Package browse finds one page of a topic's committed records, across its partitions and in
-// either direction. Records are ordered by append time, then by partition, then by LSN. Append times
-// never decrease within a log, so each place in that order is one LSN in each partition.
-//
-// The node keeps nothing between calls. A call that runs out of time returns the ranges that it
-// has not scanned, and the caller passes them to the next.
-
 package console
 
 import (
@@ -72,7 +65,12 @@ type BrowseQuery struct {
 	Cutoff *BrowsePosition `json:"cutoff"`
 }
 
-// Browse returns the page. It begins no further work after scanning for that long, but always makes progress.
+// Browse finds one page of a topic's committed records, across its partitions and in either direction. Records are
+// ordered by append time, then by partition, then by LSN. Append times never decrease within a log, so each place in
+// that order is one LSN in each partition.
+//
+// Browse begins no further work after scanning for scanTime, but always makes progress. The node keeps nothing between
+// calls: the page has the ranges that were not scanned, and the caller passes them to the next call.
 // A search by key or filter counts against the read quota of the context's caller.
 func Browse(ctx context.Context, logs BrowseLogs, partitions []fragment.LogID, q BrowseQuery, scanTime time.Duration) (*BrowsePage, error) {
 	var quota *readquota.Quota

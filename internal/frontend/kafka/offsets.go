@@ -41,8 +41,7 @@ type offsetHandler struct {
 // newOffsetHandler returns a handler whose searches by time hold at most so many slices of logs,
 // which the cache may have dropped.
 func newOffsetHandler(logs logservice.Router, index TimeIndex, slicesMax int) *offsetHandler {
-	reads := make(slots, slicesMax)
-	return &offsetHandler{logs: logs, times: &timeSearcher{logs: logs, index: index, Enter: reads.enter, Leave: reads.leave}}
+	return &offsetHandler{logs: logs, times: &timeSearcher{logs: logs, index: index, reads: make(slots, slicesMax)}}
 }
 
 func (h *offsetHandler) apis() []*endpoint {

@@ -1,6 +1,3 @@
-// MERGED Package scram is the server's side of SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802), as Kafka
-// clients speak them. Package auth has the users, and limits failed logins.
-
 package kafka
 
 import (
@@ -30,7 +27,8 @@ const scramBytesMax = 4 << 10
 // errMalformedSCRAM stands for the library's errors, which quote the client's message.
 var errMalformedSCRAM = fmt.Errorf("%w: the SCRAM message is malformed; want one of RFC 5802 without channel binding, of up to %d bytes", api.ErrUnauthenticated, scramBytesMax)
 
-// scramExchange is one login.
+// scramExchange is the server's side of one login by SCRAM-SHA-256 or SCRAM-SHA-512 (RFC 5802), as Kafka clients speak
+// them. Package auth has the users, and limits failed logins.
 type scramExchange struct {
 	authorizer   *auth.Authorizer
 	action, peer string

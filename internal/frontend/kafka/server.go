@@ -6,7 +6,7 @@
 //
 //	produceHandler      produce.go
 //	fetchHandler        fetch*.go, readers.go
-//	offsetHandler       offsets.go
+//	offsetHandler       offsets.go, timesearch*.go
 //	metadataHandler     metadata*.go
 //	coordinatorHandler  coordinator.go
 //	groupHandler        group*.go

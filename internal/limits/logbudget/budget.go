@@ -1,5 +1,6 @@
-// Package logbudget refuses new logs before their metadata fill the memory of a cluster's smallest node.
+// Package logbudget bounds the memory that logs take: how many there may be, and how long an unused one stays loaded.
 //
+// It refuses new logs before their metadata fill the memory of a cluster's smallest node.
 // It compares an estimate with a fixed part of the memory limit. Unlike the measured heap of package memlimit, that does
 // not change with the load or a restart, so a refusal is a limit error that clients do not repeat.
 //

@@ -1,14 +1,12 @@
-// MERGED Package idlelogs says when a node stops spending memory and work on a log that is not used.
-//
-// A node first evicts the log from its table, which costs nothing to undo. The log stays attached, so every
-// index of its chain still has its state. Once most logs of a chain are idle, the writer replaces the chain.
-// They then cost only their metadata, but the next append to each needs a new attachment.
-
 package logbudget
 
 import "time"
 
-// IdlePolicy has the thresholds.
+// IdlePolicy says when a node stops spending memory and work on a log that is not used.
+//
+// A node first evicts the log from its table, which costs nothing to undo. The log stays attached, so every
+// index of its chain still has its state. Once most logs of a chain are idle, the writer replaces the chain.
+// They then cost only their metadata, but the next append to each needs a new attachment.
 type IdlePolicy struct {
 	// Resident is how many logs a node keeps in its table, however long they are unused.
 	Resident int

@@ -1,7 +1,3 @@
-// MERGED Package largebatch bounds the memory of Kafka batches that decompress to more than any other
-// batch does. One of them can take 64 MiB, so a node's producers and readers take turns. The turn
-// belongs to the process, as the memory limit does.
-
 package memlimit
 
 import (
@@ -26,8 +22,9 @@ func IsLargeBatch(b fragment.Batch) bool {
 	return compressed && b.RawLen() > fragment.EntryBytesMax
 }
 
-// LargeBatchTurn is the right to hold one large batch decompressed. The zero value holds nothing. Not safe
-// for concurrent use.
+// LargeBatchTurn is the right to hold one large batch decompressed: a Kafka batch that decompresses to more than any other
+// batch does. One of them can take 64 MiB, so a node's producers and readers take turns. The turn belongs to the process,
+// as the memory limit does. The zero value holds nothing. Not safe for concurrent use.
 type LargeBatchTurn struct {
 	release func()
 	expiry  *time.Timer

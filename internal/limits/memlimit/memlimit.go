@@ -1,6 +1,6 @@
 // Package memlimit keeps what no budget bounds within a node's memory limit: the state of producers and
-// groups, large atomic appends, and compressors. It measures the memory in use instead of adding up
-// estimates, so the metadata and everything else count too.
+// groups, large atomic appends, compressors, and large Kafka batches. It measures the memory in use instead
+// of adding up estimates, so the metadata and everything else count too.
 //
 // Only what is new asks for admission. What is stored is loaded in any case, or a restart could not serve it.
 //

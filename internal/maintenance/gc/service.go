@@ -1,14 +1,14 @@
-// Package gc gives space back. It runs these steps on a node, in the background and when an
-// operator asks:
+// Package gc runs the cycles of garbage collection, which give space in the bucket back. It runs these steps on a
+// node, in the background and when an operator asks:
 //
-//   - Retention trims logs to their limits: package gc/retention.
+//   - Retention trims logs to their limits: package wal/retention.
 //   - The trash loses the items that have outlived its window.
 //   - Cleaning compacts logs by key: package internal/maintenance/keycompact.
-//   - Compaction copies a chain's live batches into packs: package gc/repack.
+//   - Compaction copies a chain's live batches into packs: package internal/maintenance/compaction.
 //   - Collection deletes the objects that are dead: package gc/collect.
 //
-// Beside them, gc/survey forecasts what a cycle would delete, gc/reserve keeps disk space for
-// a cycle, gc/save writes checkpoints between cycles, and gc/agenda keeps retention and cleaning from idle logs.
+// Beside them, [Survey] forecasts what a cycle would delete, gc/reserve keeps disk space for
+// a cycle, and gc/save writes checkpoints between cycles.
 //
 // In the background each node trims the logs and compacts the chains that it writes. The
 // leader also trims the logs that have no writer, purges the trash, compacts and retires sealed

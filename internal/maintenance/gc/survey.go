@@ -1,10 +1,3 @@
-// MERGED Package survey works out what a whole cycle of garbage collection would delete, and what
-// each log takes of the bucket. It changes nothing.
-//
-// It joins two sources: the objects that are dead already (package collect), and a forecast
-// of compaction (package compaction). A plan reads the head of every object that would go, as the
-// cycle would; the usage takes their sizes from a listing. Those of the others come from the indexes.
-
 package gc
 
 import (
@@ -23,6 +16,12 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+// A survey works out what a whole cycle would delete, and what each log takes of the bucket. It changes nothing.
+//
+// It joins two sources: the objects that are dead already (package collect), and a forecast of compaction (package
+// compaction). A plan reads the head of every object that would go, as the cycle would; the usage takes their sizes from
+// a listing. Those of the others come from the indexes.
 
 const (
 	readsAtOnce = 256

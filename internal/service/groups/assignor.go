@@ -1,6 +1,3 @@
-// MERGED Package assignor shares partitions among the members of a consumer group, for the protocol in
-// which the coordinator assigns them (KIP-848).
-
 package groups
 
 import (
@@ -19,9 +16,9 @@ type assignorMember struct {
 	Has    []fragment.LogID // its part of the last result
 }
 
-// assignor gives each partition of a topic to one subscriber, and returns each member's partitions,
-// sorted. topics has the partitions by number. Given its own result, a assignor changes nothing, so a
-// new coordinator causes no rebalance.
+// An assignor shares partitions among the members of an incremental group. It gives each partition of a topic to one
+// subscriber, and returns each member's partitions, sorted. topics has the partitions by number. Given its own result,
+// an assignor changes nothing, so a new coordinator causes no rebalance.
 type assignor func(members []assignorMember, topics map[string][]fragment.LogID) [][]fragment.LogID
 
 // DefaultAssignor is for groups whose members name no assignor.

@@ -1,6 +1,3 @@
-// MERGED Package kept is the part of a shard that belongs to the trash: for each item, the positions that groups or
-// cursors had in its logs. It has the records, their bound and their stored form. Package shardlog fills it.
-
 package shardlog
 
 import (
@@ -12,6 +9,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 )
+
+// A part of a shard belongs to the trash: for each item, the positions that groups or cursors had in its logs. This file
+// has the records and their bound, kept_entry.go their stored form, and trash.go fills them.
 
 const (
 	// keptBytesMax bounds the positions of a shard. They count against none of the limits of groups and cursors.

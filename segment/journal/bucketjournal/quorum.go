@@ -8,10 +8,10 @@ import (
 	"github.com/wpd-io/wpd/segment/journal"
 )
 
-// CheckUnfenced returns nil if no sealer had fenced a chain when the call began. It changes nothing in the buckets.
+// checkUnfenced returns nil if no sealer had fenced a chain when the call began. It changes nothing in the buckets.
 //
 // A sealer creates stop in a fence quorum of the members, and nothing deletes it. Every quorum has one of those.
-func (s *Set) CheckUnfenced(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error {
+func (s *Set) checkUnfenced(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error {
 	unfenced := func(c chainSlots, ctx context.Context) (none struct{}, _ error) {
 		stopped, err := c.stopped(ctx)
 		if stopped {

@@ -1,13 +1,3 @@
-// MERGED Package successor lets a stateless node rule out a serving successor while its main bucket does not answer.
-//
-// Only a newer instance can revoke a token or erase a key without this one's knowledge. Before it serves its first
-// call, it fences the journal buckets of each earlier chain that has logs. So no such call was served while one of
-// those chains is unfenced.
-//
-// That is less than cluster.Member.Confirm proves: a successor may already own the metadata, and the last record of
-// this instance may be stored without an answer. If that record takes the last log off the chain, the fence comes only
-// with the successor's sweep, just after its start. So the check must not stand in for a read barrier or guard a deletion.
-
 package bucketjournal
 
 import (
@@ -17,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -34,15 +23,19 @@ type SuccessorMember interface {
 	Err() error
 }
 
-// SuccessorJournals is a bucketjournal.Set.
-type SuccessorJournals interface {
-	CheckUnfenced(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error
-}
-
-// SuccessorCheck asks the main bucket and the journal buckets for a successor. Safe for concurrent use.
+// SuccessorCheck lets a stateless node rule out a serving successor, also while its main bucket does not answer. Safe for
+// concurrent use.
+//
+// Only a newer instance can revoke a token or erase a key without this one's knowledge. Before it serves its first
+// call, it fences the journal buckets of each earlier chain that has logs. So no such call was served while one of
+// those chains is unfenced.
+//
+// That is less than cluster.Member.Confirm proves: a successor may already own the metadata, and the last record of
+// this instance may be stored without an answer. If that record takes the last log off the chain, the fence comes only
+// with the successor's sweep, just after its start. So the check must not stand in for a read barrier or guard a deletion.
 type SuccessorCheck struct {
 	member   SuccessorMember
-	journals SuccessorJournals
+	journals *Set
 
 	// Concurrent calls share a round of reads, because every unknown token causes a call.
 	turn   chan struct{} // held during a round
@@ -51,7 +44,7 @@ type SuccessorCheck struct {
 }
 
 // NewSuccessorCheck returns the SuccessorCheck of a stateless member.
-func NewSuccessorCheck(m SuccessorMember, j SuccessorJournals) *SuccessorCheck {
+func NewSuccessorCheck(m SuccessorMember, j *Set) *SuccessorCheck {
 	return &SuccessorCheck{member: m, journals: j, turn: make(chan struct{}, 1)}
 }
 
@@ -103,7 +96,7 @@ func (c *SuccessorCheck) checkChain(ctx context.Context) error {
 	if chain == nil {
 		return errNoJournalChain
 	}
-	if err := c.journals.CheckUnfenced(ctx, chain.Epoch, chain.JournalNonce, chain.JournalBuckets); err != nil {
+	if err := c.journals.checkUnfenced(ctx, chain.Epoch, chain.JournalNonce, chain.JournalBuckets); err != nil {
 		return err
 	}
 	// A chain that this instance has sealed meanwhile gets no fence.

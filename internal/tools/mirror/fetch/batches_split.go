@@ -1,6 +1,3 @@
-// MERGED Package batches turns what a Kafka broker answers to a fetch into the batches of an importing log. A record's LSN
-// is its offset + 1.
-
 package fetch
 
 import (

@@ -1,7 +1,10 @@
-// Package fetch reads many partitions of a Kafka cluster with read_committed, as raw batches. Each broker has one
-// request in flight, while the answer to the one before is handled. So the memory does not depend on the number of
-// partitions. The package does not find leaders, and repeats nothing: after any error its caller must check that the
-// partition still has the same history.
+// Package fetch reads many partitions of a Kafka cluster with read_committed, and converts their batches for importing logs.
+//
+// Each broker has one request in flight, while the answer to the one before is handled. So the memory does not depend on
+// the number of partitions. The package does not find leaders, and repeats nothing: after any error its caller must check
+// that the partition still has the same history.
+//
+// A [Converter] appends the batches to a log. A record's LSN is its offset + 1.
 package fetch
 
 import (

@@ -1,5 +1,5 @@
-// Package source says how to reach the Kafka cluster that a mirror copies, and which of its topics
-// are meant. It reads the login from the properties file of a Java or librdkafka client.
+// Package source describes the Kafka cluster that a mirror copies: how to reach it, which of its topics are meant, and
+// their settings in wpd's terms. It reads the login from the properties file of a Java or librdkafka client.
 //
 // A security setting that the package does not support is an error. Errors and warnings name
 // settings and lines, and never quote a value that can be a secret.

@@ -1,5 +1,3 @@
-// MERGED Package topicconfig reads the settings of a source's topics, and maps them to those of wpd.
-
 package source
 
 import (
@@ -24,7 +22,7 @@ type MappedConfig struct {
 	Values topics.Values
 	// Effective has Values, and the settings that have wpd's default at the source.
 	Effective topics.Values
-	// LeftOutSetting are the settings that do not carry over, or only in part, by name.
+	// LeftOut are the settings that do not carry over, or only in part, by name.
 	LeftOut []LeftOutSetting
 	// ContentType is that of a wpd's log; empty if it has none.
 	ContentType string

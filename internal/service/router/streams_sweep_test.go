@@ -20,6 +20,7 @@ import (
 
 // sweepWorld is the metadata, and a writer that says of every log that it lasts another day.
 type sweepWorld struct {
+	Meta  // only View and Identity are called
 	t     *testing.T
 	state *fsm.State
 	views int

@@ -1,4 +1,5 @@
-// Package telemetry makes a component's Prometheus metrics, and registers them together.
+// Package telemetry has what components report about themselves with: Prometheus metrics, a limit on repeated log messages,
+// and the processor time and memory of the process.
 package telemetry
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics holds the metrics that it has made. It is not safe for concurrent use.
+// Metrics makes a component's Prometheus metrics, and registers them together. It is not safe for concurrent use.
 type Metrics struct {
 	Prefix string // of each name
 	// Shared, if not nil, gets each metric at once and for good. If it has one of that name

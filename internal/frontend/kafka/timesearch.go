@@ -1,11 +1,3 @@
-// MERGED Package timesearch finds the records of a log by their Kafka timestamps, which may be in any order.
-//
-// Indexes bound the timestamps of cuts and of slices, and a search reads only the slices whose bound
-// is high enough. Slices from before feature level 5 have no bound, so a search reads them all. It
-// remembers their bounds in memory, and a search that has timed out goes on where it stopped.
-//
-// A search counts against the read quota of the context's caller.
-
 package kafka
 
 import (
@@ -32,13 +24,17 @@ type TimeIndex interface {
 	RowsByRecordTime(ctx context.Context, log fragment.LogID, from, to fragment.LSN, millis int64) (next fragment.LSN, _ []fragment.Row, _ error)
 }
 
-// timeSearcher searches logs. Safe for concurrent use.
+// timeSearcher finds the records of a log by their Kafka timestamps, which may be in any order. Safe for concurrent use.
+//
+// Indexes bound the timestamps of cuts and of slices, and a search reads only the slices whose bound
+// is high enough. Slices from before feature level 5 have no bound, so a search reads them all. It
+// remembers their bounds in memory, and a search that has timed out goes on where it stopped.
+//
+// A search counts against the read quota of the context's caller.
 type timeSearcher struct {
 	logs  logservice.Logs
 	index TimeIndex
-	// Enter waits until one more stream may be open, and Leave follows when that is closed.
-	Enter func(context.Context) error
-	Leave func()
+	reads slots // one for each open stream
 
 	learned learnedBounds
 }
@@ -175,10 +171,10 @@ func (s *timeSearch) eachPart(ctx context.Context, in timeSpan, f func(context.C
 
 // read looks at the records of a span.
 func (s *timeSearch) read(ctx context.Context, in timeSpan) error {
-	if err := s.Enter(ctx); err != nil {
+	if err := s.reads.enter(ctx); err != nil {
 		return err
 	}
-	defer s.Leave()
+	defer s.reads.leave()
 	for in.from < in.to && !s.done {
 		err := s.stream(ctx, &in)
 		if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {

@@ -15,10 +15,20 @@ import (
 	"github.com/wpd-io/wpd/wal/logcall"
 )
 
+// A streaming append does for a client in any language what a wpd.Writer does for itself: the node pipelines one
+// producer's batches, and sends them again after a take-over. entries_stream.go has the gRPC messages.
+//
+// The node keeps nothing between streams. The client numbers its entries, and holds the producer's identity as an
+// opaque value, with which a later stream resumes under the same epoch and generation. The log's producer table
+// then makes it harmless that two streams send the same batch.
+//
+// That no longer holds once the client sends other entries under the sequences of refused ones. So if a copy of
+// those may still be on its way, the node raises the producer's epoch before it reports the refusal.
+
 // flightCostMin is what a batch counts for at least, so that the limits on bytes bound the number of batches too.
 const flightCostMin = 4 << 10
 
-// appendClient is the front end's side of a stream.
+// appendClient is the gRPC side of a stream.
 type appendClient interface {
 	// Receive returns the next batch, or io.EOF after the last. It may block until Run has returned.
 	Receive(ctx context.Context) (streamBatch, error)
@@ -37,7 +47,7 @@ type streamBatch struct {
 	Sequence uint64 // of its first entry
 	Entries  []fragment.Entry
 	IfTail   fragment.LSN
-	Refusal  error // why the front end could not decode the entries
+	Refusal  error // why the entries could not be decoded
 }
 
 // streamAnswer says that a batch is durable. Ack is zero if the log has forgotten its LSNs.

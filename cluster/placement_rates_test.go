@@ -20,7 +20,7 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 	}
 	var tracker RateTracker
 	counters := make(map[fragment.LogID]uint64)
-	var busiest []TrackedRate
+	var busiest []LogRate
 	var sum uint64
 	for i := range 6 {
 		for log, s := range steps {
@@ -29,7 +29,7 @@ func TestOnlySteadyLogsCount(t *testing.T) {
 		busiest, sum = tracker.Sample(maps.All(counters))
 		require.Equal(t, i < rateSamples-1, len(busiest) == 0, "sample %d", i)
 	}
-	require.Equal(t, []TrackedRate{{2, 3_000_000}, {1, 1_000_000}}, busiest)
+	require.Equal(t, []LogRate{{2, 3_000_000}, {1, 1_000_000}}, busiest)
 	require.EqualValues(t, 4_000_000, sum)
 
 	busiest, _ = tracker.Sample(maps.All(map[fragment.LogID]uint64{1: mb}))
@@ -46,7 +46,7 @@ func TestBusiestAreBounded(t *testing.T) {
 		})
 		if i == rateSamples-1 {
 			require.Len(t, busiest, busiestLogsMax)
-			require.Equal(t, TrackedRate{100, 1_000_000}, busiest[0])
+			require.Equal(t, LogRate{100, 1_000_000}, busiest[0])
 			require.EqualValues(t, 5050*10_000, sum)
 		}
 	}

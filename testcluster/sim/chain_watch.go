@@ -1,9 +1,3 @@
-// MERGED Package recoveries checks what the random tests recover.
-//
-// A [bucketCopy] of a cluster is recovered, started, and compared with the original's history. A [ChainWatch]
-// knows which logs depend on journals, and which chains were sealed from them. It watches what is
-// created in the bucket, because collection may delete the evidence later.
-
 package sim
 
 import (
@@ -16,7 +10,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// ChainWatch is a store that notes the objects of chains. Safe for concurrent use.
+// ChainWatch is a store that knows which logs depend on journals, and which chains were sealed from them. It notes what is
+// created in the bucket, because collection may delete the evidence later. Safe for concurrent use.
 type ChainWatch struct {
 	blobstore.Raw
 

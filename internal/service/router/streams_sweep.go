@@ -1,5 +1,3 @@
-// MERGED Package sweep deletes the HTTP streams that have expired without a request.
-
 package router
 
 import (
@@ -26,16 +24,11 @@ const (
 	asksAtOnce = 128
 )
 
-// sweepMeta is the replicated metadata. The contracts are those of cluster.Member.
-type sweepMeta interface {
-	View(func(*fsm.State))
-	Identity() string
-}
-
-// sweepJob returns the job that deletes expired logs that no request comes for, if this node writes them or no node does.
+// sweepJob returns the job that deletes the HTTP streams that have expired without a request, if this node writes them or
+// no node does.
 // A log's writer deletes it when it is asked for its state, so the job only asks, and not before the time that the
 // last answer gave. A round looks at the logs that have changed or are due. Rounds may be called concurrently.
-func sweepJob(w streams.Writer, meta sweepMeta, logger *slog.Logger) jobs.Job {
+func sweepJob(w streams.Writer, meta Meta, logger *slog.Logger) jobs.Job {
 	s := &sweeper{
 		writer: w, meta: meta, logger: logger, busy: make(chan struct{}, 1),
 		queue: btree.NewG(32, dueLog.before), elsewhere: make(map[fragment.Epoch]map[fragment.LogID]bool),
@@ -45,7 +38,7 @@ func sweepJob(w streams.Writer, meta sweepMeta, logger *slog.Logger) jobs.Job {
 
 type sweeper struct {
 	writer streams.Writer
-	meta   sweepMeta
+	meta   Meta
 	logger *slog.Logger
 
 	busy chan struct{} // held during a round; guards the fields below

@@ -1,6 +1,3 @@
-// MERGED Package lograte finds the logs of a node that have steady traffic. The leader balances by
-// them: a move takes effect too late to help with a burst.
-
 package cluster
 
 import (
@@ -18,27 +15,22 @@ const (
 	// busiestLogsMax bounds the logs that Sample returns.
 	busiestLogsMax = 32
 
-	// A log is steady if, between its last samples, it never took less than 1/spread of its most.
+	// A log is steady if, between its last samples, it never took less than 1/rateSpread of its most.
 	rateSamples = 5
 	rateSpread  = 4
 	// busyRateMin is the rate, in bytes per second, below which a log counts as idle.
 	busyRateMin = 1 << 10
 )
 
-// TrackedRate is the steady traffic of a log.
-type TrackedRate struct {
-	Log         fragment.LogID
-	BytesPerSec uint64
-}
-
-// RateTracker remembers the recent samples. The zero value is ready. Not safe for concurrent use.
+// RateTracker finds the logs of a node that have steady traffic. The leader balances by them, because a move takes effect
+// too late to help with a burst. The zero value is ready. Not safe for concurrent use.
 type RateTracker struct {
 	logs map[fragment.LogID][]uint64 // the oldest first
 }
 
 // Sample takes the byte counters of the logs that had appends lately, and forgets all others.
 // It returns the busiest steady logs in descending order, and the sum of all steady logs.
-func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []TrackedRate, sum uint64) {
+func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busiest []LogRate, sum uint64) {
 	next := make(map[fragment.LogID][]uint64)
 	for log, bytes := range counters {
 		seen := t.logs[log]
@@ -51,11 +43,11 @@ func (t *RateTracker) Sample(counters iter.Seq2[fragment.LogID, uint64]) (busies
 		seen = append(seen, bytes)
 		next[log] = seen
 		if rate := steadyRate(seen); rate >= busyRateMin {
-			busiest, sum = append(busiest, TrackedRate{log, rate}), sum+rate
+			busiest, sum = append(busiest, LogRate{log, rate}), sum+rate
 		}
 	}
 	t.logs = next
-	slices.SortFunc(busiest, func(a, b TrackedRate) int {
+	slices.SortFunc(busiest, func(a, b LogRate) int {
 		return cmp.Or(cmp.Compare(b.BytesPerSec, a.BytesPerSec), cmp.Compare(a.Log, b.Log))
 	})
 	return busiest[:min(len(busiest), busiestLogsMax)], sum

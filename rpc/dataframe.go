@@ -1,5 +1,3 @@
-// MERGED Package frames has the buffers that gRPC receives data into.
-
 package rpc
 
 import (
@@ -8,11 +6,11 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// DataFrameBytes is the most data that gRPC puts into one frame.
+// DataFrameBytes is the most data that gRPC puts into one HTTP/2 frame.
 const DataFrameBytes = 16 << 10
 
-// DataFramePool has buffers for what comes in frames of data. gRPC's own clears each before it is
-// overwritten, which is several percent of the time of who receives much.
+// DataFramePool has the buffers that gRPC receives data into. gRPC's own pool clears each before it is
+// overwritten, which takes several percent of a busy receiver's time.
 type DataFramePool struct {
 	mem.BufferPool // for all other sizes
 	whole          sync.Pool

@@ -1,3 +1,0 @@
-// MERGED Package keycmd implements wpd key, for the key store and its master keys.
-
-package securitycmd

@@ -1,3 +1,0 @@
-// MERGED Package groupcmd implements wpd group, for Kafka's consumer groups.
-
-package topiccmd

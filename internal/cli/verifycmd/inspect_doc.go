@@ -1,3 +1,0 @@
-// MERGED Package inspectcmd implements wpd inspect, which prints the stored objects.
-
-package verifycmd
