@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/segment/indexstore"
 )
 
-// object is what is about to be deleted.
-type object struct {
+// deletedObject is what is about to be deleted.
+type deletedObject struct {
 	key     string
 	epoch   fragment.Epoch // 0: it belongs to no chain
 	inChain bool           // it lies under chains/
@@ -29,8 +29,8 @@ type object struct {
 	record    checkpoint.ID // if it is a record of a stateless node's metadata; a true fence is permanent
 }
 
-func describe(key string, body []byte, deletedBefore bool) object {
-	o := object{key: key}
+func describeDeleted(key string, body []byte, deletedBefore bool) deletedObject {
+	o := deletedObject{key: key}
 	if f, err := fragment.Decode(body); err == nil {
 		o.slices = f.Directory.Slices
 	}
@@ -58,7 +58,7 @@ func describe(key string, body []byte, deletedBefore bool) object {
 }
 
 // needsRecord says why a record of the metadata is needed, if it is.
-func (s *deleteCheck) needsRecord(o object) string {
+func (s *deleteCheck) needsRecord(o deletedObject) string {
 	switch {
 	case o.permanent:
 		return "it is a fence"
@@ -68,29 +68,29 @@ func (s *deleteCheck) needsRecord(o object) string {
 	return ""
 }
 
-func (o object) isRecord() bool { return o.record != checkpoint.ID{} }
+func (o deletedObject) isRecord() bool { return o.record != checkpoint.ID{} }
 
-// view is what one state of the metadata says about an object. It outlives the state's lock.
-type view struct {
+// metadataView is what one state of the metadata says about an object. It outlives the state's lock.
+type metadataView struct {
 	name  string
 	id    checkpoint.ID
 	chain *fsm.Chain // nil: unknown
-	live  []span     // the object's entries that their log, a fork of it or the trash still needs
+	live  []logSpan  // the object's entries that their log, a fork of it or the trash still needs
 }
 
-// span is the entries [from, to) of a log.
-type span struct {
+// logSpan is the entries [from, to) of a log.
+type logSpan struct {
 	log      fragment.LogID
 	from, to fragment.LSN
 }
 
-func viewOf(m *fsm.State, name string, o object) view {
-	v := view{name: name, id: checkpoint.Of(m)}
+func metadataViewOf(m *fsm.State, name string, o deletedObject) metadataView {
+	v := metadataView{name: name, id: checkpoint.Of(m)}
 	v.chain, _ = m.Chain(o.epoch)
 	for _, x := range o.slices {
 		end := x.First + fragment.LSN(x.Count)
 		if l, ok := m.Log(x.Log); ok && end > l.First {
-			v.live = append(v.live, span{x.Log, max(x.First, l.First), end})
+			v.live = append(v.live, logSpan{x.Log, max(x.First, l.First), end})
 		}
 	}
 	// Not by State.Uses, which is what the compactor relies on.
@@ -107,32 +107,32 @@ func viewOf(m *fsm.State, name string, o object) view {
 }
 
 // addShared adds the entries of an object that a fork shares.
-func (v *view) addShared(l *fsm.Log, o object) {
+func (v *metadataView) addShared(l *fsm.Log, o deletedObject) {
 	if l.Fork == nil {
 		return
 	}
 	for _, shared := range l.Fork.Shared {
 		for _, x := range o.slices {
 			if from, to := max(x.First, l.First), min(x.End(), shared.End); x.Attachment == shared.Attachment && from < to {
-				v.live = append(v.live, span{x.Log, from, to})
+				v.live = append(v.live, logSpan{x.Log, from, to})
 			}
 		}
 	}
 }
 
 // addTrashed adds the entries of an object that a log had when the trash took it.
-func (v *view) addTrashed(l fsm.TrashedLog, o object) {
+func (v *metadataView) addTrashed(l fsm.TrashedLog, o deletedObject) {
 	last, _ := l.Last()
 	for _, x := range o.slices {
 		from, to := max(x.First, l.First), min(x.End(), cmp.Or(l.Tail, fsm.NoEnd))
 		if x.Log == l.ID && x.Attachment <= last.Attachment && from < to {
-			v.live = append(v.live, span{x.Log, from, to})
+			v.live = append(v.live, logSpan{x.Log, from, to})
 		}
 	}
 }
 
 // neededIn returns why a view needs an object, or "".
-func (s *deleteCheck) neededIn(ctx context.Context, v view, o object) (string, error) {
+func (s *deleteCheck) neededIn(ctx context.Context, v metadataView, o deletedObject) (string, error) {
 	c := v.chain
 	if c == nil {
 		return "its chain is unknown", nil
@@ -165,7 +165,7 @@ func (s *deleteCheck) neededIn(ctx context.Context, v view, o object) (string, e
 }
 
 // listedBy returns which root of cuts has a part, or "".
-func (s *deleteCheck) listedBy(ctx context.Context, cuts []fragment.Cut, o object) (string, error) {
+func (s *deleteCheck) listedBy(ctx context.Context, cuts []fragment.Cut, o deletedObject) (string, error) {
 	for _, c := range cuts {
 		if c.Index.Key == "" {
 			continue
@@ -182,7 +182,7 @@ func (s *deleteCheck) listedBy(ctx context.Context, cuts []fragment.Cut, o objec
 }
 
 // neededBy returns why the indexes of cuts need an object that holds live, or "".
-func (s *deleteCheck) neededBy(ctx context.Context, cuts []fragment.Cut, live []span, o object) (string, error) {
+func (s *deleteCheck) neededBy(ctx context.Context, cuts []fragment.Cut, live []logSpan, o deletedObject) (string, error) {
 	live = slices.Clone(live)
 	for _, c := range cuts {
 		if !c.Compacted() && len(live) == 0 {
@@ -202,7 +202,7 @@ func (s *deleteCheck) neededBy(ctx context.Context, cuts []fragment.Cut, live []
 				}
 			}
 		}
-		live = slices.DeleteFunc(live, func(x span) bool { return x.from >= x.to })
+		live = slices.DeleteFunc(live, func(x logSpan) bool { return x.from >= x.to })
 	}
 	if len(live) > 0 {
 		return fmt.Sprintf("no index has another place for its entries [%d, %d) of log %d", live[0].from, live[0].to, live[0].log), nil
@@ -210,13 +210,13 @@ func (s *deleteCheck) neededBy(ctx context.Context, cuts []fragment.Cut, live []
 	return "", nil
 }
 
-// index is what the rows of an index object cover.
-type index struct {
-	objects map[string]bool           // by key
-	spans   map[fragment.LogID][]span // in order; adjacent ones are joined
+// indexSummary is what the rows of an index object cover.
+type indexSummary struct {
+	objects map[string]bool              // by key
+	spans   map[fragment.LogID][]logSpan // in order; adjacent ones are joined
 }
 
-func (s *deleteCheck) index(ctx context.Context, ref fragment.IndexRef, e fragment.Epoch) (*index, error) {
+func (s *deleteCheck) index(ctx context.Context, ref fragment.IndexRef, e fragment.Epoch) (*indexSummary, error) {
 	if x := s.indexes[ref]; x != nil {
 		return x, nil
 	}
@@ -224,7 +224,7 @@ func (s *deleteCheck) index(ctx context.Context, ref fragment.IndexRef, e fragme
 	if err != nil {
 		return nil, err
 	}
-	x := summarize(rows, e)
+	x := summarizeIndex(rows, e)
 	for c := range root.Copies() {
 		x.objects[c.Key] = true
 	}
@@ -232,8 +232,8 @@ func (s *deleteCheck) index(ctx context.Context, ref fragment.IndexRef, e fragme
 	return x, nil
 }
 
-func summarize(x *fragment.Index, e fragment.Epoch) *index {
-	sum := &index{objects: make(map[string]bool), spans: make(map[fragment.LogID][]span)}
+func summarizeIndex(x *fragment.Index, e fragment.Epoch) *indexSummary {
+	sum := &indexSummary{objects: make(map[string]bool), spans: make(map[fragment.LogID][]logSpan)}
 	for _, l := range x.Logs {
 		spans := sum.spans[l.Log]
 		for _, r := range l.Rows {
@@ -242,7 +242,7 @@ func summarize(x *fragment.Index, e fragment.Epoch) *index {
 			if last := len(spans) - 1; last >= 0 && spans[last].to == r.First {
 				spans[last].to = end
 			} else {
-				spans = append(spans, span{l.Log, r.First, end})
+				spans = append(spans, logSpan{l.Log, r.First, end})
 			}
 		}
 		sum.spans[l.Log] = spans

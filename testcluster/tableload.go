@@ -1,9 +1,3 @@
-// MERGED Package tableload keeps a table in a log that is compacted by key, for the simulation and the chaos
-// test. Every replay of the log must give the model's table.
-//
-// Each append is conditional, and an entry follows from the seed and its LSN. So the model knows the
-// table at every tail, whatever became of the appends whose outcome is unknown.
-
 package testcluster
 
 import (
@@ -22,8 +16,12 @@ import (
 	"github.com/wpd-io/wpd/internal/base/retry"
 )
 
-// Table is one such log. It is safe for concurrent use.
-type Table struct {
+// TableLoad is a workload that keeps a table in a log that is compacted by key, for the simulation and the chaos test.
+// Every replay of the log must give the model's table. It is safe for concurrent use.
+//
+// Each append is conditional, and an entry follows from the seed and its LSN. So the model knows the
+// table at every tail, whatever became of the appends whose outcome is unknown.
+type TableLoad struct {
 	Name   string
 	Seed   uint64
 	Config wpd.LogConfig
@@ -36,10 +34,10 @@ type Table struct {
 }
 
 // Replays returns how many replays have passed cleaned LSNs and were compared with the model.
-func (t *Table) Replays() int { return int(t.replays.Load()) }
+func (t *TableLoad) Replays() int { return int(t.replays.Load()) }
 
 // entry returns the entry at an LSN. Some keys change often, and others outlast many cleanings.
-func (t *Table) entry(lsn wpd.LSN) wpd.Entry {
+func (t *TableLoad) entry(lsn wpd.LSN) wpd.Entry {
 	rnd := rand.New(rand.NewPCG(t.Seed, uint64(lsn)))
 	key := fmt.Append(nil, "key ", rnd.IntN(1<<rnd.IntN(9)))
 	data := bytes.Repeat(fmt.Append(nil, lsn, " "), rnd.IntN(8))
@@ -52,10 +50,10 @@ func (t *Table) entry(lsn wpd.LSN) wpd.Entry {
 	return wpd.Keyed(key, data)
 }
 
-// rows has the LSN of each key's value. An entry without a key is a row of its own.
-type rows map[string]wpd.LSN
+// tableRows has the LSN of each key's value. An entry without a key is a row of its own.
+type tableRows map[string]wpd.LSN
 
-func (r rows) apply(lsn wpd.LSN, e wpd.Entry) {
+func (r tableRows) apply(lsn wpd.LSN, e wpd.Entry) {
 	switch key, ok := e.Key(); {
 	case !ok:
 		r[fmt.Sprint("LSN ", lsn)] = lsn
@@ -67,7 +65,7 @@ func (r rows) apply(lsn wpd.LSN, e wpd.Entry) {
 }
 
 // Create creates the log, unless it exists.
-func (t *Table) Create(ctx context.Context, c *wpd.Client) error {
+func (t *TableLoad) Create(ctx context.Context, c *wpd.Client) error {
 	_, err := c.Create(ctx, t.Name, t.Config)
 	if errors.Is(err, wpd.ErrExists) {
 		return nil
@@ -76,7 +74,7 @@ func (t *Table) Create(ctx context.Context, c *wpd.Client) error {
 }
 
 // Write appends a batch after each pause, until an error or the end of ctx. One call may run at a time.
-func (t *Table) Write(ctx context.Context, c *wpd.Client, pause time.Duration) error {
+func (t *TableLoad) Write(ctx context.Context, c *wpd.Client, pause time.Duration) error {
 	log, err := c.Log(ctx, t.Name)
 	if err != nil {
 		return err
@@ -108,7 +106,7 @@ func (t *Table) Write(ctx context.Context, c *wpd.Client, pause time.Duration) e
 
 // Replay reads the whole log, and compares the result with the model. It stalls after the first entry,
 // so that a cleaning can overtake it. It returns how many LSNs had no entry.
-func (t *Table) Replay(ctx context.Context, c *wpd.Client, linearizable bool, stall time.Duration) (removed int, err error) {
+func (t *TableLoad) Replay(ctx context.Context, c *wpd.Client, linearizable bool, stall time.Duration) (removed int, err error) {
 	log, err := c.Log(ctx, t.Name)
 	if err != nil {
 		return 0, err
@@ -123,7 +121,7 @@ func (t *Table) Replay(ctx context.Context, c *wpd.Client, linearizable bool, st
 		return 0, err
 	}
 	defer r.Close()
-	got, next := rows{}, wpd.LSN(1)
+	got, next := tableRows{}, wpd.LSN(1)
 	for {
 		e, err := r.Next(ctx)
 		if err == nil && next == 1 {
@@ -158,8 +156,8 @@ func sameEntry(a, b wpd.Entry) bool {
 	return bytes.Equal(a.Data, b.Data) && bytes.Equal(keyA, keyB) && a.IsTombstone() == b.IsTombstone()
 }
 
-func (t *Table) compare(got rows, tail wpd.LSN, took time.Duration) error {
-	want := rows{}
+func (t *TableLoad) compare(got tableRows, tail wpd.LSN, took time.Duration) error {
+	want := tableRows{}
 	for lsn := wpd.LSN(1); lsn < tail; lsn++ {
 		want.apply(lsn, t.entry(lsn))
 	}

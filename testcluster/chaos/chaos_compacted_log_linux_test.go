@@ -17,7 +17,7 @@ import (
 // startTable writes and replays a log that is compacted by key. finish must follow the end of all faults.
 func (c *chaos) startTable() (finish func()) {
 	const pause = 100 * time.Millisecond
-	table := &testcluster.Table{Name: c.log("table"), Seed: *seedFlag, Quick: 5 * time.Second}
+	table := &testcluster.TableLoad{Name: c.log("table"), Seed: *seedFlag, Quick: 5 * time.Second}
 	table.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 2 * table.Quick, MaxLag: time.Second}
 	c.create(table.Name, table.Config)
 	replay := func(ctx context.Context) error {

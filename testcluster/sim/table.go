@@ -22,7 +22,7 @@ const tablePause = 10 * time.Second // between two appends
 
 // table uses a log that is compacted by key.
 type table struct {
-	testcluster.Table
+	testcluster.TableLoad
 	w      *world
 	client *wpd.Client
 }

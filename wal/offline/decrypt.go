@@ -10,8 +10,8 @@ import (
 )
 
 // keys returns what decrypts the bucket's batches.
-func (b *Bucket) keys() ReaderKeys {
-	return ReaderKeys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
+func (b *Bucket) keys() batchKeys {
+	return batchKeys{Store: b.opts.Keys, FromBatches: true, Explain: b.keyError}
 }
 
 func (b *Bucket) keyError(log fragment.LogID, key fragment.KeyID, cause error) error {

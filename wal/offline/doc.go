@@ -1,5 +1,5 @@
-// Package offline reads and verifies logs using only their bucket. It needs no node,
-// metadata or data directory, and it writes nothing.
+// Package offline reads and verifies logs using only their bucket, or a backup of it. It needs
+// no node, metadata or data directory, and it writes nothing.
 //
 // Open starts from the newest checkpoint of the metadata, which records the logs with their
 // settings, trim points and extents, and the compacted cuts of each chain. What is newer
@@ -11,6 +11,8 @@
 // Bucket.Read returns a log's entries across all extents. Verify reads
 // every object that is not garbage, and checks that the bucket is consistent and holds all
 // that the metadata know of.
+//
+// OpenRun reads logs out of one run of a backup, for a restore. Like Bucket.Read, it reads through a Reader.
 //
 // A Finder lists chains and attachments for a recovery of the metadata. Part, CheckIndex
 // and related functions compare part of a bucket with the metadata, for the scrub.

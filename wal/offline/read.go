@@ -85,7 +85,7 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 				from, r.next = r.log.First, r.log.First
 			}
 		}
-		if err != nil && !errors.Is(err, ErrStopped) {
+		if err != nil && !errors.Is(err, errStopped) {
 			yield(Entry{}, fmt.Errorf("read log %s: %w", l.Ref(), err))
 		}
 	}
@@ -105,11 +105,11 @@ type reading struct {
 // reader returns the reader of a log of b, and of its base.
 func (b *Bucket) reader(l *Log) *Reader {
 	scan := b.scanOf(l)
-	return &Reader{Scan: scan, ScanAhead: scan, Keys: b.keys(), Copies: b.copies, Check: b.checkFresh}
+	return &Reader{scan: scan, scanAhead: scan, keys: b.keys(), copies: b.copies, check: b.checkFresh}
 }
 
 // run reads from r.next on, using r.bucket. checkpoint.ErrStale means that it needs a newer view, and
-// ErrStopped that the read has ended early.
+// errStopped that the read has ended early.
 func (r *reading) run(ctx context.Context, o ReadOptions) error {
 	l := r.log
 	if err := r.enterCleaned(ctx, o); err != nil {
@@ -117,9 +117,9 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 	}
 	if r.next < r.to {
 		err := r.bucket.reader(l).Read(ctx, Read{
-			ReadRange: ReadRange{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
+			LogRange: LogRange{Log: l.ID, From: r.next, To: r.to}, Base: l.Base, Fork: l.Fork, Txns: l.txns,
 			Take:     r.take,
-			TakeOpen: func(p ReaderPart) error { return r.takeOpen(ctx, p, o.Unmarked) },
+			TakeOpen: func(p LogPart) error { return r.takeOpen(ctx, p, o.Unmarked) },
 		})
 		if err != nil {
 			return err
@@ -133,24 +133,24 @@ func (r *reading) run(ctx context.Context, o ReadOptions) error {
 }
 
 // take yields the entries or the loss of the next part.
-func (r *reading) take(p ReaderPart) error {
+func (r *reading) take(p LogPart) error {
 	r.next = p.To
-	return p.Yield(r.log.ID, func(e ReaderEntry, err error) bool {
+	return p.Yield(r.log.ID, func(e Entry, err error) bool {
 		if err != nil {
 			return r.yield(Entry{}, err)
 		}
 		r.left--
-		return r.yield(Entry{LSN: e.LSN, Time: time.UnixMicro(int64(e.Time)).UTC(), Entry: e.Entry}, nil) && r.left > 0
+		return r.yield(e, nil) && r.left > 0
 	})
 }
 
 // takeOpen ends the read at an open transaction, or skips that in a backup, unless its marker may have been in a lost object.
-func (r *reading) takeOpen(ctx context.Context, p ReaderPart, unmarked *[]Extent) error {
+func (r *reading) takeOpen(ctx context.Context, p LogPart, unmarked *[]Extent) error {
 	if end, isLost := r.log.lostEnd(); isLost {
 		return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
 	}
 	if !r.log.inBackup {
-		return ErrStopped
+		return errStopped
 	}
 	if unmarked != nil {
 		*unmarked = append(*unmarked, Extent{Chain: p.Extent.Epoch, Attachment: p.Extent.Attachment, From: p.From, To: p.To})
@@ -164,7 +164,7 @@ func (r *reading) lose(ctx context.Context, lost visibility.Part) error {
 	if err := r.bucket.checkFresh(ctx); err != nil {
 		return err
 	}
-	return r.take(ReaderPart{Part: lost})
+	return r.take(LogPart{Part: lost})
 }
 
 // reload goes on with a newer view of the bucket b. maySkip says that the read has not begun,

@@ -36,9 +36,9 @@ func TestForkIsReadWithTheKeyAndMarkersOfItsSource(t *testing.T) {
 	w.requireReads("a . . . . -", fork)
 
 	run, log := w.open(fork)
-	require.NoError(t, run.CheckKeys(t.Context(), []*ReaderLog{log}))
+	require.NoError(t, run.CheckKeys(t.Context(), []*RunLog{log}))
 	require.NoError(t, w.keys.Destroy(t.Context(), keys.ID(log.Shared()[0].Key)))
-	require.ErrorIs(t, run.CheckKeys(t.Context(), []*ReaderLog{log}), keys.ErrMissing)
+	require.ErrorIs(t, run.CheckKeys(t.Context(), []*RunLog{log}), keys.ErrMissing)
 	_, err := w.read(run, log)
 	require.ErrorIs(t, err, keys.ErrMissing, "a missing key is no loss")
 }

@@ -22,10 +22,10 @@ var (
 )
 
 // scanOf returns the scan of a log of b, and of the logs of bases.
-func (b *Bucket) scanOf(l *Log) Scan {
-	return func(ctx context.Context, ranges []ReadRange, visit func(int, ReaderPart) error) error {
+func (b *Bucket) scanOf(l *Log) scanFunc {
+	return func(ctx context.Context, ranges []LogRange, visit func(int, LogPart) error) error {
 		for i, x := range ranges {
-			s := &scanning{bucket: b, log: l, next: x.From, to: x.To, visit: func(p ReaderPart) error { return visit(i, p) }}
+			s := &scanning{bucket: b, log: l, next: x.From, to: x.To, visit: func(p LogPart) error { return visit(i, p) }}
 			if x.Log != l.ID {
 				s.log = cmp.Or(b.logByID(x.Log), &Log{})
 			}
@@ -43,7 +43,7 @@ type scanning struct {
 	log    *Log
 	next   fragment.LSN // that comes next
 	to     fragment.LSN // the end
-	visit  func(ReaderPart) error
+	visit  func(LogPart) error
 	err    error // of visit
 
 	// These are of the place that is being read.
@@ -71,7 +71,7 @@ func (s *scanning) run(ctx context.Context) error {
 		}
 	}
 	if lost, isLost := l.lostEnd(); isLost && s.next == l.End && !s.over() {
-		return s.visit(ReaderPart{Part: lost})
+		return s.visit(LogPart{Part: lost})
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (s *scanning) batches(_ *position, n uint64, all []fragment.Batch) {
 
 // stored passes on what the range has of a batch from the object with that key.
 func (s *scanning) stored(key string, b fragment.Batch) {
-	s.pass(ReaderPart{Part: visibility.Part{From: max(b.From(), s.next), To: min(b.To(), s.to), Batch: b}, Object: key})
+	s.pass(LogPart{Part: visibility.Part{From: max(b.From(), s.next), To: min(b.To(), s.to), Batch: b}, Object: key})
 }
 
 // lost implements sink.
@@ -177,10 +177,10 @@ func (s *scanning) duplicate(*position, uint64, fragment.LSN, fragment.LSN) {}
 // lose passes on what the range has of a loss.
 func (s *scanning) lose(from, to fragment.LSN, key string, cause error) {
 	lost := visibility.Part{From: max(from, s.next), To: min(to, s.to)}
-	s.pass(ReaderPart{Part: lost.AsLost(s.log.ID, key, cause)})
+	s.pass(LogPart{Part: lost.AsLost(s.log.ID, key, cause)})
 }
 
-func (s *scanning) pass(p ReaderPart) {
+func (s *scanning) pass(p LogPart) {
 	if p.From >= p.To || s.err != nil {
 		return
 	}

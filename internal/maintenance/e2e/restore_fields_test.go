@@ -24,13 +24,13 @@ import (
 )
 
 // stored returns the state of a log, as a new backup has it.
-func (w *restoreWorld) stored(name string) *offline.ReaderLog {
+func (w *restoreWorld) stored(name string) *offline.RunLog {
 	ctx := w.Context()
 	to := keepOpen{blobtest.NewMem()}
 	value(node.Backup(ctx, w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(to, blobstore.Options{})}))
 	view := value(backup.OpenAt(ctx, blobstore.New(to, blobstore.Options{}), time.Time{}))
 	meta := value(view.Metadata(ctx))
-	run := offline.OpenReader(offline.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
+	run := offline.OpenRun(offline.RunConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept})
 	defer run.Close()
 	l, ok := meta.LogByName(name)
 	require.True(w, ok, name)
@@ -129,7 +129,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 		t.Run(o.String(), func(t *testing.T) {
 			inRestoreWorld(t, 1, func(w *restoreWorld) {
 				names := w.fillLogs()
-				before := map[string]*offline.ReaderLog{}
+				before := map[string]*offline.RunLog{}
 				for _, name := range names {
 					before[name] = w.stored(name)
 				}

@@ -44,7 +44,7 @@ func (r *restore) copyEntries(ctx context.Context) error {
 		w.Skip(l.Start())
 		c.writers[p] = w
 		c.lsns.Add(uint64(w.Next() - l.Start()))
-		reads[p] = l.Read(w.Next(), func(part offline.ReaderPart) error { return c.take(ctx, p, part) })
+		reads[p] = l.Read(w.Next(), func(part offline.LogPart) error { return c.take(ctx, p, part) })
 		return nil
 	})
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *restore) copyEntries(ctx context.Context) error {
 }
 
 // take passes a part of a partition on to its writer.
-func (c *copying) take(ctx context.Context, p int, part offline.ReaderPart) error {
+func (c *copying) take(ctx context.Context, p int, part offline.LogPart) error {
 	w := c.writers[p]
 	c.lsns.Add(uint64(part.To - part.From))
 	if part.Lost != nil {

@@ -99,7 +99,7 @@ func (r *restore) compareCounts(ctx context.Context) error {
 	var reads []offline.Read
 	for p, l := range r.logs {
 		if tallies[p].have < uint64(l.End-l.Start()) {
-			reads = append(reads, l.Read(l.Start(), func(part offline.ReaderPart) error { return tallies[p].add(ctx, part) }))
+			reads = append(reads, l.Read(l.Start(), func(part offline.LogPart) error { return tallies[p].add(ctx, part) }))
 		}
 	}
 	if err := r.run.Read(ctx, reads...); err != nil {
@@ -132,7 +132,7 @@ func (r *restore) judge(ctx context.Context, p int, t tally) error {
 }
 
 // add counts a part of the run.
-func (t *tally) add(ctx context.Context, part offline.ReaderPart) error {
+func (t *tally) add(ctx context.Context, part offline.LogPart) error {
 	b := part.Batch
 	switch {
 	case part.Lost != nil:

@@ -119,7 +119,7 @@ func isPaused(info wpd.LogInfo) bool {
 // noteDifferences says what the logs have in the backup, and will not have in the cluster.
 func (r *restore) noteDifferences() {
 	first := r.logs[0]
-	note := func(applies func(*offline.ReaderLog) bool, format string) {
+	note := func(applies func(*offline.RunLog) bool, format string) {
 		var names []string
 		for _, l := range r.logs {
 			if applies(l) {
@@ -133,10 +133,10 @@ func (r *restore) noteDifferences() {
 	if first.Import.Active() && importing.IsMirrored(first.Import.Source) {
 		r.noteMirror(first.Log)
 	} else {
-		note(func(l *offline.ReaderLog) bool { return l.Import.Active() },
+		note(func(l *offline.RunLog) bool { return l.Import.Active() },
 			"the backup was made during an import into %s, so entries may be missing")
 	}
-	note(func(l *offline.ReaderLog) bool { return l.Config.Attributes != first.Config.Attributes },
+	note(func(l *offline.RunLog) bool { return l.Config.Attributes != first.Config.Attributes },
 		"%s had another content type than partition 0, whose type all partitions get")
 	if len(r.logs) > 1 && !isPartitionName(first.Name) {
 		r.note("partition 0 was the log %s, and is restored as %s", first.Name, r.targetName(0))

@@ -70,9 +70,9 @@ type restore struct {
 	imports importing.Service
 	origin  origin
 	run     *offline.Run
-	logs    []*offline.ReaderLog // in the backup, by partition
-	isTopic bool                 // they become a topic, and not a plain log
-	targets []*wpd.Log           // in the cluster, by partition; none in a dry run of a new restore
+	logs    []*offline.RunLog // in the backup, by partition
+	isTopic bool              // they become a topic, and not a plain log
+	targets []*wpd.Log        // in the cluster, by partition; none in a dry run of a new restore
 	report  *Report
 
 	decisions decisions
@@ -106,7 +106,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of %s: %w", view.Run(), err)
 	}
-	r.run = offline.OpenReader(offline.ReaderConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
+	r.run = offline.OpenRun(offline.RunConfig{Store: view, Metadata: meta, Tails: view.Tails(), Check: view.CheckKept, Keys: c.Keys})
 	defer r.run.Close()
 	if err := r.plan(ctx, view.Run(), existing); err != nil {
 		return nil, err

@@ -29,8 +29,8 @@ const (
 	lookupsAtOnce = 64
 )
 
-// ReaderConfig describes a run of a backup.
-type ReaderConfig struct {
+// RunConfig describes a run of a backup.
+type RunConfig struct {
 	Store    segment.Store // shows the objects of the run, and none of a later one
 	Metadata *fsm.State    // of the run
 	// Tails has, for each chain that the run holds without its seal, the first object that does not belong to the run.
@@ -41,45 +41,45 @@ type ReaderConfig struct {
 	Keys  keys.Store // for encrypted logs; may be nil
 }
 
-// Run reads the logs of one run. Its requests follow the logs that it reads, and not the size of the backup. Safe for
-// concurrent use.
+// Run reads the logs of one run of a backup. Its requests follow the logs that it reads, and not the size of the backup. It
+// reads many logs at once: the slices that they have side by side in an object cost one request. Safe for concurrent use.
 type Run struct {
 	Reader
-	cfg     ReaderConfig
+	cfg     RunConfig
 	indexes *segment.Reader
 	slices  *segment.Reader // it has no cache, because each slice is read once
-	chains  map[fragment.Epoch]*readerChain
+	chains  map[fragment.Epoch]*runChain
 }
 
-// readerChain is the part of a chain that belongs to the run.
-type readerChain struct {
+// runChain is the part of a chain that belongs to the run.
+type runChain struct {
 	meta *fsm.Chain
 	turn chan struct{} // held while the following are found
 	view *segment.View // nil until the chain is first needed
 	lost string        // the key of the first object behind the last cut that cannot be read; "": there is none
 }
 
-// OpenReader returns a reader of a run. It makes no request. Close must follow.
-func OpenReader(c ReaderConfig) *Run {
+// OpenRun returns a reader of a run. It makes no request. Close must follow.
+func OpenRun(c RunConfig) *Run {
 	c.Keys = cmp.Or(c.Keys, keys.None)
 	r := &Run{
 		cfg:     c,
 		indexes: segment.NewReader(c.Store, segment.NewCache(indexCacheBytes), nil),
 		slices:  segment.NewReader(c.Store, nil, nil),
-		chains:  make(map[fragment.Epoch]*readerChain),
+		chains:  make(map[fragment.Epoch]*runChain),
 	}
 	r.Reader = Reader{
-		Scan: r.scanWithin(semaphore.NewWeighted(aheadBytes)),
-		ScanAhead: func(ctx context.Context, ranges []ReadRange, visit func(int, ReaderPart) error) error {
+		scan: r.scanWithin(semaphore.NewWeighted(aheadBytes)),
+		scanAhead: func(ctx context.Context, ranges []LogRange, visit func(int, LogPart) error) error {
 			return r.scanWithin(semaphore.NewWeighted(aheadBytes))(ctx, ranges, visit)
 		},
-		Keys:   ReaderKeys{Store: c.Keys},
-		Copies: copies.NewReader(c.Store, c.Metadata.Cluster().ID, c.Metadata),
-		Check:  c.Check,
+		keys:   batchKeys{Store: c.Keys},
+		copies: copies.NewReader(c.Store, c.Metadata.Cluster().ID, c.Metadata),
+		check:  c.Check,
 	}
 	for meta := range c.Metadata.Chains() {
 		if !meta.Retired {
-			r.chains[meta.Epoch] = &readerChain{meta: meta, turn: make(chan struct{}, 1)}
+			r.chains[meta.Epoch] = &runChain{meta: meta, turn: make(chan struct{}, 1)}
 		}
 	}
 	return r
@@ -94,13 +94,13 @@ func (r *Run) Close() {
 // Metadata returns the metadata of the run.
 func (r *Run) Metadata() *fsm.State { return r.cfg.Metadata }
 
-var errReaderNoChain = fmt.Errorf("the backup lacks the chain that held these entries: %w", fs.ErrNotExist)
+var errChainNotInRun = fmt.Errorf("the backup lacks the chain that held these entries: %w", fs.ErrNotExist)
 
-// chain returns a chain with its view. Errors: errReaderNoChain; those of ReaderConfig.Check; the store's.
-func (r *Run) chain(ctx context.Context, e fragment.Epoch) (*readerChain, error) {
+// chain returns a chain with its view. Errors: errChainNotInRun; those of RunConfig.Check; the store's.
+func (r *Run) chain(ctx context.Context, e fragment.Epoch) (*runChain, error) {
 	c := r.chains[e]
 	if c == nil {
-		return nil, errReaderNoChain
+		return nil, errChainNotInRun
 	}
 	select {
 	case c.turn <- struct{}{}:
@@ -128,7 +128,7 @@ func (r *Run) chain(ctx context.Context, e fragment.Epoch) (*readerChain, error)
 }
 
 // walkTail finds the slices behind the last cut of an unsealed chain.
-func (r *Run) walkTail(ctx context.Context, c *readerChain, view *segment.View) error {
+func (r *Run) walkTail(ctx context.Context, c *runChain, view *segment.View) error {
 	tail := segment.NewFollower(view.Chain, view.Cuts, segment.FollowerOptions{})
 	view.Open = tail
 	end := r.cfg.Tails[c.meta.Epoch]
@@ -145,8 +145,8 @@ func (r *Run) walkTail(ctx context.Context, c *readerChain, view *segment.View) 
 	return nil
 }
 
-// ReaderLog is a log as the run has it.
-type ReaderLog struct {
+// RunLog is a log as the run has it.
+type RunLog struct {
 	*fsm.Log
 	End fragment.LSN // the LSN after the last one that is known
 	// LostEnd is nil unless the log may have had entries from End on, in objects that are lost.
@@ -162,17 +162,17 @@ type ReaderLog struct {
 
 // Unmarked returns the log's transactions that have no marker in the run. Read leaves their entries out, unless they are
 // passed to Commit.
-func (l *ReaderLog) Unmarked() []fragment.OpenTxn { return l.txns.AllOpen() }
+func (l *RunLog) Unmarked() []fragment.OpenTxn { return l.txns.AllOpen() }
 
 // Commit makes Read show the entries of one of the Unmarked transactions. It must precede Read.
-func (l *ReaderLog) Commit(o fragment.OpenTxn) { l.committed = append(l.committed, o.First) }
+func (l *RunLog) Commit(o fragment.OpenTxn) { l.committed = append(l.committed, o.First) }
 
 // Read asks for the log's LSNs from one on, which is at least its Start. take gets parts that leave no LSN out, up to End.
-func (l *ReaderLog) Read(from fragment.LSN, take func(ReaderPart) error) Read {
+func (l *RunLog) Read(from fragment.LSN, take func(LogPart) error) Read {
 	return Read{
-		ReadRange: ReadRange{Log: l.ID, From: from, To: l.End}, Name: l.Name, Base: l.Base, Fork: l.Fork, Txns: l.txns,
+		LogRange: LogRange{Log: l.ID, From: from, To: l.End}, Name: l.Name, Base: l.Base, Fork: l.Fork, Txns: l.txns,
 		Take: take,
-		TakeOpen: func(p ReaderPart) error {
+		TakeOpen: func(p LogPart) error {
 			if !slices.Contains(l.committed, p.Batch.Txn()) {
 				p.Part = p.Skipped()
 			}
@@ -182,8 +182,8 @@ func (l *ReaderLog) Read(from fragment.LSN, take func(ReaderPart) error) Read {
 }
 
 // Describe finds where logs of the run's metadata end. The results are in the same order.
-func (r *Run) Describe(ctx context.Context, logs ...*fsm.Log) ([]*ReaderLog, error) {
-	described := make([]*ReaderLog, len(logs))
+func (r *Run) Describe(ctx context.Context, logs ...*fsm.Log) ([]*RunLog, error) {
+	described := make([]*RunLog, len(logs))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(lookupsAtOnce)
 	for i, l := range logs {
@@ -197,12 +197,12 @@ func (r *Run) Describe(ctx context.Context, logs ...*fsm.Log) ([]*ReaderLog, err
 	return described, g.Wait()
 }
 
-var errReaderUnknownEnd = errors.New("the log's newest objects cannot be read, and it is unknown how many entries they held")
+var errUnknownEndInRun = errors.New("the log's newest objects cannot be read, and it is unknown how many entries they held")
 
 // describe takes the log's state from the last chain that holds anything of it.
-func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*ReaderLog, error) {
+func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*RunLog, error) {
 	last, _ := meta.Last()
-	l := &ReaderLog{Log: meta, End: max(meta.OwnFirst(), last.First, last.End)}
+	l := &RunLog{Log: meta, End: max(meta.OwnFirst(), last.First, last.End)}
 	lostObject := ""
 	for _, x := range slices.Backward(meta.AllExtents()) {
 		end, found, lost, err := r.endOn(ctx, x.Epoch, meta.ID)
@@ -219,7 +219,7 @@ func (r *Run) describe(ctx context.Context, meta *fsm.Log) (*ReaderLog, error) {
 		}
 	}
 	if lostObject != "" {
-		l.LostEnd = &api.DataLossError{Log: meta.ID, From: l.End, To: l.End + visibility.LostUnknown, Object: lostObject, Err: errReaderUnknownEnd}
+		l.LostEnd = &api.DataLossError{Log: meta.ID, From: l.End, To: l.End + visibility.LostUnknown, Object: lostObject, Err: errUnknownEndInRun}
 	}
 	return l, nil
 }
@@ -238,7 +238,7 @@ func (r *Run) endOn(ctx context.Context, e fragment.Epoch, log fragment.LogID) (
 	if err != nil || lost == "" {
 		return end, found, lost, err
 	}
-	rebuilt, known, err := r.Copies.End(ctx, e, log)
+	rebuilt, known, err := r.copies.End(ctx, e, log)
 	if err != nil || !known {
 		return end, found, lost, err
 	}
@@ -257,7 +257,7 @@ func objectOf(damage error, e fragment.Epoch) string {
 }
 
 // CheckKeys returns an error unless the key store has all keys that the logs need.
-func (r *Run) CheckKeys(ctx context.Context, logs []*ReaderLog) error {
+func (r *Run) CheckKeys(ctx context.Context, logs []*RunLog) error {
 	checked := make(map[fragment.KeyID]bool)
 	for _, l := range logs {
 		for _, id := range l.Keys() {

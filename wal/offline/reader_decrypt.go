@@ -10,8 +10,8 @@ import (
 	"github.com/wpd-io/wpd/wal/visibility"
 )
 
-// ReaderKeys decrypts batches.
-type ReaderKeys struct {
+// batchKeys decrypts batches.
+type batchKeys struct {
 	Store keys.Store // nil has no key
 	// FromBatches says that the record of a log's key may be lost. A batch of a log without one then names its own.
 	FromBatches bool
@@ -21,7 +21,7 @@ type ReaderKeys struct {
 
 // Decrypt returns a batch as its producer made it. log and key are of the log that stored it.
 // Errors: fragment.ErrAuthentication; any other is about the key, and says nothing of the batch.
-func (k ReaderKeys) Decrypt(ctx context.Context, d *fragment.Decrypter, stored fragment.Batch, log fragment.LogID, id fragment.KeyID) (fragment.Batch, error) {
+func (k batchKeys) Decrypt(ctx context.Context, d *fragment.Decrypter, stored fragment.Batch, log fragment.LogID, id fragment.KeyID) (fragment.Batch, error) {
 	if k.FromBatches {
 		id = cmp.Or(id, stored.KeyID())
 	}
@@ -43,7 +43,7 @@ func (k ReaderKeys) Decrypt(ctx context.Context, d *fragment.Decrypter, stored f
 	return plain, err
 }
 
-func (k ReaderKeys) explain(log fragment.LogID, id fragment.KeyID, cause error) error {
+func (k batchKeys) explain(log fragment.LogID, id fragment.KeyID, cause error) error {
 	if k.Explain == nil {
 		return cause
 	}
@@ -51,11 +51,11 @@ func (k ReaderKeys) explain(log fragment.LogID, id fragment.KeyID, cause error) 
 }
 
 // decrypt returns a part of a log with its batch decrypted, or as a loss if that is not authentic.
-func (r *Reader) decrypt(ctx context.Context, d *fragment.Decrypter, log fragment.LogID, p ReaderPart) (_ ReaderPart, err error) {
+func (r *Reader) decrypt(ctx context.Context, d *fragment.Decrypter, log fragment.LogID, p LogPart) (_ LogPart, err error) {
 	if p.Batch.Len() == 0 {
 		return p, nil
 	}
-	p.Batch, err = r.Keys.Decrypt(ctx, d, p.Batch, p.Extent.Log, p.Extent.Key)
+	p.Batch, err = r.keys.Decrypt(ctx, d, p.Batch, p.Extent.Log, p.Extent.Key)
 	if errors.Is(err, fragment.ErrAuthentication) {
 		return p.asLost(log, p.Object, err), nil
 	}

@@ -16,7 +16,7 @@ const basesAtOnce = 16
 // Base returns a reader of the base of a cleaned part.
 func (r *Reader) Base(b *fragment.Base) *base.Base {
 	return &base.Base{Base: *b, Open: func(ctx context.Context, from, to fragment.LSN) (base.Pieces, error) {
-		return base.Pull(r.Entries(ctx, b.Log, from, to), func(e ReaderEntry) (fragment.LSN, []byte) { return e.LSN, e.Data }), nil
+		return base.Pull(r.Entries(ctx, b.Log, from, to), func(e Entry) (fragment.LSN, []byte) { return e.LSN, e.Data }), nil
 	}}
 }
 
@@ -48,7 +48,7 @@ func (r *Reader) readBase(ctx context.Context, q *Read) error {
 		if err != nil {
 			return q.explain(what, err)
 		}
-		p := ReaderPart{Part: part}
+		p := LogPart{Part: part}
 		p.To = min(p.To, end)
 		if p.Lost != nil {
 			p = p.asLost(q.Log, p.Lost.Object, p.Lost.Err)

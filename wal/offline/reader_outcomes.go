@@ -48,20 +48,20 @@ func (o *outcomes) close() {
 }
 
 // decide returns the next part of a read without its batch, unless a reader is to see that, or its transaction is open.
-func (o *outcomes) decide(ctx context.Context, read int, p ReaderPart) (_ ReaderPart, isOpen bool, _ error) {
+func (o *outcomes) decide(ctx context.Context, read int, p LogPart) (_ LogPart, isOpen bool, _ error) {
 	l := &o.logs[read]
 	l.next = p.From
 	if p.Batch.Len() == 0 {
 		return p, false, nil
 	}
 	if err := o.learn(ctx, l, p); err != nil {
-		return ReaderPart{}, false, err
+		return LogPart{}, false, err
 	}
 	outcome, object, err := visibility.Decide(p.Batch, p.From, l.txns, l.Fork, func(horizon fragment.LSN) (*visibility.Lookahead, error) {
 		return o.findMarker(ctx, l, p.Batch.Txn(), horizon)
 	})
 	if err != nil {
-		return ReaderPart{}, false, err
+		return LogPart{}, false, err
 	}
 	switch outcome {
 	case visibility.Skip:
@@ -74,12 +74,12 @@ func (o *outcomes) decide(ctx context.Context, read int, p ReaderPart) (_ Reader
 
 // learn adds what the rebuilt chain knows of a log's transactions, if a part is the copy of a transaction's batch. The
 // lost object may have been the only fragment that told it.
-func (o *outcomes) learn(ctx context.Context, l *logOutcomes, p ReaderPart) error {
+func (o *outcomes) learn(ctx context.Context, l *logOutcomes, p LogPart) error {
 	isOwnCopy := p.copied && p.Extent.Log == l.Log
 	if !isOwnCopy || p.Batch.Txn() == 0 || l.learnedFrom == p.Extent.Epoch {
 		return nil
 	}
-	end, _, err := o.reader.Copies.End(ctx, p.Extent.Epoch, l.Log)
+	end, _, err := o.reader.copies.End(ctx, p.Extent.Epoch, l.Log)
 	if err != nil {
 		return err
 	}
@@ -106,27 +106,27 @@ func (o *outcomes) findMarker(ctx context.Context, l *logOutcomes, first, horizo
 // startScout begins a scan from where each read stands.
 func (o *outcomes) startScout(ctx context.Context) {
 	o.close()
-	ranges := make([]ReadRange, len(o.logs))
+	ranges := make([]LogRange, len(o.logs))
 	for i := range o.logs {
 		l := &o.logs[i]
 		l.seen = visibility.NewLookahead(l.next)
 		l.horizon = max(l.horizon, visibility.LastHorizon(l.next, l.txns, l.Fork))
-		ranges[i] = ReadRange{Log: l.Log, From: l.next, To: l.horizon}
+		ranges[i] = LogRange{Log: l.Log, From: l.next, To: l.horizon}
 	}
 	o.step, o.stop = iter.Pull(func(yield func(error) bool) {
 		// The batches are decrypted, because only an authentic marker decides.
-		err := o.reader.plain(ctx, o.reader.ScanAhead, ranges, func(i int, p ReaderPart) error {
+		err := o.reader.plain(ctx, o.reader.scanAhead, ranges, func(i int, p LogPart) error {
 			if seen := o.logs[i].seen; p.Lost != nil {
 				seen.Lose(p.Lost)
 			} else {
 				seen.See(p.Batch, p.To)
 			}
 			if !yield(nil) {
-				return ErrStopped
+				return errStopped
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, ErrStopped) {
+		if err != nil && !errors.Is(err, errStopped) {
 			yield(err)
 		}
 	})

@@ -45,9 +45,9 @@ type scan struct {
 	requests chan *request       // in the order in which their pieces are passed on
 }
 
-// scanWithin returns the run's Scan, whose requests take their memory from a semaphore of aheadBytes.
-func (r *Run) scanWithin(memory *semaphore.Weighted) Scan {
-	return func(ctx context.Context, ranges []ReadRange, visit func(int, ReaderPart) error) error {
+// scanWithin returns the run's scanFunc, whose requests take their memory from a semaphore of aheadBytes.
+func (r *Run) scanWithin(memory *semaphore.Weighted) scanFunc {
+	return func(ctx context.Context, ranges []LogRange, visit func(int, LogPart) error) error {
 		cursors := make([]*cursor, len(ranges))
 		for i, x := range ranges {
 			l, found := r.cfg.Metadata.Log(x.Log)
@@ -57,17 +57,17 @@ func (r *Run) scanWithin(memory *semaphore.Weighted) Scan {
 			cursors[i] = newCursor(l, x.From, x.To)
 		}
 		return r.scan(ctx, memory, cursors, func(p *piece) error {
-			return p.eachPart(ranges[p.read].Log, func(part ReaderPart) error { return visit(p.read, part) })
+			return p.eachPart(ranges[p.read].Log, func(part LogPart) error { return visit(p.read, part) })
 		})
 	}
 }
 
 // eachPart splits a piece of a log into its batches and its losses.
-func (p *piece) eachPart(log fragment.LogID, visit func(ReaderPart) error) error {
+func (p *piece) eachPart(log fragment.LogID, visit func(LogPart) error) error {
 	batches, damage := p.Slice.Batches, p.Slice.Damage
 	object := p.Row.Object().Key(p.extent.Epoch)
 	for next := p.from; next < p.to; {
-		part := ReaderPart{Extent: p.extent, Object: object}
+		part := LogPart{Extent: p.extent, Object: object}
 		part.From = next
 		switch {
 		case len(batches) > 0 && batches[0].From() <= next:

@@ -49,12 +49,12 @@ func (r *Run) lookUp(ctx context.Context, c *cursor) error {
 		c.extents = c.extents[1:]
 	}
 	if len(c.extents) == 0 {
-		c.lose(c.to, fragment.ChainsPrefix(), errReaderNoChain)
+		c.lose(c.to, fragment.ChainsPrefix(), errChainNotInRun)
 		return nil
 	}
 	x := c.extents[0]
 	if x.First > c.next {
-		c.lose(x.First, fragment.ChainsPrefix(), errReaderNoChain)
+		c.lose(x.First, fragment.ChainsPrefix(), errChainNotInRun)
 		return nil
 	}
 	var rows []fragment.Row

@@ -29,7 +29,7 @@ type world struct {
 	state  *fsm.State
 	writer *segment.Writer
 	keys   keys.Memory
-	check  error // the result of ReaderConfig.Check
+	check  error // the result of RunConfig.Check
 }
 
 // testLog is a log that a world writes.
@@ -162,9 +162,9 @@ type unwatched struct{}
 func (unwatched) Settled(error) {}
 
 // open returns the run of all that was appended, and a log as the run has it.
-func (w *world) open(l *testLog) (*Run, *ReaderLog) {
+func (w *world) open(l *testLog) (*Run, *RunLog) {
 	require.NoError(w, w.writer.CutNow(w.Context()))
-	r := OpenReader(ReaderConfig{Store: w.store, Metadata: w.state, Keys: &w.keys, Check: func(context.Context) error { return w.check }})
+	r := OpenRun(RunConfig{Store: w.store, Metadata: w.state, Keys: &w.keys, Check: func(context.Context) error { return w.check }})
 	w.Cleanup(r.Close)
 	meta, _ := w.state.Log(l.id)
 	logs, err := r.Describe(w.Context(), meta)
@@ -173,10 +173,10 @@ func (w *world) open(l *testLog) (*Run, *ReaderLog) {
 }
 
 // read returns a word for each LSN of a log: its entry's data, "." if it is skipped, or "?" if it is lost.
-func (w *world) read(r *Run, l *ReaderLog) (string, error) {
+func (w *world) read(r *Run, l *RunLog) (string, error) {
 	var words []string
 	next := l.Start()
-	err := r.Read(w.Context(), l.Read(next, func(part ReaderPart) error {
+	err := r.Read(w.Context(), l.Read(next, func(part LogPart) error {
 		require.Equal(w, []fragment.LSN{next, next + 1}, []fragment.LSN{part.From, part.To})
 		next = part.To
 		switch {
