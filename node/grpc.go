@@ -41,18 +41,13 @@ func (n *Node) serveGRPC() (err error) {
 	}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true
-		h := &handlers{member: m, here: n.router.AwaitLocal}
+		h := &handlers{member: m, here: n.router.AwaitLocal, pause: n.servePause, positions: n.positions}
 		c.Identity = m.Identity()
-		c.Register = both(
+		c.Register = each(
 			peer.Register(c.ClusterID, h),
-			peer.RegisterJournals(c.ClusterID, m.Identity(), n.journals.await))
-		c.Register = both(c.Register, peer.RegisterTransactions(c.ClusterID, n.txns.Serve))
-		c.Register = both(c.Register, peer.RegisterPauses(c.ClusterID, n.servePause))
-		c.Register = both(c.Register, peer.RegisterPositions(c.ClusterID, n.positions.Serve))
-		c.Register = both(c.Register, peer.RegisterSubscriptions(c.ClusterID, h.subscribe))
-		c.Register = both(c.Register, peer.RegisterUploads(c.ClusterID, h.uploadChain))
-		c.Register = both(c.Register, peer.RegisterProbes(c.ClusterID, n.serveProbe))
-		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))
+			peer.RegisterJournals(c.ClusterID, m.Identity(), n.journals.await),
+			peer.RegisterTransactions(c.ClusterID, n.txns.Serve),
+			peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))
 	}
 	n.server, err = server.New(c)
 	if err != nil {
@@ -103,10 +98,11 @@ func (n *Node) flushUntil(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// both returns a function that calls a and b.
-func both[T any](a, b func(T)) func(T) {
+// each returns a function that calls all of fs, in order.
+func each[T any](fs ...func(T)) func(T) {
 	return func(v T) {
-		a(v)
-		b(v)
+		for _, f := range fs {
+			f(v)
+		}
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/segment"
@@ -19,6 +21,9 @@ type handlers struct {
 	member *cluster.Member
 	// here returns this node's logs, once they are open.
 	here func(ctx context.Context) (*wal.Service, error)
+
+	pause     func(context.Context, *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error)
+	positions *trashpositions.Service
 
 	subscriptions segment.FeedRegistry
 }
@@ -115,8 +120,8 @@ func (h *handlers) Tail(ctx context.Context, q *peerv1.TailRequest) (*peerv1.Tai
 	return &peerv1.TailResponse{TailLsn: uint64(tail)}, err
 }
 
-// uploadChain serves wpd.peer.v1.UploadService.
-func (h *handlers) uploadChain(ctx context.Context, q *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error) {
+// UploadChain implements peer.Handlers.
+func (h *handlers) UploadChain(ctx context.Context, q *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error) {
 	logs, err := h.here(ctx)
 	if err != nil {
 		return nil, err
@@ -146,7 +151,22 @@ func (h *handlers) Follow(ctx context.Context, q *peerv1.FollowRequest, send fun
 	return logs.Feed(ctx, epoch, subscription, send)
 }
 
-// subscribe chooses the logs whose slices the caller's feed carries.
-func (h *handlers) subscribe(ctx context.Context, q *peerv1.SubscribeRequest) error {
-	return h.subscriptions.Set(peer.Sender(ctx), fragment.Epoch(q.GetChainEpoch()), q.GetLogIds())
+// Subscribe implements peer.Handlers.
+func (h *handlers) Subscribe(ctx context.Context, q *peerv1.SubscribeRequest) (*peerv1.SubscribeResponse, error) {
+	return &peerv1.SubscribeResponse{}, h.subscriptions.Set(peer.Sender(ctx), fragment.Epoch(q.GetChainEpoch()), q.GetLogIds())
+}
+
+// PauseWrites implements peer.Handlers.
+func (h *handlers) PauseWrites(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	return h.pause(ctx, q)
+}
+
+// CarryPositions implements peer.Handlers.
+func (h *handlers) CarryPositions(ctx context.Context, q *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error) {
+	return h.positions.Serve(ctx, q)
+}
+
+// Probe implements peer.Handlers.
+func (h *handlers) Probe(ctx context.Context, r health.ProbeRequest) health.Finding {
+	return cluster.ServeProbe(ctx, h.member, r)
 }

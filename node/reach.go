@@ -29,10 +29,6 @@ func (p *peers) Probe(ctx context.Context, to health.Callee, r health.ProbeReque
 	return p.client.Probe(ctx, to, r)
 }
 
-func (n *Node) serveProbe(ctx context.Context, r health.ProbeRequest) health.Finding {
-	return cluster.ServeProbe(ctx, n.member, r)
-}
-
 // reachWatch is what a node does about partial partitions.
 type reachWatch struct {
 	*health.Watch

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -54,6 +55,51 @@ func (c *Client) Take(ctx context.Context, to health.Callee, q *peerv1.TakeReque
 // Tail asks the node that writes a log for its linearizable tail.
 func (c *Client) Tail(ctx context.Context, to health.Callee, q *peerv1.TailRequest) (*peerv1.TailResponse, error) {
 	return ask(ctx, c, to, false, q, peerv1.PeerServiceClient.Tail)
+}
+
+// PauseWrites makes the call of that name at a node. It waits for no other call.
+func (c *Client) PauseWrites(ctx context.Context, to health.Callee, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	return askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.PauseWritesResponse, error) {
+		return peerv1.NewPauseServiceClient(x).PauseWrites(ctx, q, opts...)
+	})
+}
+
+// CarryPositions makes the call of that name at a node. It waits for no other call, because one such
+// call may depend on another.
+func (c *Client) CarryPositions(ctx context.Context, to health.Callee, q *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error) {
+	return askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.CarryPositionsResponse, error) {
+		return peerv1.NewPositionServiceClient(x).CarryPositions(ctx, q, opts...)
+	})
+}
+
+// Subscribe makes the call of that name at a node.
+func (c *Client) Subscribe(ctx context.Context, to health.Callee, q *peerv1.SubscribeRequest) error {
+	_, err := askOn(ctx, c, to, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.SubscribeResponse, error) {
+		return peerv1.NewFeedServiceClient(x).Subscribe(ctx, q, opts...)
+	})
+	return err
+}
+
+// UploadChain makes the call of that name at a node.
+func (c *Client) UploadChain(ctx context.Context, to health.Callee, q *peerv1.UploadChainRequest) error {
+	_, err := askOn(ctx, c, to, false, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.UploadChainResponse, error) {
+		return peerv1.NewUploadServiceClient(x).UploadChain(ctx, q, opts...)
+	})
+	return err
+}
+
+// Probe asks a node about another one. It waits for no other call.
+func (c *Client) Probe(ctx context.Context, to health.Callee, r health.ProbeRequest) (health.Finding, error) {
+	q := &peerv1.ProbeRequest{
+		Identity: r.Identity, Boot: r.Boot, Ping: r.Ping, Silence: r.Silence, Check: r.Check, BucketLimitMicros: r.BucketLimit.Microseconds(),
+	}
+	a, err := askOn(ctx, c, to, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
+		return peerv1.NewProbeServiceClient(x).Probe(ctx, q, opts...)
+	})
+	return health.Finding{
+		Refused: a.GetRefused(), Reached: a.GetReached(), LastIndex: a.GetLastIndex(), Silent: a.GetSilent(), Stalled: a.GetStalled(),
+		Check: health.Check{Fault: health.Cause(a.GetFault()), Quick: a.GetQuick(), Bucket: time.Duration(a.GetBucketMicros()) * time.Microsecond},
+	}, err
 }
 
 // ask makes a unary call. An urgent one does not wait for a slot.

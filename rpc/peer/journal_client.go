@@ -35,7 +35,7 @@ func (e *refusalError) Error() string { return e.text }
 func (e *refusalError) Unwrap() error { return e.kind }
 
 // Journals returns the journals of the node with an identity. Each call asks find where that
-// node serves. It is for package node; its result is of an internal type.
+// node serves.
 func (c *Client) Journals(identity string, find func(identity string) (health.Callee, error)) journal.Member {
 	return &remoteJournals{c: c, identity: identity, find: find}
 }

@@ -30,7 +30,7 @@ const (
 )
 
 // RegisterJournals returns a function that registers wpd.peer.v1.JournalService for the node with an identity. local
-// returns its journals, and may wait until they are open. It is for package node.
+// returns its journals, and may wait until they are open.
 func RegisterJournals(cluster, identity string, local func(context.Context) (journal.Member, error)) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterJournalServiceServer(r, &journalService{peers: service{cluster: cluster}, identity: identity, local: local})

@@ -3,10 +3,12 @@ package peer
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,12 +30,24 @@ type Handlers interface {
 	// it ends. send waits for a caller that is slow; its error ends the feed.
 	// A message must not change once it was sent.
 	Follow(ctx context.Context, r *peerv1.FollowRequest, send func(message []byte) error) error
+	// Subscribe chooses the logs whose slices the caller's feed carries.
+	Subscribe(context.Context, *peerv1.SubscribeRequest) (*peerv1.SubscribeResponse, error)
+	UploadChain(context.Context, *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error)
+	PauseWrites(context.Context, *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error)
+	CarryPositions(context.Context, *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error)
+	Probe(context.Context, health.ProbeRequest) health.Finding
 }
 
-// Register returns a function that registers wpd.peer.v1.PeerService; see server.Config.
+// Register returns a function that registers the services of wpd.peer.v1 that h implements; see server.Config.
 func Register(cluster string, h Handlers) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
-		peerv1.RegisterPeerServiceServer(r, &service{cluster: cluster, h: h})
+		s := &service{cluster: cluster, h: h}
+		peerv1.RegisterPeerServiceServer(r, s)
+		peerv1.RegisterFeedServiceServer(r, s)
+		peerv1.RegisterUploadServiceServer(r, s)
+		peerv1.RegisterPauseServiceServer(r, s)
+		peerv1.RegisterPositionServiceServer(r, s)
+		peerv1.RegisterProbeServiceServer(r, s)
 	}
 }
 
@@ -52,9 +66,15 @@ func onlyValue(ctx context.Context, key string) string {
 // identityBytesMax is more than any identity has.
 const identityBytesMax = 255
 
-// service is wpd.peer.v1.PeerService.
+// service checks the caller, and passes the call to the Handlers.
 type service struct {
 	peerv1.UnimplementedPeerServiceServer
+	peerv1.UnimplementedFeedServiceServer
+	peerv1.UnimplementedUploadServiceServer
+	peerv1.UnimplementedPauseServiceServer
+	peerv1.UnimplementedPositionServiceServer
+	peerv1.UnimplementedProbeServiceServer
+
 	cluster string
 	h       Handlers
 }
@@ -143,4 +163,37 @@ func (s *service) Follow(q *peerv1.FollowRequest, stream grpc.ServerStreamingSer
 		}
 		return stream.Send(&peerv1.FollowResponse{Message: message})
 	}))
+}
+
+func (s *service) Subscribe(ctx context.Context, q *peerv1.SubscribeRequest) (*peerv1.SubscribeResponse, error) {
+	return answer(ctx, s, q, s.h.Subscribe)
+}
+
+func (s *service) UploadChain(ctx context.Context, q *peerv1.UploadChainRequest) (*peerv1.UploadChainResponse, error) {
+	return answer(ctx, s, q, s.h.UploadChain)
+}
+
+func (s *service) CarryPositions(ctx context.Context, q *peerv1.CarryPositionsRequest) (*peerv1.CarryPositionsResponse, error) {
+	return answer(ctx, s, q, s.h.CarryPositions)
+}
+
+func (s *service) PauseWrites(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	return s.h.PauseWrites(ctx, q)
+}
+
+func (s *service) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peerv1.ProbeResponse, error) {
+	if err := s.admit(ctx); err != nil {
+		return nil, err
+	}
+	f := s.h.Probe(ctx, health.ProbeRequest{
+		Identity: q.GetIdentity(), Boot: q.GetBoot(), Ping: q.GetPing(), Silence: q.GetSilence(),
+		Check: q.GetCheck(), BucketLimit: time.Duration(q.GetBucketLimitMicros()) * time.Microsecond,
+	})
+	return &peerv1.ProbeResponse{
+		Refused: f.Refused, Reached: f.Reached, LastIndex: f.LastIndex, Silent: f.Silent, Stalled: f.Stalled,
+		Fault: uint32(f.Check.Fault), Quick: f.Check.Quick, BucketMicros: f.Check.Bucket.Microseconds(),
+	}, nil
 }

@@ -80,7 +80,7 @@ func (c *Client) Stream(ctx context.Context, to health.Callee, r streams.Request
 	}, nil
 }
 
-// RegisterStreams returns a function that registers wpd.peer.v1.StreamService. It is for package node.
+// RegisterStreams returns a function that registers wpd.peer.v1.StreamService.
 func RegisterStreams(cluster string, w streams.Writer, t *tracing.Tracer) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterStreamServiceServer(r, &streamService{peers: service{cluster: cluster}, writer: w, tracer: t})

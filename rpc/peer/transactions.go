@@ -38,7 +38,7 @@ func (c *Client) Transact(ctx context.Context, to health.Callee, q *peerv1.Trans
 	return a, nil
 }
 
-// RegisterTransactions returns a function that registers wpd.peer.v1.TransactionService. It is for package node.
+// RegisterTransactions returns a function that registers wpd.peer.v1.TransactionService.
 func RegisterTransactions(cluster string, serve TransactFunc) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
 		peerv1.RegisterTransactionServiceServer(r, &transactionService{

@@ -38,6 +38,8 @@ func (noLogs) Limits(fragment.LogID) (fragment.Limits, error) {
 
 // script answers what a test says; what is nil must not be called.
 type script struct {
+	peer.Handlers // the calls that no test makes
+
 	propose func(context.Context, *peerv1.ProposeRequest) (*peerv1.ProposeResponse, error)
 	confirm func(context.Context, *peerv1.ConfirmRequest) (*peerv1.ConfirmResponse, error)
 	renew   func(context.Context, *peerv1.RenewRequest) (*peerv1.RenewResponse, error)

@@ -23,7 +23,7 @@ var largeTypes = []struct {
 
 	{"cluster", "Member", methodCount{Exported: 48, Unexported: 57}},
 
-	{"node", "Node", methodCount{Exported: 31, Unexported: 94}},
+	{"node", "Node", methodCount{Exported: 31, Unexported: 93}},
 
 	{"wal", "Service", methodCount{Exported: 70, Unexported: 66}},
 }
