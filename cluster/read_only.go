@@ -94,22 +94,12 @@ func errNoWriterYet(key string) error {
 }
 
 // Following says how current the metadata of a read-only member are. It is the zero value for any other.
-func (m *Member) Following() Following {
+func (m *Member) Following() metalog.Progress {
 	b, ok := m.backend.(*readOnlyBackend)
 	if !ok {
-		return Following{}
+		return metalog.Progress{}
 	}
-	return Following(b.follower.Progress())
-}
-
-// Following is the result of Member.Following.
-type Following struct {
-	// Looked is when the last successful look for new records began.
-	Looked time.Time
-	// Confirmed is a time by which nothing was committed that View lacks.
-	Confirmed time.Time
-	// Err is the error of the last look.
-	Err error
+	return b.follower.Progress()
 }
 
 // errReplaced ends a read-only member whose bucket no longer has the history that it has followed.

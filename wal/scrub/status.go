@@ -16,15 +16,34 @@ type Finding struct {
 	Since time.Time
 }
 
-// Status is the progress and the findings of a Scrubber. Package wal publishes it
-// as wal.Scrub, which documents the fields.
+// Status is the progress and the findings of a Scrubber.
 type Status struct {
-	Passes                    uint64
-	Began, Ended              time.Time
+	Off    bool   // nothing is scrubbed
+	Passes uint64 // completed since the node was opened
+	// Began is the start of the current or last pass, and Ended the end of the last completed one. Zero means none.
+	Began, Ended time.Time
+	// Objects counts the objects that the pass has checked, ObjectsOf estimates their total, and Bytes is what it has read.
 	Objects, ObjectsOf, Bytes uint64
-	Skipped                   uint64
-	Problems                  []Finding
-	ProblemsTotal             uint64
+	// Skipped counts the objects and listings that the store failed to return in this pass or the previous one. They do not
+	// count as damage.
+	Skipped uint64
+	// Problems lists at most 100 known problems, sorted by object, log and LSN. ProblemsTotal counts all.
+	Problems      []Finding
+	ProblemsTotal uint64
+}
+
+// PassDuration returns how long a pass takes: an estimate from the progress that the one under way has made by now, or else
+// the duration of the last. It is 0 while a pass has no progress to go by, and before the first.
+func (s Status) PassDuration(now time.Time) time.Duration {
+	if !s.Began.After(s.Ended) {
+		return s.Ended.Sub(s.Began)
+	}
+	if s.Objects == 0 {
+		return 0
+	}
+	const longest = 100 * 365 * 24 * time.Hour // so that the product cannot overflow
+	done := min(float64(s.Objects)/float64(s.ObjectsOf), 1)
+	return time.Duration(min(float64(now.Sub(s.Began))/done, float64(longest)))
 }
 
 // Status returns a copy of the current status.
@@ -34,6 +53,7 @@ func (x *Scrubber) Status() Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.now
+	s.Off = x.cfg.BytesPerSec < 0
 	for _, k := range p.known {
 		s.Problems = append(s.Problems, k.Finding)
 	}

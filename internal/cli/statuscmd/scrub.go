@@ -7,8 +7,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
-	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/offline"
+	"github.com/wpd-io/wpd/wal/scrub"
 )
 
 // scrubStatus is a node's scrub at a glance.
@@ -43,7 +43,7 @@ func scrubOf(s *adminv1.Scrub, nowMicros int64) *scrubStatus {
 		Objects: s.GetObjects(), ObjectsOf: s.GetObjectsOf(), Bytes: s.GetBytes(), Skipped: s.GetSkipped(),
 		ProblemsTotal: s.GetProblemsTotal(), Problems: []scrubProblem{},
 	}
-	progress := wal.Scrub{Began: time.UnixMicro(s.GetBeganMicros()), Ended: time.UnixMicro(s.GetEndedMicros()), Objects: x.Objects, ObjectsOf: x.ObjectsOf}
+	progress := scrub.Status{Began: time.UnixMicro(s.GetBeganMicros()), Ended: time.UnixMicro(s.GetEndedMicros()), Objects: x.Objects, ObjectsOf: x.ObjectsOf}
 	x.PassSeconds = output.Round(progress.PassDuration(time.UnixMicro(nowMicros)).Seconds())
 	switch {
 	case s.GetOff():
