@@ -149,5 +149,5 @@ func Read(r io.Reader, name string) ([]byte, error) {
 	if err == nil && len(content) > fileBytesMax {
 		return nil, fmt.Errorf("%s is larger than %d bytes, so it holds no credentials", name, fileBytesMax)
 	}
-	return plainText(content), err
+	return []byte(PlainText(content)), err
 }

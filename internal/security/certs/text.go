@@ -1,14 +1,14 @@
 package certs
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
 	"strings"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // TokenBytesMax has room for an OIDC token with many groups, within the 16 KiB of a call's headers.
@@ -18,26 +18,11 @@ const TokenBytesMax = 12 << 10
 // the zero-width spaces that come along when text is copied from a web page.
 var normalized = strings.NewReplacer("\ufeff", "", "\u200b", "", "\r\n", "\n", "\r", "\n")
 
-// plainText returns a text file's content in UTF-8 with Unix line ends. Windows PowerShell, for
-// example, writes UTF-16. Without a byte order mark, the zero byte of an ASCII character shows that.
-func plainText(b []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case len(b) < 2 || len(b)%2 != 0:
-	case bytes.HasPrefix(b, []byte{0xfe, 0xff}), b[0] == 0:
-		order = binary.BigEndian
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe}), b[1] == 0:
-		order = binary.LittleEndian
-	}
-	text := string(b)
-	if order != nil {
-		units := make([]uint16, len(b)/2)
-		for i := range units {
-			units[i] = order.Uint16(b[2*i:])
-		}
-		text = string(utf16.Decode(units))
-	}
-	return []byte(normalized.Replace(text))
+// PlainText returns a text file's content in UTF-8 with Unix line ends. It takes UTF-8, and UTF-16 with a byte
+// order mark, which Windows PowerShell writes, for example. Invalid UTF-16 reads as U+FFFD.
+func PlainText(b []byte) string {
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), b) // these decoders reject nothing
+	return normalized.Replace(string(text))
 }
 
 // A # inside a word is part of a secret.
@@ -51,9 +36,9 @@ func withoutComment(line string) string {
 // ParseTokens returns the tokens of a file, one on each line and at least one. A token has at least
 // bytesMin characters. Errors quote nothing of the content.
 func ParseTokens(content []byte, bytesMin int) (tokens []string, _ error) {
-	text := string(plainText(content))
+	text := PlainText(content)
 	if strings.ContainsRune(text, 0) {
-		return nil, errors.New("it has zero bytes, so it is binary, UTF-32, or only in part UTF-16; save it as UTF-8")
+		return nil, errors.New("it has zero bytes, so it is binary, UTF-32, UTF-16 without a byte order mark, or only in part UTF-16; save it as UTF-8")
 	}
 	for i, line := range strings.Split(text, "\n") {
 		switch token := withoutComment(line); {

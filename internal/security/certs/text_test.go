@@ -35,17 +35,15 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	pair, key := must(ca.Node("n1", nil, time.Hour)), NewGossipKey()
 	crlf := strings.NewReplacer("\n", "\r\n").Replace
 	for name, save := range map[string]func(string) string{
-		"no last newline":  strings.TrimSpace,
-		"CRLF":             crlf,
-		"CR":               strings.NewReplacer("\n", "\r").Replace,
-		"byte order mark":  func(s string) string { return "\ufeff" + s },
-		"concatenated":     func(s string) string { return "\ufeff#first-file-of-two\n\ufeff" + s },
-		"comments":         func(s string) string { return "\n#production-root-token\n \t# Grüße\n\n" + s + "#end" },
-		"Latin-1 comment":  func(s string) string { return "# Gr\xfc\xdfe\n" + s },
-		"UTF-16LE":         func(s string) string { return inUTF16(binary.LittleEndian, "\ufeff# 上\r\n"+crlf(s)) },
-		"UTF-16BE":         func(s string) string { return inUTF16(binary.BigEndian, "\ufeff"+s) },
-		"UTF-16LE no mark": func(s string) string { return inUTF16(binary.LittleEndian, s) },
-		"UTF-16BE no mark": func(s string) string { return inUTF16(binary.BigEndian, s) },
+		"no last newline": strings.TrimSpace,
+		"CRLF":            crlf,
+		"CR":              strings.NewReplacer("\n", "\r").Replace,
+		"byte order mark": func(s string) string { return "\ufeff" + s },
+		"concatenated":    func(s string) string { return "\ufeff#first-file-of-two\n\ufeff" + s },
+		"comments":        func(s string) string { return "\n#production-root-token\n \t# Grüße\n\n" + s + "#end" },
+		"Latin-1 comment": func(s string) string { return "# Gr\xfc\xdfe\n" + s },
+		"UTF-16LE":        func(s string) string { return inUTF16(binary.LittleEndian, "\ufeff# 上\r\n"+crlf(s)) },
+		"UTF-16BE":        func(s string) string { return inUTF16(binary.BigEndian, "\ufeff"+s) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			const tokens = " \tfirst#token\u200b\u00a0\nsecond-token # since May\n"
@@ -70,6 +68,8 @@ func TestBadTokenFilesNameTheCause(t *testing.T) {
 		"secret":                        "line 1 has 6 characters, want 8 to 12288",
 		"\xff\xfe\x00\x00s\x00\x00\x00": "UTF-32",
 		"secret-one\n" + inUTF16(binary.LittleEndian, "secret-two\r\n"): "in part UTF-16",
+		inUTF16(binary.LittleEndian, "secret-one"):                      "without a byte order mark",
+		inUTF16(binary.BigEndian, "secret-one"):                         "without a byte order mark",
 	} {
 		_, err := ParseTokens([]byte(content), 8)
 		require.ErrorContains(t, err, cause)

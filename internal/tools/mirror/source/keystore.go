@@ -17,17 +17,19 @@ import (
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 func isJKS(b []byte) bool { return bytes.HasPrefix(b, []byte{0xfe, 0xed, 0xfe, 0xed}) }
 
-func isPEM(b []byte) bool { return strings.Contains(decodeText(b), "-----BEGIN ") }
+func isPEM(b []byte) bool { return strings.Contains(certs.PlainText(b), "-----BEGIN ") }
 
 var pemBoundary = regexp.MustCompile(`\s*(-----(BEGIN|END) [A-Z0-9 ]+-----)\s*`)
 
 // pemBlocks also reads PEM whose line ends are missing or are written as \n, as in a setting's value.
 func pemBlocks(b []byte) (blocks []*pem.Block) {
-	text := strings.ReplaceAll(decodeText(b), `\n`, "\n")
+	text := strings.ReplaceAll(certs.PlainText(b), `\n`, "\n")
 	text = pemBoundary.ReplaceAllString(text, "\n$1\n")
 	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
 		blocks = append(blocks, block)

@@ -14,8 +14,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 // fileBytesMax is several times the size of a trust store with all public authorities.
@@ -130,15 +129,6 @@ func readFile(path string) (content []byte, err error) {
 	return content, err
 }
 
-var normalized = strings.NewReplacer("\ufeff", "", "\u200b", "", "\r\n", "\n", "\r", "\n")
-
-// decodeText returns text in UTF-8 with Unix line ends. It takes UTF-8, and UTF-16 with a byte order mark.
-// What is invalid there reads as U+FFFD.
-func decodeText(b []byte) string {
-	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), b) // these decoders reject nothing
-	return normalized.Replace(string(text))
-}
-
 var (
 	entry = regexp.MustCompile(`^([^=:\s\p{Zs}]*)[\s\p{Zs}]*[=:]?(.*)$`)
 	// Only librdkafka has these settings.
@@ -154,7 +144,7 @@ func readProperties(path string) (*properties, error) {
 	if err != nil {
 		return nil, err
 	}
-	text := decodeText(content)
+	text := certs.PlainText(content)
 	if strings.ContainsRune(text, 0) {
 		return nil, errors.New("it is not text, or is UTF-16 without a byte order mark; want a properties file in UTF-8, with lines such as security.protocol=SSL")
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
 func tlsConfig(p *properties) (*tls.Config, error) {
@@ -120,7 +122,7 @@ func authorities(p *properties) (pool *x509.CertPool, _ error) {
 		directory := s.value
 		for _, entry := range entries {
 			s.value = filepath.Join(directory, entry.Name())
-			if b, err := content(s); err == nil && isPEM(b) && strings.Contains(decodeText(b), "BEGIN CERTIFICATE") {
+			if b, err := content(s); err == nil && isPEM(b) && strings.Contains(certs.PlainText(b), "BEGIN CERTIFICATE") {
 				stores = append(stores, s)
 			}
 		}
