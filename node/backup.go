@@ -31,7 +31,6 @@ var ErrBackupNotOneMoment = errors.New("the backup is committed, but is not of o
 // rpc/client for one that is reached by gRPC.
 type BackupSource interface {
 	Status(ctx context.Context) (*adminv1.GetStatusResponse, error)
-	SaveSnapshot(ctx context.Context, w io.Writer) error
 	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
 	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
 	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
@@ -122,7 +121,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *backup.R
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
-	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
+	run := backup.Config{Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	run.URL = shownTarget(targetStore.URL())
 	run.SourceURL = sourceStore.URL()
 	if dir := bucketurl.Dir(targetStore.URL()); dir != "" {

@@ -71,8 +71,11 @@ func TestRecoverySetsPositionsBack(t *testing.T) {
 				})
 				epoch := w.cursor("ahead").Epoch
 				_, err = backup.Run(w.ctx, backup.Config{
-					Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-					Source:   bucketOn(source), Target: bucketOn(target), Logger: slog.New(slog.DiscardHandler),
+					Moment: func(_ context.Context, to io.Writer) (backup.Moment, error) {
+						_, err := to.Write(snapshot.Bytes())
+						return backup.Moment{Failure: "the writers were not asked"}, err
+					},
+					Source: bucketOn(source), Target: bucketOn(target), Logger: slog.New(slog.DiscardHandler),
 				})
 				require.NoError(w, err)
 

@@ -60,11 +60,10 @@ type Moment struct {
 
 // Config says what is copied, and where to.
 type Config struct {
-	// Snapshot writes the metadata, with every command that was committed before the call.
-	Snapshot func(ctx context.Context, w io.Writer) error
-	// Moment is used in place of Snapshot, unless it is nil. It also says where the unsealed chains end.
+	// Moment writes the metadata, with every command that was committed before the call, and says where the
+	// unsealed chains end.
 	Moment func(ctx context.Context, w io.Writer) (Moment, error)
-	// Freeze is used in place of both, unless it is nil. It is Moment for a node in this process, which shares its metadata.
+	// Freeze is used in place of Moment, unless it is nil. It is Moment for a node in this process, which shares its metadata.
 	Freeze   func(ctx context.Context) (*fsm.State, Moment, error)
 	Pause    txn.Pauser // may be nil for a cluster without transactions
 	Source   segment.Store
@@ -271,20 +270,10 @@ func (c *Config) metadata(ctx context.Context) (s *fsm.State, err error) {
 		return s, err
 	}
 	var snapshot bytes.Buffer
-	if c.moment, err = c.save(ctx, &snapshot); err != nil {
+	if c.moment, err = c.Moment(ctx, &snapshot); err != nil {
 		return nil, err
 	}
 	return fsm.Restore(&snapshot, c.current)
-}
-
-func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
-	if c.Moment != nil {
-		return c.Moment(ctx, w)
-	}
-	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*api.IncompleteError](err) { // the state shows those logs
-		return Moment{}, err
-	}
-	return Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil
 }
 
 func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
@@ -308,7 +297,7 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 // capture takes a snapshot and finds the ends of its unsealed chains. A commit
 // in progress could leave the copy with only some of its markers.
 func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
-	if c.Freeze == nil && c.Moment != nil && c.Pause != nil {
+	if c.Freeze == nil && c.Pause != nil {
 		if s, err = c.captureMoment(ctx); s != nil || err != nil {
 			return s, err
 		}

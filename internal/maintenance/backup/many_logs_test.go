@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"iter"
 	"log/slog"
 	"runtime"
@@ -81,7 +82,10 @@ func newIdleLogs(t *testing.T, logs int) *idleLogs {
 	}
 	w.Flush()
 	w.Seal()
-	w.config = Config{Snapshot: w.Snapshot, Source: w.Store, Target: blobstore.New(w.copy, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler)}
+	save := func(ctx context.Context, to io.Writer) (Moment, error) {
+		return Moment{Failure: "the writers were not asked"}, w.Snapshot(ctx, to)
+	}
+	w.config = Config{Moment: save, Source: w.Store, Target: blobstore.New(w.copy, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler)}
 	return w
 }
 

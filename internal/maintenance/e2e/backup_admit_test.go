@@ -53,7 +53,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		other.backUp()
 		refused := func(c backup.Config, under *blobtest.Mem, why string) {
 			t.Helper()
-			require.NoError(t, c.Snapshot(t.Context(), io.Discard)) // the node cuts for it, once
+			must(c.Moment(t.Context(), io.Discard)) // the node cuts for it, once
 			before := objects(under)
 			_, err := backup.Run(t.Context(), c)
 			require.ErrorIs(t, err, api.ErrInvalid)
@@ -102,8 +102,8 @@ func TestBackupNeedsUpgrade(t *testing.T) {
 	require.NoError(t, err)
 	target := blobtest.NewMem()
 	_, err = backup.Run(t.Context(), backup.Config{
-		Snapshot: func(_ context.Context, w io.Writer) error { return s.Snapshot(w) },
-		Source:   open(blobtest.NewMem()), Target: open(target), Logger: discard,
+		Moment: withoutMoment(func(_ context.Context, w io.Writer) error { return s.Snapshot(w) }),
+		Source: open(blobtest.NewMem()), Target: open(target), Logger: discard,
 	})
 	require.Equal(t, &api.LevelError{Need: 2, Have: 1}, err)
 	require.Empty(t, target.Keys(""))

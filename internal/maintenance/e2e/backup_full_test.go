@@ -155,8 +155,8 @@ func TestFullTargetKeepsTheObjectsOfALaterRun(t *testing.T) {
 		c := w.keeping(0)
 		c.Target = open(w.withQuota(60 << 10))
 		var later *backup.Report
-		snapshot, calls := c.Snapshot, 0
-		c.Snapshot = func(ctx context.Context, to io.Writer) (err error) {
+		snapshot, calls := c.Moment, 0
+		c.Moment = func(ctx context.Context, to io.Writer) (_ backup.Moment, err error) {
 			if calls++; calls == 2 {
 				later, err = w.runInto(w.target, 0)
 				require.NoError(w, err)

@@ -41,7 +41,7 @@ func newLongChain(t *testing.T, cuts, fragments int) *longChain {
 
 func (c *longChain) backUp(recheck bool) *backup.Report {
 	r, err := backup.Run(c.t.Context(), backup.Config{
-		Snapshot: c.Snapshot, Source: c.Store, Target: blobstore.New(c.meter, blobstore.Options{}), Recheck: recheck, Logger: slog.New(slog.DiscardHandler),
+		Moment: withoutMoment(c.Snapshot), Source: c.Store, Target: blobstore.New(c.meter, blobstore.Options{}), Recheck: recheck, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(c.t, err)
 	require.Len(c.t, r.Logs, 2)

@@ -169,7 +169,7 @@ func TestLogsMoveDuringBackup(t *testing.T) {
 			}
 			return nil
 		})
-		r, err := backup.Run(t.Context(), backup.Config{Snapshot: c.Node(2).Node().SaveSnapshot, Source: open(source), Target: open(target), Logger: discard})
+		r, err := backup.Run(t.Context(), backup.Config{Moment: withoutMoment(c.Node(2).Node().SaveSnapshot), Source: open(source), Target: open(target), Logger: discard})
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, moves, 4)
 		require.Len(t, r.Logs, 2)

@@ -15,11 +15,13 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/base/jobs"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/logservice"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -108,7 +110,7 @@ func (w *backupWorld) config(source, target blobstore.Raw) backup.Config {
 		_, err := to.Write(w.frozen)
 		return err
 	}
-	return backup.Config{Snapshot: snapshot, Source: open(source), Target: open(target), Logger: discard}
+	return backup.Config{Moment: withoutMoment(snapshot), Source: open(source), Target: open(target), Logger: discard}
 }
 
 func (w *backupWorld) try(target blobstore.Raw) (*backup.Report, error) {
@@ -247,3 +249,14 @@ func flip(t *testing.T, mem *blobtest.Mem, key, text string) []byte {
 }
 
 var discard = slog.New(slog.DiscardHandler)
+
+// withoutMoment returns the backup.Config.Moment of a source whose writers do not say where their chains end.
+func withoutMoment(snapshot func(context.Context, io.Writer) error) func(context.Context, io.Writer) (backup.Moment, error) {
+	return func(ctx context.Context, to io.Writer) (backup.Moment, error) {
+		err := snapshot(ctx, to)
+		if errs.Has[*api.IncompleteError](err) { // the snapshot shows those logs
+			err = nil
+		}
+		return backup.Moment{Failure: "the writers were not asked"}, err
+	}
+}

@@ -121,11 +121,11 @@ func TestRestoreCompletesADecidedTransaction(t *testing.T) {
 		w.transact(p, p.End(true))
 		require.NoError(w, stuck.Wait(w.Context(), 1))
 		value(backup.Run(w.Context(), backup.Config{
-			Snapshot: w.Node(0).Node().SaveSnapshot,
-			Pause:    func(context.Context, uint64, bool) ([]uint64, error) { return nil, nil },
-			Source:   blobstore.New(keepOpen{w.Store}, blobstore.Options{}),
-			Target:   blobstore.New(keepOpen{w.copied}, blobstore.Options{}),
-			Logger:   slog.New(slog.DiscardHandler),
+			Moment: withoutMoment(w.Node(0).Node().SaveSnapshot),
+			Pause:  func(context.Context, uint64, bool) ([]uint64, error) { return nil, nil },
+			Source: blobstore.New(keepOpen{w.Store}, blobstore.Options{}),
+			Target: blobstore.New(keepOpen{w.copied}, blobstore.Options{}),
+			Logger: slog.New(slog.DiscardHandler),
 		}))
 		stuck.Release()
 

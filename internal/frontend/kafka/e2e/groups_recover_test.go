@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/maintenance/backup"
@@ -29,6 +30,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/records/recordtest"
 )
 
@@ -76,8 +78,8 @@ func TestRecoverySetsOffsetsBack(t *testing.T) {
 			}
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
-			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Moment: withoutMoment(func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err }),
+			Source: blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)
@@ -216,4 +218,15 @@ func TestOffsetsOfDeletedTopicsDoNotBlockARecovery(t *testing.T) {
 		_, _, admin := w.recovered(w.Store.(*blobtest.Mem).Clone())
 		require.Len(w, w.show(admin, "g").Topics[0].Partitions, 500)
 	})
+}
+
+// withoutMoment returns the backup.Config.Moment of a source whose writers do not say where their chains end.
+func withoutMoment(snapshot func(context.Context, io.Writer) error) func(context.Context, io.Writer) (backup.Moment, error) {
+	return func(ctx context.Context, to io.Writer) (backup.Moment, error) {
+		err := snapshot(ctx, to)
+		if errs.Has[*api.IncompleteError](err) { // the snapshot shows those logs
+			err = nil
+		}
+		return backup.Moment{Failure: "the writers were not asked"}, err
+	}
 }

@@ -282,8 +282,8 @@ func TestRecoverySetsOffsetsInTheTrashBack(t *testing.T) {
 			}
 		})
 		_, err := backup.Run(w.Context(), backup.Config{
-			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
-			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
+			Moment: withoutMoment(func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err }),
+			Source: blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(w, err)
 		w.Kill(w.All()...)

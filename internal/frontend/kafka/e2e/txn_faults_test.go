@@ -284,7 +284,7 @@ func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
 						require.True(w, must(node.Backup(w.Context(), n, node.BackupConfig{ToStore: to})).OneMoment)
 					} else {
 						from := blobstore.New(w.Node(0).Faults, blobstore.Options{})
-						c := backup.Config{Snapshot: n.SaveSnapshot, Pause: n.PauseCommits, Source: from, Target: to, Logger: slog.New(slog.DiscardHandler)}
+						c := backup.Config{Moment: withoutMoment(n.SaveSnapshot), Pause: n.PauseCommits, Source: from, Target: to, Logger: slog.New(slog.DiscardHandler)}
 						require.False(w, must(backup.Run(w.Context(), c)).OneMoment)
 						require.GreaterOrEqual(w, lists.Load(), int64(3))
 					}

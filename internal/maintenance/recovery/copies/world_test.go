@@ -2,7 +2,9 @@ package copies_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"testing"
@@ -47,7 +49,10 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 }
 
 func (w *world) backUp() {
-	_, err := backup.Run(w.t.Context(), backup.Config{Snapshot: w.Snapshot, Source: w.Store, Target: w.backup, Logger: slog.New(slog.DiscardHandler)})
+	save := func(ctx context.Context, to io.Writer) (backup.Moment, error) {
+		return backup.Moment{Failure: "the writers were not asked"}, w.Snapshot(ctx, to)
+	}
+	_, err := backup.Run(w.t.Context(), backup.Config{Moment: save, Source: w.Store, Target: w.backup, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(w.t, err)
 }
 
