@@ -25,7 +25,7 @@ func get(h http.HandlerFunc, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-func TestResponses(t *testing.T) {
+func TestProfileResponses(t *testing.T) {
 	pc := reflect.ValueOf(serveNamedProfile).Pointer()
 	for _, c := range []struct {
 		handler http.HandlerFunc
@@ -35,15 +35,15 @@ func TestResponses(t *testing.T) {
 	}{
 		{serveNamedProfile, "", 200, `href="mutex?debug=1"`},
 		{serveNamedProfile, "heap?debug=1&gc=1", 200, "heap profile"},
-		{serveNamedProfile, "goroutine?debug=2", 200, "TestResponses"},
+		{serveNamedProfile, "goroutine?debug=2", 200, "TestProfileResponses"},
 		{serveNamedProfile, "hea", 404, `no profile "hea"`},
 		{serveNamedProfile, "heap?debug=yes", 400, `debug is "yes"`},
 		{serveNamedProfile, "heap?debug=1&seconds=1", 400, "no text form"},
 		{serveNamedProfile, "heap?seconds=0", 400, `seconds is "0"`},
 		{serveCPUProfile, "profile?seconds=NaN", 400, `seconds is "NaN"`},
 		{serveTrace, "trace?seconds=0.01", 200, " trace\x00"},
-		{serveCommandLine, "cmdline", 200, "profiles.test"},
-		{serveSymbols, fmt.Sprintf("symbol?0x1+%#x", pc), 200, fmt.Sprintf("num_symbols: 1\n%#x github.com/wpd-io/wpd/node.Named\n", pc)},
+		{serveCommandLine, "cmdline", 200, "node.test"},
+		{serveSymbols, fmt.Sprintf("symbol?0x1+%#x", pc), 200, fmt.Sprintf("num_symbols: 1\n%#x github.com/wpd-io/wpd/node.serveNamedProfile\n", pc)},
 	} {
 		w := get(c.handler, c.path)
 		require.Equal(t, c.code, w.Code, c.path)
@@ -51,10 +51,10 @@ func TestResponses(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	serveSymbols(w, httptest.NewRequest(http.MethodPost, profilesPrefix+"symbol", strings.NewReader(fmt.Sprintf("%#x", pc))))
-	require.Contains(t, w.Body.String(), "profiles.Named")
+	require.Contains(t, w.Body.String(), "node.serveNamedProfile")
 }
 
-func TestCPU(t *testing.T) {
+func TestCPUProfile(t *testing.T) {
 	p, err := profile.Parse(get(serveCPUProfile, "profile?seconds=0.01").Body)
 	require.NoError(t, err)
 	require.Equal(t, "cpu", p.PeriodType.Type)

@@ -36,7 +36,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc { return prometh
 func register(r prometheus.Registerer) {
 	byResult := []string{"result"}
 	promauto.With(r).NewCounterVec(prometheus.CounterOpts{Namespace: "wpd", Subsystem: "b", Name: "calls", Help: "Calls."}, byResult)
-	set := metricset.Set{Prefix: "wpd_c_"}
+	set := telemetry.Metrics{Prefix: "wpd_c_"}
 	set.HistogramVec("seconds", "Time.", buckets, "op")
 	flag := func(name, help string) { set.Flag(name, help, isSet) }
 	flag("on", "On.")

@@ -13,8 +13,11 @@ import (
 	"strings"
 )
 
-// skipped are the folders whose metrics no release exports. Package telemetry only passes on its callers' names.
-var skipped = []string{"examples", "testcluster", "testdata", "node_modules", "metricset"}
+// skipped are the folders whose metrics no release exports.
+var skipped = []string{"examples", "testcluster", "testdata", "node_modules"}
+
+// setFolder has telemetry.Metrics, which only passes on its callers' names. The packages below it have metrics.
+const setFolder = "internal/telemetry"
 
 // metric is one row of the page.
 type metric struct {
@@ -39,6 +42,9 @@ func findMetrics(root fs.FS) ([]metric, error) {
 		hidden := dir != "." && strings.HasPrefix(d.Name(), ".")
 		if hidden || slices.Contains(skipped, d.Name()) {
 			return fs.SkipDir
+		}
+		if dir == setFolder {
+			return nil
 		}
 		p, err := load(root, dir)
 		if err != nil {
@@ -93,7 +99,7 @@ func load(root fs.FS, dir string) (*pkg, error) {
 }
 
 func importsMetrics(source []byte) bool {
-	return bytes.Contains(source, []byte("/client_golang/prometheus\"\n")) || bytes.Contains(source, []byte("/metricset\"\n"))
+	return bytes.Contains(source, []byte("/client_golang/prometheus\"\n")) || bytes.Contains(source, []byte("/"+setFolder+"\"\n"))
 }
 
 // metrics returns what the package defines. A definition that it cannot read is an error, so that none is left out.
