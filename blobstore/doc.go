@@ -28,7 +28,7 @@
 //
 // Objects must be smaller than 16 MiB. S3 would split larger ones, and the
 // condition would guard only the last step. Keys that some store cannot hold are
-// refused with [blobstore.ErrKey]. No call replaces an object.
+// refused with [ErrKey]. No call replaces an object.
 //
 // Two writers that create the same bytes under the same key both succeed. A writer
 // that must know which one won puts a nonce into the first or last 64 bytes.

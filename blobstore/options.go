@@ -39,7 +39,7 @@ type Options struct {
 	// after its creation can come back, as after any retry.
 	HedgePercent int
 
-	// ReadOnly is for callers that only read and list. [Open] then neither makes nor
+	// ReadOnly is for callers that only read and list. drivers.Open then neither makes nor
 	// tests the directory of a file:// URL, so it may be write-protected.
 	ReadOnly bool
 

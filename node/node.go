@@ -116,7 +116,7 @@ type Node struct {
 // for each read. ctx bounds only the call to Open.
 //
 // Errors say what is wrong with an address (*InsecureError, or the operating system's error), with the bucket
-// (package blobstore; *BucketError, *UnsafeBucketError, ErrNoDeployment), with the data directory or whether it
+// (package drivers; *BucketError, *UnsafeBucketError, ErrNoDeployment), with the data directory or whether it
 // belongs to the bucket (package cluster), with the keys (*KeyError), or with what the bucket holds (package
 // segment).
 func Open(ctx context.Context, c Config) (_ *Node, err error) {

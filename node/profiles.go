@@ -122,7 +122,7 @@ func profileDifference(w http.ResponseWriter, r *http.Request, p *pprof.Profile,
 	_ = gained.Write(w) // the caller has left
 }
 
-// serveCPUProfile records a serveCPUProfile profile for seconds=N, by default 30.
+// serveCPUProfile records a CPU profile for seconds=N, by default 30.
 func serveCPUProfile(w http.ResponseWriter, r *http.Request) {
 	recordProfile(w, r, "profile", 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
 }

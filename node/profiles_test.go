@@ -68,7 +68,7 @@ func TestCPUProfile(t *testing.T) {
 
 var things = pprof.NewProfile("things")
 
-func TestDifference(t *testing.T) {
+func TestProfileDifference(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		add := func(keys ...int) {
 			for _, key := range keys {

@@ -16,8 +16,8 @@ type counted struct {
 func (c *counted) Get(n int) *[]byte { c.gets++; return c.BufferPool.Get(n) }
 func (c *counted) Put(b *[]byte)     { c.puts++; c.BufferPool.Put(b) }
 
-// TestFrames: every size comes as it was asked for, whatever came back before it.
-func TestFrames(t *testing.T) {
+// TestDataFramePool: every size comes as it was asked for, whatever came back before it.
+func TestDataFramePool(t *testing.T) {
 	others := &counted{BufferPool: mem.NopBufferPool{}}
 	f := &DataFramePool{BufferPool: others}
 	for range 3 {

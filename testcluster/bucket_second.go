@@ -14,8 +14,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/decoder"
 )
 
-// ReadSecond is ReadBucket by a decoder that shares no code with wpd's: package
-// second.
+// ReadSecond is ReadBucket by a decoder that shares no code with wpd's: package decoder.
 func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Ledger) ([]Contents, error) {
 	logs, err := readSecond(ctx, store, l.Keys)
 	if err != nil {

@@ -167,7 +167,7 @@ func (e *end) Follow(ctx context.Context, node string, epoch fragment.Epoch) (re
 	return x, nil
 }
 
-// Next implements wal.FeedStream.
+// Next implements reading.FeedStream.
 func (x *wire) Next() ([]byte, error) {
 	var got message
 	select {
@@ -198,7 +198,7 @@ func (x *wire) Next() ([]byte, error) {
 	}
 }
 
-// Close implements wal.FeedStream.
+// Close implements reading.FeedStream.
 func (x *wire) Close() error {
 	x.cancel()
 	x.w.mu.Lock()

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/cloudcreds"
 )
 
-// TestMachineRoleIsRenewed: package blobstore tests web identities and role=.
+// TestMachineRoleIsRenewed: package drivers tests web identities and role=.
 func TestMachineRoleIsRenewed(t *testing.T) {
 	for _, variable := range []string{"AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI"} {
 		t.Run(variable, func(t *testing.T) {

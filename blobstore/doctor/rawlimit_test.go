@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/doctor"
 )
 
-func TestRun(t *testing.T) {
+func TestRawLimitRun(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobstore.New(mem, blobstore.Options{})
 	mem.Put("x/other", []byte("somebody else's"))
@@ -52,7 +52,7 @@ func TestRun(t *testing.T) {
 }
 
 // Read reads all of what is there, and notices what is not.
-func TestRead(t *testing.T) {
+func TestRawLimitRead(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobstore.New(mem, blobstore.Options{})
 	l := doctor.NewRawLimit(bucket, "x/", 7)
@@ -72,7 +72,7 @@ func TestRead(t *testing.T) {
 
 // A sweep removes what has the prefix, and nothing else; also where it was cut
 // short before.
-func TestSweep(t *testing.T) {
+func TestSweepScratch(t *testing.T) {
 	mem := blobtest.NewMem()
 	faults := blobtest.NewFaults(mem)
 	bucket := blobstore.New(faults, blobstore.Options{MaxAttempts: 1})
@@ -100,7 +100,7 @@ func TestSweep(t *testing.T) {
 }
 
 // What a run that failed has made is removed all the same.
-func TestRunFails(t *testing.T) {
+func TestRawLimitRunFails(t *testing.T) {
 	mem := blobtest.NewMem()
 	bucket := blobstore.New(mem, blobstore.Options{})
 	mem.Put("x/00000003", []byte("in the way"))

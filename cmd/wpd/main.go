@@ -1,5 +1,5 @@
 // Command wpd is the write-ahead log service and its command line. Package internal/cli
-// lists the commands, each of which has a package in internal/cli. The commands have their tests here
+// lists the commands, and the packages below it implement them. The commands have their tests here
 // and in internal/cli/e2e.
 package main
 

@@ -25,7 +25,7 @@ import (
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
-// entryStream is an appendStream call.
+// entryStream is an AppendStream call.
 type entryStream struct {
 	logv1.EntryService_AppendStreamClient
 	opened *logv1.StreamOpened

@@ -41,7 +41,7 @@ func (s *Express) sorted(prefix string) page {
 		s.store.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/"+ExpressBucket+"?"+query.Encode(), nil))
 		var next page
 		if err := xml.NewDecoder(answer.Body).Decode(&next); err != nil {
-			panic(fmt.Sprintf("fakeexpress: decode the store's listing: %v", err))
+			panic(fmt.Sprintf("fakes3: decode the store's listing: %v", err))
 		}
 		all.XMLName = next.XMLName
 		all.Contents = append(all.Contents, next.Contents...)

@@ -55,7 +55,7 @@ func (s *Express) delay(r *http.Request, key string) *failure {
 func failureOf(answer *httptest.ResponseRecorder) *failure {
 	f := &failure{status: answer.Code}
 	if err := xml.NewDecoder(answer.Body).Decode(f); err != nil {
-		panic(fmt.Sprintf("fakeexpress: decode the store's answer of status %d: %v", answer.Code, err))
+		panic(fmt.Sprintf("fakes3: decode the store's answer of status %d: %v", answer.Code, err))
 	}
 	return f
 }

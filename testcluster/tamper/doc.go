@@ -6,7 +6,7 @@
 //	defer p.Close()
 //	lost := p.Add(tamper.Fault{Do: tamper.Drop, Kind: tamper.Create, Count: 1})
 //	… // a client of p.Addr() creates an object
-//	if visibility.Count().Applied != 1 { … } // the object exists, and the response was lost
+//	if lost.Count().Applied != 1 { … } // the object exists, and the response was lost
 //
 // A [Fault] selects requests and says what to do to them. The first matching Fault applies. A [Line]
 // sets the latency and throughput of all requests. For example:

@@ -89,7 +89,7 @@ const (
 	caughtUp
 )
 
-// ReadPrefix is api.PrefixReader's. incarnation is the router's, which positions must have. routed reads a
+// ReadPrefix is that of api.PrefixReader. incarnation is the router's, which positions must have. routed reads a
 // journal log at its writer node, which has a transaction's marker long before the bucket does.
 func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest, incarnation uint64, routed txn.ReadFunc) (api.PrefixStream, error) {
 	if err := cmp.Or(api.CheckPrefix(r.Prefix), s.tasks.Err()); err != nil {

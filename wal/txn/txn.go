@@ -1,5 +1,5 @@
 // Package txn has what the coordinator of transactions, their participants and their readers share.
-// A participant is a log, or a shard of consumer groups. Package txn/coordinator has the coordinator.
+// A participant is a log, or a shard of consumer groups. Package txncoordinator has the coordinator.
 package txn
 
 import (

@@ -9,7 +9,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Blocks reads the cleaned part of a log in order. The Reader of package keycompact/base implements it.
+// Blocks reads the cleaned part of a log in order. The Reader of package base implements it.
 type Blocks interface {
 	// Block returns the block that covers lsn, or an *api.DataLossError from lsn up to the next intact block.
 	Block(ctx context.Context, lsn fragment.LSN) (fragment.Batch, error)

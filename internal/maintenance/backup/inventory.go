@@ -25,7 +25,7 @@ type inventory struct {
 	keys    map[string]bool // indexes and packs
 
 	firstJob    fragment.Job    // the first whose packs were listed
-	listedParts map[uint64]bool // by indexstore.PartID.To; nil: all were
+	listedParts map[uint64]bool // by checked.PartID.To; nil: all were
 }
 
 func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {

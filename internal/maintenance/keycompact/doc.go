@@ -1,7 +1,7 @@
 // Package keycompact compacts logs by key: it removes each entry that a later one with the same key has
 // replaced, and the tombstones that have expired. The docs and the metrics call this cleaning.
 //
-// Package gc/repack does what the docs call compaction. It copies a chain's live batches into fewer objects,
+// Package compaction does what the docs call compaction. It copies a chain's live batches into fewer objects,
 // byte for byte, and a reader sees no difference. This package works on one log, looks at keys, and changes
 // what a reader gets. It deletes no object: the entries that it has read count as trimmed afterwards.
 //

@@ -68,7 +68,7 @@ func (n *fakeNode) FreezeApplied() (f *fsm.Frozen, _ error) {
 	return f, nil
 }
 
-// watchGrowth returns an retention.Grown that reports only the logs whose tails have moved.
+// watchGrowth returns a retention.Grown that reports only the logs whose tails have moved.
 func (n *fakeNode) watchGrowth() func() ([]fragment.LogID, bool) {
 	seen := make(map[fragment.LogID][3]fragment.LSN)
 	return func() (grown []fragment.LogID, _ bool) {

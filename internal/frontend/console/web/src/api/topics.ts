@@ -56,7 +56,7 @@ export interface Range {
   to: string;
 }
 
-/** Package browse describes the fields of the query and the page. */
+/** BrowseQuery and BrowsePage of package console describe the fields. */
 export interface RecordsQuery {
   partition?: number;
   key?: string;

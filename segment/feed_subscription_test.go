@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-func TestChoose(t *testing.T) {
+func TestFeedSubscriptionChooses(t *testing.T) {
 	var r FeedRegistry
 	s, done := r.Open("n2", 7)
 	other, otherDone := r.Open("n3", 7)
@@ -76,7 +76,7 @@ func (w *writer) got() [][]uint64 {
 	return calls
 }
 
-func TestInterest(t *testing.T) {
+func TestFeedInterest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		x, w := NewFeedInterest(), &writer{}
 		var sending sync.WaitGroup
@@ -108,7 +108,7 @@ func TestInterest(t *testing.T) {
 	})
 }
 
-func TestInterestIsBounded(t *testing.T) {
+func TestFeedInterestIsBounded(t *testing.T) {
 	x := NewFeedInterest()
 	for log := range fragment.LogID(feedLogsMax + 10) {
 		x.Wait(log)()
