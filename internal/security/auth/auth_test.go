@@ -33,6 +33,10 @@ func (m *oneToken) Tokens() ([]Token, bool) {
 	m.told = true
 	return []Token{{Token: m.token, Hash: secret.Hash("wpd_app")}}, changed
 }
+func (*oneToken) Confirmed() time.Time { return time.Time{} }
+
+func (*oneToken) SnapshotLogs(fragment.LogID) ([]string, bool) { return nil, false }
+
 func (*oneToken) LogName(fragment.LogID) (string, bool) { return "orders/a", false }
 func (*oneToken) Confirm(context.Context) error         { return nil }
 

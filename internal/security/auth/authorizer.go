@@ -61,12 +61,12 @@ type Metadata interface {
 	LogName(id fragment.LogID) (name string, deleted bool)
 	// Confirm returns nil once the metadata has all that was committed before the call.
 	Confirm(ctx context.Context) error
-}
-
-// follower is Metadata that may keep themselves confirmed, as those of a read-only instance do.
-type follower interface {
-	// Confirmed returns a time by which nothing was committed that the metadata lack; zero if they do not follow.
+	// Confirmed returns a time by which nothing was committed that the metadata lack. It is zero unless they keep
+	// themselves confirmed, as those of a read-only instance do.
 	Confirmed() time.Time
+	// SnapshotLogs returns the names of the logs that have a snapshot with that data log. For an unfinished
+	// snapshot, it is the log that the snapshot was begun for. It returns none for any other log.
+	SnapshotLogs(data fragment.LogID) (names []string, committed bool)
 }
 
 // Authorizer authorizes the calls of one node. Safe for concurrent use.
@@ -179,8 +179,8 @@ func (a *Authorizer) keepConfirmed() {
 	if n == 0 {
 		return
 	}
-	if f, ok := a.metadata().(follower); ok && !f.Confirmed().IsZero() {
-		a.trustUntil(f.Confirmed().Add(followerTrustFor))
+	if confirmed := a.metadata().Confirmed(); !confirmed.IsZero() {
+		a.trustUntil(confirmed.Add(followerTrustFor))
 		return
 	}
 	if err := a.confirm(a.ctx); err != nil {

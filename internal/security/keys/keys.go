@@ -107,7 +107,7 @@ func ParseID(s string) (ID, error) {
 type Key struct {
 	id      ID
 	secret  *[Size]byte // a pointer, so that printing a struct that holds a Key shows an address
-	later   *[]version  // a pointer, because exported types reach Key and it must stay comparable
+	later   []version
 	writing Version
 	dropped atomic.Bool
 	used    atomic.Bool
@@ -115,7 +115,7 @@ type Key struct {
 
 // NewKey is for implementations of Store, and for tests that need a fixed key.
 func NewKey(id ID, secret [Size]byte) *Key {
-	return &Key{id: id, secret: &secret, later: new([]version)}
+	return &Key{id: id, secret: &secret}
 }
 
 // ID returns the key's id.

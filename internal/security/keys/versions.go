@@ -25,13 +25,13 @@ type version struct {
 
 // WithVersions returns a new Key with a version for each of the later cluster keys.
 func (k *Key) WithVersions(later []*Key, writing Version) *Key {
-	next := &Key{id: k.id, secret: k.secret, later: new([]version), writing: writing}
+	next := &Key{id: k.id, secret: k.secret, writing: writing}
 	for _, cluster := range later {
 		secret, err := hkdf.Key(sha256.New, k.Secret(), cluster.Secret(), "wpd key version", Size)
 		if err != nil {
 			panic(err) // only for a size beyond 255 hashes
 		}
-		*next.later = append(*next.later, version{VersionOf(cluster.id), (*[Size]byte)(secret), cluster})
+		next.later = append(next.later, version{VersionOf(cluster.id), (*[Size]byte)(secret), cluster})
 	}
 	return next
 }
@@ -39,7 +39,7 @@ func (k *Key) WithVersions(later []*Key, writing Version) *Key {
 // Versions returns all versions of the key. The first is the one that encrypts new batches.
 func (k *Key) Versions() []Version {
 	all := []Version{0}
-	for _, v := range *k.later {
+	for _, v := range k.later {
 		all = append(all, v.id)
 	}
 	i := slices.Index(all, k.writing)
@@ -52,7 +52,7 @@ func (k *Key) SecretOf(id Version) ([]byte, error) {
 	if id == 0 {
 		return k.Secret(), nil
 	}
-	for _, v := range *k.later {
+	for _, v := range k.later {
 		if v.id == id {
 			return v.secret[:], nil
 		}
@@ -63,7 +63,7 @@ func (k *Key) SecretOf(id Version) ([]byte, error) {
 
 // ClusterKeys returns the later cluster keys, for a decoder that derives the versions itself.
 func (k *Key) ClusterKeys() (all []*Key) {
-	for _, v := range *k.later {
+	for _, v := range k.later {
 		all = append(all, v.cluster)
 	}
 	return all

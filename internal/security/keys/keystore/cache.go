@@ -47,18 +47,15 @@ const (
 type Metadata interface {
 	// Confirm returns once this node has applied all that was committed before the call.
 	Confirm(ctx context.Context) error
+	// Confirmed returns a time by which nothing was committed that the metadata lack. It is zero unless they keep
+	// themselves confirmed, as those of a read-only instance do. Confirm is costly there.
+	Confirmed() time.Time
 	// Applied changes whenever Wanted may have.
 	Applied() uint64
 	// Used says for each of some keys whether a log needs it.
 	Used(among []keys.ID) map[keys.ID]bool
 	// Wanted returns all keys that logs need. If those are more than most, it returns about as many that may be needed soon.
 	Wanted(most int) map[keys.ID]bool
-}
-
-// follower is Metadata that may keep themselves confirmed, as those of a read-only instance do. Confirm is costly there.
-type follower interface {
-	// Confirmed returns a time by which nothing was committed that the metadata lack; zero if they do not follow.
-	Confirmed() time.Time
 }
 
 // Cache is the keys.Store of a node. It holds the keys of all logs, so that neither a takeover
@@ -333,10 +330,9 @@ func (c *Cache) check(ctx context.Context, m Metadata) {
 // confirm finds out which of the cached keys were not erased by the time asOf.
 func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed map[keys.ID]bool, _ error) {
 	asOf = time.Now()
-	f, follows := m.(follower)
-	follows = follows && time.Since(f.Confirmed()) < followedAgeMax
+	follows := time.Since(m.Confirmed()) < followedAgeMax
 	if follows {
-		asOf = f.Confirmed()
+		asOf = m.Confirmed()
 	}
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -60,6 +60,8 @@ func (m *metadata) Used(among []keys.ID) map[keys.ID]bool {
 	return used
 }
 
+func (*metadata) Confirmed() time.Time { return time.Time{} }
+
 func (m *metadata) Wanted(most int) map[keys.ID]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
