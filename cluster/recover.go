@@ -218,7 +218,7 @@ func (r *Recovery) keepName() {
 // sources returns what the base is chosen from, after load.
 func (r *Recovery) sources() base.Sources {
 	return base.Sources{
-		Bucket: r.config.Bucket, BucketURL: r.config.BucketURL, Cluster: r.me.cluster,
+		Bucket: r.config.Bucket, Cluster: r.me.cluster,
 		Saved: r.saved, Backup: r.config.Backup, Local: r.local, LocalCommitted: r.localCommitted, LeadsTo: r.leadsTo,
 		OtherCluster: func(key string, other fragment.ClusterID) error {
 			return &BucketError{Key: key, Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
@@ -248,9 +248,6 @@ func (r *Recovery) Suspects() []fragment.Epoch {
 
 // Identity returns the identity of the node that will be the only member.
 func (r *Recovery) Identity() string { return r.me.Identity }
-
-// Name is the name of that node.
-func (r *Recovery) Name() string { return r.me.Name }
 
 // ClusterID is the id of the cluster.
 func (r *Recovery) ClusterID() fragment.ClusterID { return r.me.cluster }

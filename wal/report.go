@@ -106,9 +106,8 @@ func (s *Service) Report() Report {
 type Owned struct {
 	Log         fragment.LogID
 	Name        string
-	Epoch       fragment.Epoch // of its chain
-	Dedicated   bool           // the chain carries no other log
-	BytesPerSec uint64         // appended within the last seconds
+	Dedicated   bool   // the chain carries no other log
+	BytesPerSec uint64 // appended within the last seconds
 
 	Tail           fragment.LSN // follows the last acknowledged entry
 	Entries, Bytes uint64       // accepted by this node since it last loaded the log
@@ -126,7 +125,7 @@ func (s *Service) Owned() iter.Seq[Owned] {
 			if c == nil {
 				continue // detached in the meantime
 			}
-			o.Epoch, o.Dedicated = c.Epoch, c.Log != 0
+			o.Dedicated = c.Log != 0
 			if !yield(o) {
 				return
 			}

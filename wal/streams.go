@@ -174,7 +174,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
 	// The limit may have been lowered since an earlier attempt was stored, so it refuses only a post that would be stored.
 	var tooLarge error
-	w.batches, tooLarge = p.CompressedBatches(limits, codec, generation)
+	w.batches, tooLarge = p.Batches(limits, codec, generation)
 	w.check = func(w *write) verdict {
 		// This comes first, because a successor may use the same producer. Its requests would make this one look like a repeat.
 		if p.Generation != 0 && (p.Generation != l.generation || l.released) {
@@ -194,7 +194,7 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 			w.err = errTxnsOpen
 		case generation != l.generation:
 			var again []fragment.Batch // the same limits and codec give the size that is reserved
-			if again, w.err = p.CompressedBatches(limits, codec, l.generation); w.err == nil {
+			if again, w.err = p.Batches(limits, codec, l.generation); w.err == nil {
 				w.batches, generation = again, l.generation
 			}
 		}

@@ -199,7 +199,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 	l.mu.Unlock()
 	limits, err := p.s.Limits(l.id)
 	if err == nil {
-		w.batches, err = post.CompressedBatches(limits, codec, 0)
+		w.batches, err = post.Batches(limits, codec, 0)
 	}
 	if over, ok := errors.AsType[*fragment.LimitError](err); ok {
 		return api.Ack{}, &api.LimitError{What: over.What, Limit: over.Limit, Value: over.Value}

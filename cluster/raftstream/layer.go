@@ -96,7 +96,6 @@ type stream struct {
 	peer  string // the identity of the other end; empty while not known
 	once  sync.Once
 	err   error
-	done  func() // called by Close
 
 	handshakeDone, used atomic.Bool // the handshake is complete; bytes have arrived since
 }
@@ -106,9 +105,6 @@ func (s *stream) Close() error {
 	s.once.Do(func() {
 		s.layer.forget(s)
 		s.err = s.Conn.Close()
-		if s.done != nil {
-			s.done()
-		}
 	})
 	return s.err
 }

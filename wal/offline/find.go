@@ -30,7 +30,6 @@ type Finder struct {
 type FoundChain struct {
 	Epoch   fragment.Epoch
 	Opening *fragment.Opening // nil: it was never made, or can't be read
-	Nonce   fragment.Nonce    // of the boot that wrote it; zero if no object records it
 	// Incarnation and Time are those of its first object that can be read; zero:
 	// none can.
 	Incarnation uint64
@@ -38,7 +37,6 @@ type FoundChain struct {
 	// Highest is the highest incarnation in any object of its writer, and Applied is the highest Raft index in that
 	// incarnation.
 	Highest, Applied uint64
-	Objects          uint64      // listed objects, including those beyond its end
 	End              uint64      // objects [0, End) are the chain
 	Sealed           bool        // object End is its seal
 	Damaged          bool        // an object that was looked at is missing, damaged or a gap
@@ -136,7 +134,7 @@ func (f *Finder) Find(ctx context.Context, epochs []fragment.Epoch) (all []*Foun
 }
 
 func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, error) {
-	x := &FoundChain{Epoch: c.epoch, Objects: c.listed.Len(), Durable: c.durable()}
+	x := &FoundChain{Epoch: c.epoch, Durable: c.durable()}
 	latest := make(map[fragment.Attachment]lastObject)
 	places, err := c.survey(ctx, f.bucket, func(o *segment.Scanned) {
 		if p.Objects++; p.Objects%progressEvery == 0 {
@@ -177,7 +175,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 	if err != nil {
 		return nil, err
 	}
-	x.Opening, x.Nonce, x.End, x.Sealed, x.indexes = c.opening, c.nonce, c.end, c.sealed, c.indexes
+	x.Opening, x.End, x.Sealed, x.indexes = c.opening, c.end, c.sealed, c.indexes
 	x.Incomplete = x.Incomplete || c.unseeded
 	x.Covered = max(x.Covered, x.Time)
 	x.LastAttachments = make(map[fragment.LogID]fragment.Attachment)

@@ -173,12 +173,7 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, 
 
 // Batches encodes the post's messages. The batches have no producer: the log's StreamState
 // recognises a repeated post. Errors: *fragment.LimitError.
-func (p *Post) Batches(limits fragment.Limits, g fragment.Generation) ([]fragment.Batch, error) {
-	return p.CompressedBatches(limits, fragment.CodecNone, g)
-}
-
-// CompressedBatches is Batches with a codec.
-func (p *Post) CompressedBatches(limits fragment.Limits, codec fragment.Codec, g fragment.Generation) ([]fragment.Batch, error) {
+func (p *Post) Batches(limits fragment.Limits, codec fragment.Codec, g fragment.Generation) ([]fragment.Batch, error) {
 	var all []fragment.Batch
 	b := fragment.BatchBuilder{Limits: limits}
 	for i, m := range p.Messages {

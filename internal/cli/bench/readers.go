@@ -114,7 +114,7 @@ func (b *readersBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *ou
 	if err != nil {
 		return nil, err
 	}
-	m := &readersMeasurement{b: b, c: c, p: p, stream: load.streams[0], load: load}
+	m := &readersMeasurement{b: b, p: p, stream: load.streams[0], load: load}
 	defer func() { err = errors.Join(err, m.close()) }()
 	if m.writer, err = connect.AdminAt(ctx, c.Nodes[writer].GRPC); err == nil {
 		m.follower, err = connect.AdminAt(ctx, c.Nodes[follower].GRPC)
@@ -164,7 +164,6 @@ func (b *readersBenchmark) choose(ctx context.Context, c *devcluster.Cluster, lo
 // nodes meanwhile.
 type readersMeasurement struct {
 	b                *readersBenchmark
-	c                *devcluster.Cluster
 	p                *output.Progress
 	load             *load
 	stream           *stream

@@ -179,7 +179,7 @@ func (c *Config) runOnce(ctx context.Context) (*Report, error) {
 	if err := c.probe(ctx, last); err != nil {
 		return nil, err
 	}
-	begun, err := c.begin(ctx, last, state)
+	begun, err := c.begin(ctx, last)
 	if err != nil {
 		return nil, err
 	}

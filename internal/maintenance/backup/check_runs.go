@@ -224,7 +224,7 @@ func (c *runChecker) report(ctx context.Context, key string, err error) error {
 	if !errs.Damaged(err) && !errs.Has[*fragment.VersionError](err) {
 		return err
 	}
-	if err := c.view.checkKept(ctx); err != nil {
+	if err := c.view.CheckKept(ctx); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -233,9 +233,9 @@ func pin(store segment.Store, run *record) *View {
 // Run describes the run that the view shows.
 func (v *View) Run() RunInfo { return v.record.Load().info() }
 
-// checkKept returns ErrRunGone if the objects of a pinned view's run may have been deleted. A run
+// CheckKept returns ErrRunGone if the objects of a pinned view's run may have been deleted. A run
 // commits the expiry of old runs before it deletes anything, and spares the run before it in any case.
-func (v *View) checkKept(ctx context.Context) error {
+func (v *View) CheckKept(ctx context.Context) error {
 	run := v.record.Load()
 	newest, err := usableRecord(ctx, v.Store)
 	if err != nil {
@@ -277,7 +277,7 @@ func (v *View) Metadata(ctx context.Context) (*fsm.State, error) {
 func (v *View) readCheckpoint(ctx context.Context) (*fsm.State, error) {
 	s, err := checkpoint.Read(ctx, v, v.record.Load().checkpoint(), nil)
 	if errors.Is(err, fs.ErrNotExist) && v.pinned {
-		if err := v.checkKept(ctx); err != nil {
+		if err := v.CheckKept(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -303,7 +303,7 @@ func (v *View) Objects(ctx context.Context) iter.Seq2[string, error] {
 				return
 			}
 		}
-		if err := v.checkKept(ctx); err != nil {
+		if err := v.CheckKept(ctx); err != nil {
 			yield("", err)
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/wpd-io/wpd/fsm"
 )
 
 // A copy with a history keeps every run from its oldest on. What is dead in one state of the metadata
@@ -213,7 +211,7 @@ func (c *Config) approve(ctx context.Context, last *record) error {
 }
 
 // begin admits the run to the history, and writes its first record.
-func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*record, error) {
+func (c *Config) begin(ctx context.Context, last *record) (*record, error) {
 	if err := c.approve(ctx, last); err != nil {
 		return nil, err
 	}

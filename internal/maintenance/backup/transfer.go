@@ -299,7 +299,7 @@ func (t *Transfer) mend(ctx context.Context, state *fsm.State, report *Report) e
 	if !allNamed && len(mended.Whole) == len(damaged) {
 		t.replaced = report.DamagedTotal
 	}
-	return t.view.checkKept(ctx)
+	return t.view.CheckKept(ctx)
 }
 
 // chainOf returns the chain of a fragment, pack or index.

@@ -42,7 +42,7 @@ func (t *Transfer) copyAll(ctx context.Context, run *record, report *Report) err
 		}
 		g.Go(func() error {
 			b, err := read(copying, t.view, key)
-			if errors.Is(err, fs.ErrNotExist) { // it was garbage, unless checkKept fails
+			if errors.Is(err, fs.ErrNotExist) { // it was garbage, unless CheckKept fails
 				return nil
 			}
 			if err != nil {
@@ -54,7 +54,7 @@ func (t *Transfer) copyAll(ctx context.Context, run *record, report *Report) err
 	if err := errors.Join(g.Wait(), listErr); err != nil {
 		return err
 	}
-	if err := t.view.checkKept(ctx); err != nil {
+	if err := t.view.CheckKept(ctx); err != nil {
 		return err
 	}
 	t.last, err = begun.append(ctx, t.Target, stateRecovered, run.Backup, nil)

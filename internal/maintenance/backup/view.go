@@ -128,7 +128,7 @@ func (v *View) List(ctx context.Context, prefix, after string) iter.Seq2[string,
 // refresh looks at what later runs have done.
 func (v *View) refresh(ctx context.Context) error {
 	if v.pinned {
-		return v.checkKept(ctx)
+		return v.CheckKept(ctx)
 	}
 	r, err := newestRecord(ctx, v.Store)
 	if err == nil {

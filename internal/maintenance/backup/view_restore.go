@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"context"
-
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -14,6 +12,3 @@ func (v *View) Tails() map[fragment.Epoch]uint64 {
 	}
 	return tails
 }
-
-// CheckKept is the staleness check of a pinned view. Errors: ErrRunGone; the store's.
-func (v *View) CheckKept(ctx context.Context) error { return v.checkKept(ctx) }

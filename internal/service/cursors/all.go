@@ -62,7 +62,7 @@ func (s *Service) Positions(ctx context.Context, wanted func(fragment.LogID) boo
 func (s *Service) hasAny(shard int, wanted func(fragment.LogID) bool) bool {
 	var logs []fragment.LogID
 	fsm.ScanLogs(s.cfg.Meta.View, "", func(_ *fsm.State, l *fsm.Log) bool {
-		if shardOf(l.ID) == shard {
+		if ShardOf(l.ID) == shard {
 			logs = append(logs, l.ID)
 		}
 		return true

@@ -23,7 +23,7 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	var held [shardlog.Count][]fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for l := range s.held.Logs(m) {
-			held[shardOf(l.ID)] = append(held[shardOf(l.ID)], l.ID)
+			held[ShardOf(l.ID)] = append(held[ShardOf(l.ID)], l.ID)
 		}
 	})
 	var errs []error

@@ -97,7 +97,7 @@ func collectLimits(out chan<- prometheus.Metric, byLog map[fragment.LogID][]reco
 	var byShard [shardlog.Count]int
 	for log, records := range byLog {
 		fullestLog = max(fullestLog, len(records))
-		byShard[shardOf(log)] += len(records)
+		byShard[ShardOf(log)] += len(records)
 	}
 	out <- prometheus.MustNewConstMetric(logLimitDesc, prometheus.GaugeValue, float64(fullestLog)/perLogMax)
 	out <- prometheus.MustNewConstMetric(shardLimitDesc, prometheus.GaugeValue, float64(slices.Max(byShard[:]))/perShardMax)

@@ -58,7 +58,8 @@ func New(ctx context.Context, c Config) *Service {
 // Close ends all rounds.
 func (s *Service) Close() { s.shards.Close() }
 
-func shardOf(log fragment.LogID) int { return int(log % shardlog.Count) }
+// ShardOf returns the number of the shard that has a log's cursors.
+func ShardOf(log fragment.LogID) int { return int(log % shardlog.Count) }
 
 // errNoShard says that no cursor was ever stored in a shard.
 var errNoShard = errors.New("no shard")
@@ -66,7 +67,7 @@ var errNoShard = errors.New("no shard")
 // shardLog finds, or creates, the internal log that has the cursors of a log.
 func (s *Service) shardLog(ctx context.Context, log fragment.LogID, create bool) (fragment.LogID, error) {
 	for confirmed := false; ; confirmed = true {
-		found, exists := s.shards.Log(shardOf(log)), false
+		found, exists := s.shards.Log(ShardOf(log)), false
 		s.cfg.Meta.View(func(m *fsm.State) { _, exists = m.Log(log) })
 		switch {
 		case exists && found != 0:
@@ -83,7 +84,7 @@ func (s *Service) shardLog(ctx context.Context, log fragment.LogID, create bool)
 		case !create:
 			return 0, errNoShard
 		}
-		return s.shards.Create(ctx, shardOf(log))
+		return s.shards.Create(ctx, ShardOf(log))
 	}
 }
 
@@ -128,7 +129,7 @@ func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error)
 		if remote != nil {
 			result, err = o.remote(ctx, remote)
 		} else {
-			result, err = o.local(ctx, s.shards.Shard(shardOf(o.log), log))
+			result, err = o.local(ctx, s.shards.Shard(ShardOf(o.log), log))
 		}
 		return err
 	})

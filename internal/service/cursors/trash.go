@@ -35,9 +35,6 @@ func keptPositions(of shardlog.Table, in func(fragment.LogID) bool) iter.Seq2[fr
 	}
 }
 
-// ShardOf returns the number of the shard that has a log's cursors.
-func ShardOf(log fragment.LogID) int { return shardOf(log) }
-
 // Log returns the id of a shard's log; 0 if this node knows none.
 func (s *Service) Log(shard int) fragment.LogID { return s.shards.Log(shard) }
 
@@ -61,7 +58,7 @@ func (s *Service) awaitRestored(ctx context.Context, log fragment.LogID) error {
 	if item == nil {
 		return nil
 	}
-	return s.cfg.Restore(ctx, item, shardOf(log))
+	return s.cfg.Restore(ctx, item, ShardOf(log))
 }
 
 // restoredFrom returns the item whose unfinished restore has made a log, or nil. known is false if the log may be

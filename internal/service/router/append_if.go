@@ -155,7 +155,7 @@ func (a *conditionalAppend) create(ctx context.Context) (fragment.LogID, error) 
 	if err := call.Allow(auth.Create, a.Name); err != nil {
 		return 0, err
 	}
-	if _, err := a.post.Batches(fragment.Limits{EntryBytesMax: int(a.Create.EntryBytesMax)}, 0); err != nil {
+	if _, err := a.post.Batches(fragment.Limits{EntryBytesMax: int(a.Create.EntryBytesMax)}, fragment.CodecNone, 0); err != nil {
 		return 0, err
 	}
 	logs := a.router.logs

@@ -61,7 +61,7 @@ func TestWhereAFetchStarts(t *testing.T) {
 	})
 }
 
-func TestCompressedBatchesKeepTheLimit(t *testing.T) {
+func TestBatchesKeepTheLimit(t *testing.T) {
 	onRecorded(t, "codecs", func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
 		var want, got []string
 		for codec := range 5 {

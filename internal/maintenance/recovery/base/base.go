@@ -34,9 +34,8 @@ func (e *Error) Error() string { return e.Reason }
 
 // Sources are the metadata that a recovery can choose from.
 type Sources struct {
-	Bucket    segment.Store
-	BucketURL string             // for messages
-	Cluster   fragment.ClusterID // the bucket's
+	Bucket  segment.Store
+	Cluster fragment.ClusterID // the bucket's
 
 	Saved          *fsm.State    // a snapshot that the operator gave, or nil
 	Local          *fsm.State    // the data directory's metadata, or nil

@@ -27,8 +27,6 @@ type Search struct {
 	// Seal is the number of the chain's seal, or 0. Fragments beyond it were never acknowledged, and do not count.
 	Seal   uint64
 	Wanted []Entries
-	// Skip leaves out objects, for example those that are known to hold other entries. It may be nil.
-	Skip func(fragment.ObjectID) bool
 }
 
 // Copy is a run of wanted entries that are intact in one object.
@@ -86,9 +84,6 @@ func (q Search) spares(ctx context.Context, store segment.Store, wanted func(sta
 		return nil, err
 	}
 	ids := listed.all()
-	if q.Skip != nil {
-		ids = slices.DeleteFunc(ids, q.Skip)
-	}
 	logs := make(map[fragment.Attachment]fragment.LogID)
 	for _, x := range q.Wanted {
 		logs[x.Attachment] = x.Log

@@ -12,7 +12,7 @@ import (
 
 // FindStays returns the attachments under which some logs have entries in any fragment or pack of a chain, in order.
 // From is where each begins, or else the first LSN that is left of it. It reads all directories, and ignores
-// q.Wanted and q.Skip. Errors: *fragment.VersionError; the store's.
+// q.Wanted. Errors: *fragment.VersionError; the store's.
 func FindStays(ctx context.Context, store segment.Store, q Search, logs map[fragment.LogID]bool) ([]Entries, error) {
 	listed, err := ListObjects(ctx, store, q.Chain.Epoch, cmp.Or(q.Seal, noEnd))
 	if err != nil {
