@@ -10,13 +10,12 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/limits/logbudget"
-	"github.com/wpd-io/wpd/wal/producers"
 )
 
 // EvictedLog is what a node keeps of an attached log that it has evicted from its table. The chain's Writer and the
 // metadata have the rest.
 type EvictedLog struct {
-	Producers producers.Unstored
+	Producers logbudget.IdleProducers
 	Term      uint64          // in the attach record
 	Renewed   fragment.Micros // the last use that counts for its time to live; 0: none in this attachment
 	Importing bool            // the attach record says so

@@ -4,41 +4,29 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/limits/logbudget"
 )
 
-// Unstored is what only the table of an evicted log knew of its producers. It holds for one attachment.
-type Unstored struct {
-	given  uint64           // how many ids were given out
-	reused []reusedProducer // the closed ones come first, oldest first
-}
-
-// reusedProducer is an anonymous producer that is closed, or whose epoch was raised in memory for its next writer.
-type reusedProducer struct {
-	ID     fragment.ProducerID
-	Epoch  fragment.ProducerEpoch
-	Closed bool
-}
-
 // Unstored returns what the table knows beyond the chain's state, which must have all of the log's batches.
-func (p *Table) Unstored(stored fragment.LogState) Unstored {
-	u := Unstored{given: p.given}
+func (p *Table) Unstored(stored fragment.LogState) logbudget.IdleProducers {
+	u := logbudget.IdleProducers{Given: p.given}
 	for _, id := range p.closed {
 		if s := p.byID[id]; s != nil {
-			u.reused = append(u.reused, reusedProducer{ID: id, Epoch: s.Epoch, Closed: true})
+			u.Reused = append(u.Reused, logbudget.IdleReused{ID: id, Epoch: s.Epoch, Closed: true})
 		}
 	}
 	for _, old := range stored.Producers {
 		if s := p.byID[old.ID]; s != nil && s.Epoch > old.Epoch && !slices.Contains(p.closed, s.ID) {
-			u.reused = append(u.reused, reusedProducer{ID: s.ID, Epoch: s.Epoch})
+			u.Reused = append(u.Reused, logbudget.IdleReused{ID: s.ID, Epoch: s.Epoch})
 		}
 	}
 	return u
 }
 
 // Resume continues an attachment in a table that was made from the chain's state.
-func (p *Table) Resume(u Unstored) {
-	p.given = u.given
-	for _, r := range u.reused {
+func (p *Table) Resume(u logbudget.IdleProducers) {
+	p.given = u.Given
+	for _, r := range u.Reused {
 		s := p.byID[r.ID]
 		if s == nil { // it has expired in the chain
 			continue

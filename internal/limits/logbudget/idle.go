@@ -1,6 +1,10 @@
 package logbudget
 
-import "time"
+import (
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
 
 // IdlePolicy says when a node stops spending memory and work on a log that is not used.
 //
@@ -22,3 +26,17 @@ type IdlePolicy struct {
 
 // IdleLimits is the policy in use. Tests lower it before they start a node.
 var IdleLimits = IdlePolicy{Resident: 10_000, Sweep: 2 * time.Second, Idle: 24 * time.Hour, PerChain: 1 << 14}
+
+// IdleProducers is what only the table of an evicted log knew of its producers. It holds for one attachment.
+// Package chains keeps it, and must not import package producers, because package reading imports chains.
+type IdleProducers struct {
+	Given  uint64       // how many ids were given out
+	Reused []IdleReused // the closed ones come first, oldest first
+}
+
+// IdleReused is an anonymous producer that is closed, or whose epoch was raised in memory for its next writer.
+type IdleReused struct {
+	ID     fragment.ProducerID
+	Epoch  fragment.ProducerEpoch
+	Closed bool
+}
