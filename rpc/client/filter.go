@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/rpc"
@@ -39,16 +38,11 @@ type filterStream struct {
 	warnings []string // of the last page
 }
 
-// filterCall is one FilterEntries call. A goroutine receives, so that Next can obey its context.
+// filterCall is one FilterEntries call.
 type filterCall struct {
-	used      credentials
-	cancel    context.CancelFunc
-	back      <-chan struct{}  // as in stream
-	before    api.FilterCounts // of the stream's earlier calls
-	warnings  []string         // likewise; this call has not seen the entries that caused them
-	responses chan *logv1.FilterEntriesResponse
-	err       error     // why responses is closed
-	end       api.Chunk // see endOfRead; set with err
+	*pagedCall[logv1.FilterEntriesResponse]
+	before   api.FilterCounts // of the stream's earlier calls
+	warnings []string         // likewise; this call has not seen the entries that caused them
 }
 
 // Filter implements logservice.Reads.
@@ -71,42 +65,11 @@ func (s *Service) Filter(ctx context.Context, r api.FilterRequest) (api.FilterSt
 
 // open makes a call at a node, and waits for its first response as long as ctx allows.
 func (st *filterStream) open(ctx context.Context, n *node) error {
-	conn, err := n.acquire()
+	call, first, err := openPaged(ctx, st.pool, n, st.begin)
 	if err != nil {
 		return err
 	}
-	p := st.pool
-	used := n.credentials(conn)
-	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
-	watched, unwatch := n.silence.watchRead(life)
-	end := func() {
-		cancel()
-		unwatch()
-		conn.release()
-	}
-	stop := context.AfterFunc(ctx, cancel)
-	n.silence.expect()
-	in, first, err := st.begin(watched, conn)
-	n.silence.settle()
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	n.noteOutcome(ctx, true, err)
-	err = p.foreign(n, p.callError(ctx, err, false))
-	call := &filterCall{used: used, cancel: cancel, back: n.awaitsReturn(), before: st.counts, warnings: st.warnings, responses: make(chan *logv1.FilterEntriesResponse, 1)}
-	if err == nil {
-		err = p.start(func() {
-			defer end()
-			defer close(call.responses)
-			call.err = receiveAll(life, n, in, call.responses)
-			call.end = endOfRead(in, call.err)
-		})
-	}
-	if err != nil {
-		end()
-		return used.renew(err)
-	}
-	st.call = call
+	st.call = &filterCall{pagedCall: call, before: st.counts, warnings: st.warnings}
 	st.moved(fragment.LSN(first.GetNextLsn()))
 	st.r.Level.Incarnation = first.GetIncarnation()
 	return nil
@@ -131,22 +94,6 @@ func (st *filterStream) begin(ctx context.Context, c *conn) (logv1.FilterService
 		err = protocolErrorf("a read starts at LSN %d", start)
 	}
 	return in, first, err
-}
-
-// receiveAll passes on the responses of a call at a node, and returns why the call has ended.
-func receiveAll[T any](ctx context.Context, n *node, in grpc.ServerStreamingClient[T], responses chan<- *T) error {
-	for {
-		m, err := in.Recv()
-		if err != nil {
-			return err
-		}
-		n.silence.heard.Add(1)
-		select {
-		case responses <- m:
-		case <-ctx.Done():
-			return status.FromContextError(ctx.Err()).Err()
-		}
-	}
 }
 
 // moved records the stream's position. Time is kept, so that earlier entries are still skipped.

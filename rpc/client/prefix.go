@@ -19,20 +19,11 @@ import (
 // prefixStream reads the logs under a prefix, from one call to the next. It implements api.PrefixStream.
 type prefixStream struct {
 	pool     *pool
-	r        api.PrefixRequest // From is a position once a node has answered, so a resumption never takes a new tail
-	call     *prefixCall       // nil: it has ended
+	r        api.PrefixRequest                    // From is a position once a node has answered, so a resumption never takes a new tail
+	call     *pagedCall[logv1.ReadPrefixResponse] // nil: it has ended
 	outage   outage
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
-}
-
-// prefixCall is one ReadPrefix call. A goroutine receives, so that Next can obey its context.
-type prefixCall struct {
-	used      credentials
-	cancel    context.CancelFunc
-	back      <-chan struct{} // as in stream
-	responses chan *logv1.ReadPrefixResponse
-	err       error // why responses is closed
 }
 
 // ReadPrefix implements api.PrefixReader.
@@ -53,52 +44,22 @@ func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.Pref
 
 // open makes a call at a node, and waits for its first response as long as ctx allows.
 func (st *prefixStream) open(ctx context.Context, n *node) error {
-	conn, err := n.acquire()
+	call, first, err := openPaged(ctx, st.pool, n, st.begin)
 	if err != nil {
 		return err
 	}
-	p := st.pool
-	used := n.credentials(conn)
-	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
-	watched, unwatch := n.silence.watchRead(life)
-	end := func() {
-		cancel()
-		unwatch()
-		conn.release()
-	}
-	stop := context.AfterFunc(ctx, cancel)
-	n.silence.expect()
-	in, start, err := st.begin(watched, conn)
-	n.silence.settle()
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	n.noteOutcome(ctx, true, err)
-	err = p.foreign(n, p.callError(ctx, err, false))
-	call := &prefixCall{used: used, cancel: cancel, back: n.awaitsReturn(), responses: make(chan *logv1.ReadPrefixResponse, 1)}
-	if err == nil {
-		err = p.start(func() {
-			defer end()
-			defer close(call.responses)
-			call.err = receiveAll(life, n, in, call.responses)
-		})
-	}
-	if err != nil {
-		end()
-		return used.renew(err)
-	}
 	st.call = call
-	st.r.From = start
+	st.r.From = first.GetPosition()
 	return nil
 }
 
-// begin sends the request, and returns the position at which the call starts.
-func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, string, error) {
+// begin sends the request, and returns the first response, which has the position at which the call starts.
+func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, *logv1.ReadPrefixResponse, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, api.MetadataValueHeaders, "1")
 	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, AllowStale: st.r.AllowStale, Strict: new(!st.r.AllowIncomplete)}
 	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	first, err := in.Recv()
 	onlyPosition := first.GetPosition() != "" && len(first.GetLogs()) == 0 && !first.GetCaughtUp()
@@ -108,7 +69,7 @@ func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService
 	case err == nil && !onlyPosition:
 		err = protocolErrorf("a read of a prefix does not begin with its position")
 	}
-	return in, first.GetPosition(), err
+	return in, first, err
 }
 
 // Position implements api.PrefixStream.
