@@ -119,7 +119,7 @@ func (a *Admin) UpgradeCluster(ctx context.Context) (from, level uint64, err err
 }
 
 // AcceptLoss reads one chain, and records that what it has lost in the bucket is given up. wpd cluster accept-loss
-// describes the effects. Errors: ErrNotFound, ErrForbidden, ErrUncertain, *LevelError, *BusyError.
+// describes the effects. Errors: ErrNotFound, ErrForbidden, ErrUncertain, *BusyError.
 func (a *Admin) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
 	return askCluster(ctx, a, overwriting, r, adminv1.ClusterServiceClient.AcceptLoss)
 }

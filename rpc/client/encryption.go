@@ -30,7 +30,7 @@ func (a *Admin) KeyStore(ctx context.Context) (*adminv1.GetKeyStoreResponse, err
 }
 
 // AdoptKeyStore makes the node's cluster the only one that may create and erase keys in its key
-// store. Errors: *api.LevelError, api.ErrKey, api.ErrUnavailable, api.ErrUncertain.
+// store. Errors: api.ErrKey, api.ErrUnavailable, api.ErrUncertain.
 func (a *Admin) AdoptKeyStore(ctx context.Context) error {
 	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &adminv1.AdoptKeyStoreRequest{}, keysOf, adminv1.KeyServiceClient.AdoptKeyStore)
 	return err

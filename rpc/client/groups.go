@@ -38,7 +38,7 @@ func (g Groups) GetGroup(ctx context.Context, r *logv1.GetGroupRequest) (*logv1.
 }
 
 // ResetGroup changes a group's offsets. Errors: ErrForbidden (it has members), ErrNotFound,
-// ErrInvalid, *LimitError, *LevelError.
+// ErrInvalid, *LimitError.
 func (g Groups) ResetGroup(ctx context.Context, r *logv1.ResetGroupRequest) (*logv1.ResetGroupResponse, error) {
 	if r.GetDryRun() {
 		return askGroups(ctx, g, idempotent, r, logv1.GroupServiceClient.ResetGroup)

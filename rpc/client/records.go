@@ -15,7 +15,7 @@ import (
 
 // AppendRecords appends a Kafka record batch to a partition's log, as record.proto describes, and
 // returns its first LSN. After ErrUncertain, the same call stores the batch at most once.
-// Further errors: ErrNotFound, ErrInvalid, *LimitError, *SequenceError, *FencedError, *LevelError.
+// Further errors: ErrNotFound, ErrInvalid, *LimitError, *SequenceError, *FencedError.
 func (a *Admin) AppendRecords(ctx context.Context, topic string, log fragment.LogID, batch []byte) (fragment.LSN, error) {
 	return poolOf(a.pool).appendRecords(ctx, topic, log, batch)
 }

@@ -17,7 +17,7 @@ func (a *Admin) TopicDefaults(ctx context.Context) ([]*logv1.TopicSetting, error
 }
 
 // ChangeTopicDefaults sets defaults for new topics, removes those without a value, and returns all that
-// are set then. No existing topic changes. Errors: ErrInvalid, *LimitError, *LevelError.
+// are set then. No existing topic changes. Errors: ErrInvalid, *LimitError.
 func (a *Admin) ChangeTopicDefaults(ctx context.Context, changes []*logv1.TopicSetting) ([]*logv1.TopicSetting, error) {
 	r := &logv1.ChangeTopicDefaultsRequest{Changes: changes}
 	m, err := ask(ctx, poolOf(a.pool), overwriting, r, topicDefaultsOf, logv1.TopicDefaultsServiceClient.ChangeTopicDefaults)

@@ -10,7 +10,7 @@ import (
 
 func topicsOf(c *conn) logv1.TopicServiceClient { return logv1.NewTopicServiceClient(c) }
 
-// CreateTopic creates all partitions of a topic. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError.
+// CreateTopic creates all partitions of a topic. Errors: ErrExists, ErrInvalid, *LimitError.
 func (a *Admin) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequest) (*logv1.Topic, error) {
 	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
 	return m.GetTopic(), err
@@ -53,19 +53,19 @@ func (a *Admin) Topics(ctx context.Context, q *logv1.ListTopicsRequest) (all []*
 }
 
 // ConfigureTopic changes all partitions of a topic. Errors: ErrNotFound, ErrInvalid, *StaleError,
-// *LimitError, *LevelError.
+// *LimitError.
 func (a *Admin) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTopicRequest) (*logv1.Topic, error) {
 	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
 	return m.GetTopic(), err
 }
 
-// GrowTopic raises the number of a topic's partitions. Errors: ErrNotFound, ErrInvalid, *LimitError, *LevelError.
+// GrowTopic raises the number of a topic's partitions. Errors: ErrNotFound, ErrInvalid, *LimitError.
 func (a *Admin) GrowTopic(ctx context.Context, name string, partitions uint32) (*logv1.Topic, error) {
 	m, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.GrowTopicRequest{Name: sendable(name), Partitions: partitions}, topicsOf, logv1.TopicServiceClient.GrowTopic)
 	return m.GetTopic(), err
 }
 
-// DeleteTopic deletes a topic, which must have that id unless id is 0. Errors: ErrNotFound, *HeldError, *LevelError.
+// DeleteTopic deletes a topic, which must have that id unless id is 0. Errors: ErrNotFound, *HeldError.
 func (a *Admin) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	_, err := ask(ctx, poolOf(a.pool), nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err
@@ -80,7 +80,7 @@ func (a *Admin) EraseTopic(ctx context.Context, name string, id uint64) error {
 func topicForksOf(c *conn) logv1.TopicForkServiceClient { return logv1.NewTopicForkServiceClient(c) }
 
 // ForkTopic forks all partitions of a topic. After ErrUncertain, the same request with IfNotExists completes it.
-// Further errors: ErrNotFound, ErrExists, ErrInvalid, ErrForbidden, *LimitError, *LevelError.
+// Further errors: ErrNotFound, ErrExists, ErrInvalid, ErrForbidden, *LimitError.
 func (a *Admin) ForkTopic(ctx context.Context, r *logv1.ForkTopicRequest) (*logv1.ForkTopicResponse, error) {
 	return ask(ctx, poolOf(a.pool), nonIdempotent, r, topicForksOf, logv1.TopicForkServiceClient.ForkTopic)
 }

@@ -26,7 +26,7 @@ type Service interface {
 	// Create makes a log, or all partitions of a topic, in one step. If the name belongs to an import from the same
 	// source, it describes that, and only sets Spec.Hold again unless the import has ended. A stateless node gives the
 	// durability bucket in place of journal. Errors: api.ErrExists (any other log or topic has the name),
-	// api.ErrInvalid, api.ErrKey, *api.LimitError, *api.LevelError.
+	// api.ErrInvalid, api.ErrKey, *api.LimitError.
 	Create(ctx context.Context, s Spec) (Created, error)
 	// Importing reports whether a log is importing, as far as one node knows. It needs what a lookup of the name
 	// needs, and no leader, store or feature level.
@@ -44,11 +44,10 @@ type Service interface {
 	Promote(ctx context.Context, log fragment.LogID) error
 	// SetMirrorState replaces the state of the copy whose partition 0 is first, and raises its config version by one.
 	// To remove an override, or to store one that differs from the topic's setting, it needs admin. Errors:
-	// *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid, api.ErrDeleted,
-	// *api.LevelError.
+	// *api.StaleError (the copy has another version, also through an earlier try), api.ErrInvalid, api.ErrDeleted.
 	SetMirrorState(ctx context.Context, first fragment.LogID, version uint64, s MirrorState) error
 	// ImportWriters adds to what an importing log remembers, once it has its entries. Named producers get new ids.
-	// Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError, *api.LevelError.
+	// Errors: api.ErrInvalid (also if the log is not importing), api.ErrDeleted, *api.LimitError.
 	ImportWriters(ctx context.Context, log fragment.LogID, w Writers) error
 }
 

@@ -137,7 +137,7 @@ type Appends interface {
 	// AppendIf has the contract of wpd.Client.AppendIf. It also returns the log that had the name.
 	AppendIf(ctx context.Context, r Conditional) (fragment.LogID, api.Ack, error)
 	// SetValueSpan replaces the span of a large value. It is safe to repeat.
-	// Errors: *LevelError, *BeyondTailError, ErrInvalid, ErrDeleted, ErrUnavailable.
+	// Errors: *BeyondTailError, ErrInvalid, ErrDeleted, ErrUnavailable.
 	SetValueSpan(ctx context.Context, s largevalue.Span) error
 }
 
@@ -190,7 +190,7 @@ type Snapshots interface {
 	// DeleteSnapshot removes a committed snapshot. Errors: ErrNotFound.
 	DeleteSnapshot(ctx context.Context, log, data fragment.LogID) error
 	// PinSnapshot pins a snapshot, or renews its pin. It is safe to repeat.
-	// Errors: ErrNotFound, ErrDeleted, *LevelError, ErrInvalid, ErrUnavailable.
+	// Errors: ErrNotFound, ErrDeleted, ErrInvalid, ErrUnavailable.
 	PinSnapshot(ctx context.Context, log, data fragment.LogID) error
 }
 
