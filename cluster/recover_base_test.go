@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/adopt"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/base"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -94,7 +95,7 @@ func TestRecoveryConflictPausesCollection(t *testing.T) {
 		l, ok := s.Log(id)
 		require.True(t, ok)
 		require.Equal(t, config, l.Config)
-		require.Equal(t, []fsm.Hold{{Name: "audit", From: 2}}, l.Holds)
+		require.Equal(t, []api.Hold{{Name: "audit", From: 2}}, l.Holds)
 		require.EqualValues(t, 2, l.First)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A log that is compacted by key has its cleaned part in a base: an internal log that Log.Base names.
@@ -45,7 +46,7 @@ func (s *State) BaseUser(id fragment.LogID) *Log { return firstLog(s.BaseUsers(i
 // that no fork uses, and its snapshots from before a tombstone that the base lacks.
 // l is the log as the cleaner saw it. The proposer vouches that the entries and the
 // base are in the bucket. Result.Log is the log. Repeating it is no change. Refused with *StaleError if the log
-// was configured, cleaned, or trimmed to b.To since, *HeldError, *NotFoundError, *RangeError, *InvalidError.
+// was configured, cleaned, or trimmed to b.To since, *api.HeldError, *NotFoundError, *RangeError, *InvalidError.
 func NewSetBase(l *Log, b fragment.Base) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_SetBase{SetBase: &fsmpb.SetBase{
 		Log: uint64(l.ID), Version: l.ConfigVersion, Previous: uint64(l.Base.ID()), Base: baseProto(&b),
@@ -72,7 +73,7 @@ func (s *State) setBase(c *fsmpb.SetBase) (Result, error) {
 	case old.Start() < b.Start || old.Start() >= b.To:
 		return Result{}, &StaleError{What: "trim point", Of: old.of(), Have: uint64(old.Start()), Want: uint64(b.Start)}
 	case held && h.From < b.To:
-		return Result{}, &HeldError{Log: old.Name, Hold: h}
+		return Result{}, &api.HeldError{Log: old.Name, Hold: h}
 	case b.To < old.First || b.To > old.endMax():
 		return Result{}, &RangeError{What: "end of the base", Of: old.of(), Value: uint64(b.To), From: uint64(old.First), To: uint64(old.endMax()) + 1}
 	case !old.Config.Compaction.Enabled:

@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // CheckLogCommand returns what a command of NewConfigureLog, NewDeleteLog or NewDeleteTopic would be refused with.
@@ -39,7 +40,7 @@ func (s *State) checkDeleteTopic(c *fsmpb.DeleteLog) error {
 
 func (l *Log) checkNoHold() error {
 	if h, held := l.LowestHold(); held {
-		return &HeldError{Log: l.Name, Hold: h}
+		return &api.HeldError{Log: l.Name, Hold: h}
 	}
 	return nil
 }

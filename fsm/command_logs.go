@@ -13,7 +13,7 @@ func NewCreateLog(name string, c LogConfig, created fragment.Micros) *fsmpb.Comm
 	}}}
 }
 
-// NewDeleteLog deletes a log. Refused with *NotFoundError, *HeldError.
+// NewDeleteLog deletes a log. Refused with *NotFoundError, *api.HeldError.
 func NewDeleteLog(id fragment.LogID) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_DeleteLog{DeleteLog: &fsmpb.DeleteLog{Log: uint64(id)}}}
 }
@@ -88,7 +88,7 @@ func NewReleaseExclusive(id fragment.LogID, a fragment.Attachment, g fragment.Ge
 
 // NewTrim drops what lies below before. tail is the durable tail that the
 // proposer read; before must not lie above it. A trim at or below the present
-// trim point is no change. Refused with *RangeError, *HeldError.
+// trim point is no change. Refused with *RangeError, *api.HeldError.
 func NewTrim(id fragment.LogID, before, tail fragment.LSN) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_Trim{Trim: &fsmpb.Trim{
 		Log: uint64(id), Before: uint64(before), Tail: uint64(tail),

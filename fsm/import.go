@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // An importing log is appended to at given LSNs, by one importer, until it is promoted. Importers have
@@ -108,7 +109,7 @@ func (s *State) planImport(c *fsmpb.CreateImport) ([]*Log, error) {
 			l.Import.Cleaned = cleanedOf(c.GetCleaned()[p])
 		}
 		if c.GetHold() != "" {
-			l.Holds = []Hold{{Name: c.GetHold(), From: l.First}}
+			l.Holds = []api.Hold{{Name: c.GetHold(), From: l.First}}
 		}
 		if err := cmp.Or(checkImport(l.Import), l.checkHolds()); err != nil {
 			return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // loader puts records into a state. It demands their order; whether they make
@@ -284,7 +285,7 @@ func (l *loader) hold(p *fsmpb.Hold) error {
 	if l.log == nil {
 		return errOrder
 	}
-	l.log.Holds = append(l.log.Holds, Hold{Name: p.GetName(), From: fragment.LSN(p.GetFrom())})
+	l.log.Holds = append(l.log.Holds, api.Hold{Name: p.GetName(), From: fragment.LSN(p.GetFrom())})
 	return nil
 }
 

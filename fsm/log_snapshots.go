@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // A log's snapshot is a program's state as of an LSN. Its bytes are the entries of a data log: an
@@ -26,9 +27,6 @@ const (
 // SnapshotPrefix begins the names of data logs. The rest of a name is LOG/GENERATION/ID: the log that
 // the snapshot was begun for, the generation of its exclusive writer or 0, and the data log's own id.
 const SnapshotPrefix = InternalPrefix + "snapshot/"
-
-// snapshotHold names the hold that stands for a log's newest snapshot. No real hold can have that name.
-const snapshotHold = InternalPrefix + "snapshot"
 
 // LogSnapshot is a committed snapshot of a log.
 type LogSnapshot struct {
@@ -69,10 +67,10 @@ func (s *State) SnapshotUser(data fragment.LogID) *Log { return firstLog(s.Snaps
 
 // TrimLimit returns the hold that no trim and no cleaning may pass. The newest snapshot counts as
 // one, because a program needs all entries after it.
-func (l *Log) TrimLimit() (Hold, bool) {
+func (l *Log) TrimLimit() (api.Hold, bool) {
 	h, held := l.LowestHold()
 	if from := l.newestSnapshot().KeepFrom; from != 0 && (!held || from < h.From) {
-		return Hold{Name: snapshotHold, From: from}, true
+		return api.Hold{Name: api.SnapshotHold, From: from}, true
 	}
 	return h, held
 }

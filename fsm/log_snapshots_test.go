@@ -114,7 +114,7 @@ func TestNewestSnapshotHoldsItsEntries(t *testing.T) {
 	s := newSnapshotted(t)
 	s.do(s.begin(1, 10, 2, false))
 	newest := s.do(s.begin(1, 20, 2, false)).Snapshots[1]
-	require.Equal(t, &fsm.HeldError{Log: "l", Hold: fsm.Hold{Name: api.SnapshotHold, From: 20}}, s.try(fsm.NewTrim(1, 21, 30)).Err)
+	require.Equal(t, &api.HeldError{Log: "l", Hold: api.Hold{Name: api.SnapshotHold, From: 20}}, s.try(fsm.NewTrim(1, 21, 30)).Err)
 	s.do(fsm.NewExpire(1, []fsm.Expiry{{Log: 1, Version: 1, Before: 30}}))
 	l, _ := s.Log(1)
 	require.Equal(t, []fragment.LSN{20, 20}, startAndSnapshots(l))

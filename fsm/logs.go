@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
@@ -162,7 +163,7 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 		return Result{}, &RangeError{What: "trim point", Of: old.of(), Value: uint64(before), From: 0, To: uint64(tail) + 1}
 	}
 	if h, held := old.TrimLimit(); held && before > h.From {
-		return Result{}, &HeldError{Log: old.Name, Hold: h}
+		return Result{}, &api.HeldError{Log: old.Name, Hold: h}
 	}
 	before = old.allowedTrimPoint(before)
 	if before == old.Start() {

@@ -8,30 +8,14 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
-
-// Hold keeps the entries of a log from an LSN on from being trimmed, and the log from
-// being deleted.
-type Hold struct {
-	Name string
-	From fragment.LSN
-}
 
 // Expiry is a trim that a log's retention settings ask for.
 type Expiry struct {
 	Log     fragment.LogID
 	Version uint64       // the ConfigVersion that it was computed from
 	Before  fragment.LSN // at most the durable tail; the proposer vouches for that
-}
-
-// HeldError refuses a trim or a deletion that a hold forbids.
-type HeldError struct {
-	Log  string
-	Hold Hold
-}
-
-func (e *HeldError) Error() string {
-	return fmt.Sprintf("hold %q keeps log %q from LSN %d on", e.Hold.Name, e.Log, e.Hold.From)
 }
 
 // NewSetHold creates a hold, or moves the one of that name. from 0 means the first LSN that
@@ -58,11 +42,11 @@ func NewExpire(now fragment.Micros, logs []Expiry) *fsmpb.Command {
 }
 
 // LowestHold returns the hold that keeps the most of the log.
-func (l *Log) LowestHold() (Hold, bool) {
+func (l *Log) LowestHold() (api.Hold, bool) {
 	if len(l.Holds) == 0 {
-		return Hold{}, false
+		return api.Hold{}, false
 	}
-	return slices.MinFunc(l.Holds, func(a, b Hold) int { return cmp.Compare(a.From, b.From) }), true
+	return slices.MinFunc(l.Holds, func(a, b api.Hold) int { return cmp.Compare(a.From, b.From) }), true
 }
 
 // Floor returns the lowest LSN that the log or a fork still needs of what a log stored under
@@ -76,7 +60,7 @@ func (s *State) Floor(id fragment.LogID, a fragment.Attachment) (fragment.LSN, b
 }
 
 func (l *Log) findHold(name string) (int, bool) {
-	return slices.BinarySearchFunc(l.Holds, name, func(h Hold, name string) int { return strings.Compare(h.Name, name) })
+	return slices.BinarySearchFunc(l.Holds, name, func(h api.Hold, name string) int { return strings.Compare(h.Name, name) })
 }
 
 func (s *State) setHold(c *fsmpb.SetHold) (Result, error) {
@@ -87,7 +71,7 @@ func (s *State) setHold(c *fsmpb.SetHold) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	h := Hold{Name: c.GetName(), From: cmp.Or(fragment.LSN(c.GetFrom()), old.Start())}
+	h := api.Hold{Name: c.GetName(), From: cmp.Or(fragment.LSN(c.GetFrom()), old.Start())}
 	if h.From < old.Start() || h.From > lsnMax {
 		return Result{}, &RangeError{What: "hold", Of: old.of(), Value: uint64(h.From), From: uint64(old.Start()), To: lsnMax + 1}
 	}

@@ -87,7 +87,7 @@ func NewConfigureTopic(first fragment.LogID, version uint64, c LogConfig, now fr
 }
 
 // NewDeleteTopic deletes all partitions of the topic whose partition 0 is first. Result.Deleted is
-// what they were. Refused with *NotFoundError, *HeldError, *InvalidError.
+// what they were. Refused with *NotFoundError, *api.HeldError, *InvalidError.
 func NewDeleteTopic(first fragment.LogID) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_DeleteTopic{DeleteTopic: &fsmpb.DeleteLog{Log: uint64(first)}}}
 }

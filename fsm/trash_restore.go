@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // NewRestoreTrash creates a fork of each log of an item, with the configuration that the log had, and sets the
@@ -101,7 +102,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 			l.raiseTerm(max(oldTerms[partition], newTerms[p]))
 		}
 		if c.GetHold() != "" {
-			l.Holds = []Hold{{Name: c.GetHold(), From: l.Start()}}
+			l.Holds = []api.Hold{{Name: c.GetHold(), From: l.Start()}}
 		}
 		logs = append(logs, l)
 	}

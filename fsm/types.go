@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Cluster says which cluster the metadata belongs to. All zero before
@@ -135,7 +136,7 @@ type Log struct {
 	Extents []Extent
 	First   fragment.LSN // the first LSN left in the extents; starts at 1
 	Created fragment.Micros
-	Holds   []Hold          // by name; Start is never above the From of any
+	Holds   []api.Hold      // by name; Start is never above the From of any
 	Expired fragment.Micros // when retention last trimmed the log; 0: never
 	Creator string          // name of the token that created it; empty: none did
 	// Fork is nil unless the log is one. Then Extents begin at Fork.At or later.

@@ -57,7 +57,7 @@ func (s ValueSpans) trimPoint(ctx context.Context, log fragment.LogID, before fr
 		return 0, err
 	}
 	if hold, held := m.TrimLimit(); held && before > hold.From {
-		return 0, &api.HeldError{Log: m.Name, Hold: api.Hold(hold)}
+		return 0, &api.HeldError{Log: m.Name, Hold: hold}
 	}
 	return start, nil
 }

@@ -22,6 +22,7 @@ func SnapshotsKept(keep uint32, trim bool) uint32 {
 }
 
 // SnapshotHold is the name of the hold in a *HeldError if the log's newest snapshot forbids the trim.
+// No real hold can have that name.
 const SnapshotHold = "$snapshot"
 
 // SnapshotInfo describes a snapshot of a log.

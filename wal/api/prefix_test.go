@@ -1,4 +1,4 @@
-package api
+package api_test
 
 import (
 	"strings"
@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func TestCheckPrefixAgreesWithNames(t *testing.T) {
-	require.Equal(t, fsm.NameBytesMax, nameBytesMax)
 	for _, name := range []string{"account/eu-1", "A_z.9/..b/.c", "clicks~0", "a/b~1023", strings.Repeat("x", fsm.NameBytesMax)} {
 		require.NoError(t, fsm.CheckLogName(name))
 		for end := range len(name) + 1 {
-			require.NoError(t, CheckPrefix(name[:end]))
+			require.NoError(t, api.CheckPrefix(name[:end]))
 		}
 	}
 	for _, prefix := range []string{
@@ -22,6 +22,6 @@ func TestCheckPrefixAgreesWithNames(t *testing.T) {
 	} {
 		require.Error(t, fsm.CheckLogName(prefix))
 		require.Error(t, fsm.CheckLogName(prefix+"0"))
-		require.ErrorIs(t, CheckPrefix(prefix), ErrInvalid, prefix)
+		require.ErrorIs(t, api.CheckPrefix(prefix), api.ErrInvalid, prefix)
 	}
 }

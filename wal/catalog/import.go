@@ -81,7 +81,7 @@ func (c *Catalog) holdAgain(ctx context.Context, logs []fragment.LogID, hold str
 	for _, id := range logs {
 		g.Go(func() error {
 			l, err := c.Meta.Log(id)
-			if err != nil || !l.Import.Active() || slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == hold }) {
+			if err != nil || !l.Import.Active() || slices.ContainsFunc(l.Holds, func(h api.Hold) bool { return h.Name == hold }) {
 				return err
 			}
 			_, err = c.Meta.Propose(ctx, fsm.NewSetHold(id, hold, 0))

@@ -37,9 +37,7 @@ func Of(m *fsm.Log) api.LogInfo {
 	if f := m.Fork; f != nil {
 		info.Fork = api.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
 	}
-	for _, h := range m.Holds {
-		info.Holds = append(info.Holds, api.Hold(h))
-	}
+	info.Holds = append(info.Holds, m.Holds...)
 	if m.Expired != 0 {
 		info.Expired = time.UnixMicro(int64(m.Expired))
 	}

@@ -95,14 +95,14 @@ func Refusal(err error) error {
 	var missing *fsm.NotFoundError
 	var name *fsm.NameError
 	var invalid *fsm.InvalidError
-	var held *fsm.HeldError
+	var held *api.HeldError
 	var level *fsm.LevelError
 	var quota *fsm.QuotaError
 	switch {
 	case err == nil, errors.Is(err, api.ErrReadOnly):
 		return err
 	case errors.As(err, &held):
-		return &api.HeldError{Log: held.Log, Hold: api.Hold(held.Hold)}
+		return held
 	case errors.As(err, &level):
 		return &api.LevelError{Need: level.Need, Have: level.Have}
 	case errors.As(err, &quota):

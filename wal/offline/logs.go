@@ -21,7 +21,7 @@ type Log struct {
 	Generation    fragment.Generation
 	First         fragment.LSN // the first LSN left, as of the checkpoint or a later attachment
 	End           fragment.LSN // the LSN after the last that is known
-	Extents       []Extent     // in order; each ends where the next begins
+	Extents       []api.Extent // in order; each ends where the next begins
 	// Metadata is the log as of the checkpoint, with its settings and holds. It is nil if
 	// the log was created later, or if there is no checkpoint.
 	Metadata *fsm.Log
@@ -42,13 +42,6 @@ type Log struct {
 	txns   *fragment.TxnState
 	// inBackup says that a run of a backup has the log. A run has all commit markers of a transaction or none.
 	inBackup bool
-}
-
-// Extent is the range [From, To) of a log's LSNs that one chain holds.
-type Extent struct {
-	Chain      fragment.Epoch
-	Attachment fragment.Attachment
-	From, To   fragment.LSN
 }
 
 // Ref returns a reference for Find that identifies the log unambiguously.
@@ -143,7 +136,7 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 		if i+1 < len(places) {
 			to = places[i+1].first
 		}
-		l.Extents = append(l.Extents, Extent{Chain: p.chain.epoch, Attachment: p.attachment, From: p.first, To: to})
+		l.Extents = append(l.Extents, api.Extent{Chain: p.chain.epoch, Attachment: p.attachment, From: p.first, To: to})
 	}
 	return l
 }

@@ -33,7 +33,7 @@ type ReadOptions struct {
 	Cleaning *api.CleaningInfo
 	// Unmarked, unless nil, gets the ranges that the read of a backup has skipped because their transaction is open in
 	// it. A later run may have them as committed entries.
-	Unmarked *[]Extent
+	Unmarked *[]api.Extent
 }
 
 // start is the LSN that a read begins at.
@@ -145,7 +145,7 @@ func (r *reading) take(p LogPart) error {
 }
 
 // takeOpen ends the read at an open transaction, or skips that in a backup, unless its marker may have been in a lost object.
-func (r *reading) takeOpen(ctx context.Context, p LogPart, unmarked *[]Extent) error {
+func (r *reading) takeOpen(ctx context.Context, p LogPart, unmarked *[]api.Extent) error {
 	if end, isLost := r.log.lostEnd(); isLost {
 		return r.lose(ctx, p.AsLost(r.log.ID, end.Lost.Object, visibility.ErrMarkerLost))
 	}
@@ -153,7 +153,7 @@ func (r *reading) takeOpen(ctx context.Context, p LogPart, unmarked *[]Extent) e
 		return errStopped
 	}
 	if unmarked != nil {
-		*unmarked = append(*unmarked, Extent{Chain: p.Extent.Epoch, Attachment: p.Extent.Attachment, From: p.From, To: p.To})
+		*unmarked = append(*unmarked, api.Extent{Chain: p.Extent.Epoch, Attachment: p.Extent.Attachment, From: p.From, To: p.To})
 	}
 	r.next = p.To
 	return nil

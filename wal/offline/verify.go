@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // VerifyOptions tune Verify.
@@ -176,7 +177,7 @@ func (v *verifier) inScope(id fragment.LogID) bool {
 		return true
 	}
 	l := v.logByID(id)
-	return l != nil && slices.ContainsFunc(l.Extents, func(x Extent) bool { return x.Chain == v.opts.Chain })
+	return l != nil && slices.ContainsFunc(l.Extents, func(x api.Extent) bool { return x.Chain == v.opts.Chain })
 }
 
 func (v *verifier) noteStrays(context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/trash"
 )
 
@@ -70,7 +71,7 @@ func (s *Service) trimThroughTrash(ctx context.Context, expiries []fsm.Expiry) (
 	for _, x := range expiries {
 		g.Go(func() error {
 			switch err := s.trash.TrimExpired(ctx, x); {
-			case errs.Has[*fsm.NotFoundError](err), errs.Has[*fsm.HeldError](err):
+			case errs.Has[*fsm.NotFoundError](err), errs.Has[*api.HeldError](err):
 				return nil
 			case err != nil:
 				return fmt.Errorf("retention: trim log %d: %w", x.Log, err)

@@ -11,7 +11,7 @@ import (
 
 // Paused reports whether a recovery has paused a log's retention.
 func Paused(l *fsm.Log) bool {
-	return slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == api.RecoveryHold })
+	return slices.ContainsFunc(l.Holds, func(h api.Hold) bool { return h.Name == api.RecoveryHold })
 }
 
 // PausedLogs counts the logs whose retention a recovery or a restore has paused. It looks at every log.

@@ -197,7 +197,7 @@ func overtaken(err error) bool {
 	if errs.Has[*api.DataLossError](err) {
 		return false
 	}
-	proposalRefused := errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.HeldError](err) || errs.Has[*fsm.NotFoundError](err)
+	proposalRefused := errs.Has[*fsm.StaleError](err) || errs.Has[*api.HeldError](err) || errs.Has[*fsm.NotFoundError](err)
 	inputGone := errs.Has[*api.TrimmedError](err) || errors.Is(err, api.ErrDeleted)
 	return proposalRefused || inputGone || errors.Is(err, errChanged)
 }

@@ -196,7 +196,7 @@ func (s *Service) trim(ctx context.Context, t target, before fragment.LSN, keep 
 		return nil, &api.BeyondTailError{LSN: before, Tail: tail}
 	}
 	if hold, held := l.TrimLimit(); held && before > hold.From {
-		return nil, &api.HeldError{Log: l.Name, Hold: api.Hold(hold)}
+		return nil, &api.HeldError{Log: l.Name, Hold: hold}
 	}
 	before, err = largevalue.Start(ctx, s.Router, l.ID, before)
 	if err != nil {

@@ -77,7 +77,7 @@ func (s *Service) settings(ctx context.Context, t target, before, after api.LogC
 			mu.Lock()
 			defer mu.Unlock()
 			if tightening.Hold == nil || next.Name < tightening.HoldLog { // the same one in each call
-				tightening.Hold, tightening.HoldLog = rpc.HoldTo(api.Hold(hold)), next.Name
+				tightening.Hold, tightening.HoldLog = rpc.HoldTo(hold), next.Name
 			}
 		}
 		return end, err
@@ -122,14 +122,14 @@ func (p *part) inNextCycle(c api.LogConfig) (*fsm.Log, error) {
 	next := *p.log
 	next.Config.RetentionAge = fragment.Micros(c.RetentionAge.Microseconds())
 	next.Config.RetentionBytes = c.RetentionBytes
-	ofCursors := func(h fsm.Hold) bool { return strings.HasPrefix(h.Name, cursors.HoldPrefix) }
+	ofCursors := func(h api.Hold) bool { return strings.HasPrefix(h.Name, cursors.HoldPrefix) }
 	if p.cursorsErr != nil && slices.ContainsFunc(next.Holds, ofCursors) {
 		return nil, fmt.Errorf("cursors hold it, and their positions are unknown: %w", p.cursorsErr)
 	}
 	next.Holds = slices.DeleteFunc(slices.Clone(next.Holds), ofCursors)
 	for _, cursor := range p.cursors {
 		if cursor.Hold {
-			next.Holds = append(next.Holds, fsm.Hold{Name: cursors.HoldPrefix, From: max(cursor.Next, next.Start())})
+			next.Holds = append(next.Holds, api.Hold{Name: cursors.HoldPrefix, From: max(cursor.Next, next.Start())})
 		}
 	}
 	return &next, nil

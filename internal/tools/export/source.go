@@ -98,7 +98,7 @@ type bucketSource struct {
 	used   bool
 	met    wpd.CleaningInfo // by the reads since the last Bounds
 
-	unmarked  []offline.Extent // by those reads, and not yet in undecided
+	unmarked  []api.Extent // by those reads, and not yet in undecided
 	undecided ranges
 }
 

@@ -85,7 +85,7 @@ func (r *restore) checkAgain(ctx context.Context) error {
 }
 
 // ownHolds returns the holds that a user has put on a log. Cursors bring their own.
-func ownHolds(l *fsm.Log) (holds []fsm.Hold) {
+func ownHolds(l *fsm.Log) (holds []api.Hold) {
 	for _, h := range l.Holds {
 		if h.Name != api.RecoveryHold && !strings.HasPrefix(h.Name, cursors.HoldPrefix) {
 			holds = append(holds, h)

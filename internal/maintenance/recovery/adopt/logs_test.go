@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -154,7 +155,7 @@ func TestBucketOverrulesTheBase(t *testing.T) {
 
 			r := w.recover()
 			require.Equal(t, []string{"1/1", "1/2"}, r.entries["a"])
-			require.Equal(t, []fsm.Hold{{Name: "export", From: 1}}, r.log("a").Holds)
+			require.Equal(t, []api.Hold{{Name: "export", From: 1}}, r.log("a").Holds)
 			require.Equal(t, []string{"log a (1): the bucket contradicts the metadata, and counts"}, r.Conflicts)
 			require.True(t, r.CollectionPaused)
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/txn"
 )
 
@@ -34,7 +35,7 @@ func TestSetsBackPositionsBeyondTheEnd(t *testing.T) {
 			{Kind: "cursor", Name: "ahead", Log: "a", LogID: id, From: 5, To: 4},
 			{Kind: "hold", Name: "ahead", Log: "a", LogID: id, From: 9, To: 4},
 		}, r.SetBack)
-		require.Equal(t, []fsm.Hold{{Name: "ahead", From: 4}, {Name: "inside", From: 2}}, r.log("a").Holds)
+		require.Equal(t, []api.Hold{{Name: "ahead", From: 4}, {Name: "inside", From: 2}}, r.log("a").Holds)
 		require.Empty(t, r.MayBeAhead, "no journal is lost")
 	})
 }

@@ -54,9 +54,9 @@ func TestPausesRetention(t *testing.T) {
 				require.Equal(t, c.expired, r.Expired)
 				var held uint64
 				for name := range configs {
-					var want []fsm.Hold
+					var want []api.Hold
 					if c.paused && name != "unlimited" {
-						want = []fsm.Hold{{Name: api.RecoveryHold, From: 1}}
+						want = []api.Hold{{Name: api.RecoveryHold, From: 1}}
 						held++
 					}
 					require.Equal(t, want, r.log(name).Holds, name)
