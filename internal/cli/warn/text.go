@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/logconfig"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/service/cursors"
@@ -221,9 +222,10 @@ func (p *Preview) spaceLines() []string {
 }
 
 func (p *Preview) undoText() string {
-	command := "wpd trash restore " + p.target.Name
+	var flags []string
 	if !p.deletes() { // the name stays in use
-		command += " --as NEW"
+		flags = []string{"--as", "NEW"}
 	}
+	command := lookup.RestoreCommand(p.target.Name, flags...)
 	return fmt.Sprintf("within %s, with: %s", output.DurationInWords(p.undoWindow()), command)
 }
