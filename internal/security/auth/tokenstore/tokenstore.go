@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -31,14 +32,22 @@ const (
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@:/-]{0,254}$`)
 
+// Member is the replicated metadata. The contracts are those of cluster.Member.
+type Member interface {
+	View(func(*fsm.State))
+	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
+	Confirm(ctx context.Context) error
+	Following() metalog.Progress
+}
+
 // Store implements logservice.Tokens and auth.Metadata.
 type Store struct {
-	member *cluster.Member
+	member Member
 	seen   []*fsm.Token // by Tokens
 }
 
 // New returns the store in a member's metadata.
-func New(m *cluster.Member) *Store { return &Store{member: m} }
+func New(m Member) *Store { return &Store{member: m} }
 
 // Tokens implements auth.Metadata.
 func (s *Store) Tokens() (all []auth.Token, changed bool) {
