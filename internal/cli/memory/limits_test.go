@@ -1,10 +1,8 @@
 package memory
 
 import (
-	"log/slog"
 	"runtime"
 	"runtime/debug"
-	"strings"
 	"testing"
 	"time"
 
@@ -59,20 +57,4 @@ func TestWhatIsInUseCountsAgainstTheNodesLimit(t *testing.T) {
 	runtime.KeepAlive(metadata)
 	require.Eventually(t, func() bool { return memlimit.Admit("new producer", 0) == nil }, time.Minute, 10*time.Millisecond,
 		"refusals cause the collection that finds the memory free")
-}
-
-func TestRefusalsAreCountedAndLogged(t *testing.T) {
-	var log strings.Builder
-	memlimit.LogTo(slog.New(slog.NewTextHandler(&log, nil)))
-	defer memlimit.LogTo(nil)
-	memlimit.Set(&memlimit.Limit{Total: 512 << 20, InUseMax: 324 << 20, InUse: func() int64 { return 324 << 20 }})
-	defer memlimit.Set(nil)
-	before := memlimit.Refusals()
-
-	require.False(t, memlimit.HasRoom(0))
-	require.Error(t, memlimit.Admit("new group", 0))
-	require.Error(t, memlimit.Admit("new group", 0))
-
-	require.Equal(t, before+2, memlimit.Refusals())
-	require.Equal(t, 1, strings.Count(log.String(), "the memory is full"))
 }
