@@ -5,16 +5,18 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/cluster/health"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/waits"
 	"github.com/wpd-io/wpd/internal/maintenance/recovery/positions"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -59,7 +61,11 @@ type Router struct {
 	logs    *wal.Service
 	started chan struct{} // closed once logs and history are set
 
-	waiting atomic.Pointer[string] // see SetWaiting
+	waiting struct { // see SetWaiting
+		sync.Mutex
+		reason  string
+		changed waits.Signal
+	}
 
 	serving context.Context // ends with Refuse, whose error is its cause
 	refuse  context.CancelCauseFunc
@@ -159,19 +165,22 @@ func (s *Router) Local() *wal.Service {
 
 // SetWaiting says why Start may be far off, so that calls fail with that reason instead of waiting. "" ends that.
 func (s *Router) SetWaiting(reason string) {
-	if reason == "" {
-		s.waiting.Store(nil)
-		return
-	}
-	s.waiting.Store(&reason)
+	s.waiting.Lock()
+	defer s.waiting.Unlock()
+	s.waiting.reason = reason
+	s.waiting.changed.Fire()
+}
+
+func (s *Router) waitReason() (reason string, changed <-chan struct{}) {
+	s.waiting.Lock()
+	defer s.waiting.Unlock()
+	return s.waiting.reason, s.waiting.changed.Wait()
 }
 
 // Starting says why the node can do nothing before Start.
 func (s *Router) Starting() string {
-	if reason := s.waiting.Load(); reason != nil {
-		return *reason
-	}
-	return "the node is starting"
+	reason, _ := s.waitReason()
+	return cmp.Or(reason, "the node is starting")
 }
 
 // AwaitLocal is Local, but waits for Start.
@@ -182,12 +191,15 @@ func (s *Router) AwaitLocal(ctx context.Context) (*wal.Service, error) {
 	if logs := s.Local(); logs != nil {
 		return logs, nil
 	}
-	if reason := s.waiting.Load(); reason != nil {
-		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, *reason)
+	reason, changed := s.waitReason()
+	if reason != "" {
+		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, reason)
 	}
 	select {
 	case <-s.started:
 		return s.logs, nil
+	case <-changed:
+		return s.AwaitLocal(ctx)
 	case <-s.cfg.Draining.Done():
 		return nil, api.ErrClosed
 	case <-ctx.Done():
