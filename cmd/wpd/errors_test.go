@@ -93,7 +93,7 @@ func adviceTexts(t *testing.T) (texts []string) {
 		}
 		return true
 	}
-	for _, pattern := range []string{"../../internal/cli/*/*.go"} {
+	for _, pattern := range []string{"../../internal/cli/*.go", "../../internal/cli/*/*.go"} {
 		paths, err := filepath.Glob(pattern)
 		require.NoError(t, err)
 		for _, path := range paths {
