@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // migrate raises the cluster to fsm.LevelServed, and first waits until every member knows that level.
-// While it waits, this member votes and may lead, but holds no lease, so the older members take its logs.
+// While it waits, this member keeps its vote and may lead, but holds no lease, so the older members take its logs.
 func migrate(ctx context.Context, m *Member) error {
 	var waitsFor string
 	for {
@@ -74,12 +75,33 @@ func raiseToServed(ctx context.Context, m *Member, from uint64) error {
 }
 
 func waitReason(level uint64, behind []*fsm.Node) string {
-	names := make([]string, len(behind))
-	for i, n := range behind {
+	return fmt.Sprintf("this node waits for the members that run an older version: %s. The cluster has feature level %d, and this version needs %d. "+
+		"Restart them with this version, or remove one that is gone with wpd cluster remove", nodeNames(behind), level, fsm.LevelServed)
+}
+
+func nodeNames(nodes []*fsm.Node) string {
+	names := make([]string, len(nodes))
+	for i, n := range nodes {
 		names[i] = n.Name
 	}
-	return fmt.Sprintf("this node waits for the members that run an older version: %s. The cluster has feature level %d, and this version needs %d. "+
-		"Restart them with this version, or remove one that is gone with wpd cluster remove", strings.Join(names, ", "), level, fsm.LevelServed)
+	return strings.Join(names, ", ")
+}
+
+// ErrOlderMembers means that a new node was refused, because the cluster waits for its migration.
+var ErrOlderMembers = errors.New("the cluster takes no new node while these members run an older version")
+
+// checkMayRegister refuses a new node before the migration. Only a member with a lease gets a vote, so
+// replacing the members by such nodes would leave no voter. The node stays unregistered, so a restart is refused too.
+func (m *Member) checkMayRegister() (err error) {
+	m.View(func(s *fsm.State) {
+		_, known := s.Node(m.me.Identity)
+		behind := fsm.NodesBehind(s, fsm.LevelServed)
+		if !known && len(behind) > 0 {
+			err = fmt.Errorf("%w: %s. Restart them with this version and their data directories, and then start this node again",
+				ErrOlderMembers, nodeNames(behind))
+		}
+	})
+	return err
 }
 
 // migrated reports whether the cluster has a feature level that this version serves.

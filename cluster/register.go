@@ -23,6 +23,9 @@ func (m *Member) register(ctx context.Context) error {
 	if err := m.initCluster(ctx); err != nil {
 		return err
 	}
+	if err := m.checkMayRegister(); err != nil {
+		return err
+	}
 	n := m.config.Info
 	n.Identity, n.Name, n.Boot, n.Nonce, n.Feature = m.me.Identity, m.me.Name, m.boot.Number, m.boot.nonce, fsm.FeatureLevel
 	n.Removed = false

@@ -200,6 +200,7 @@ var kinds = []kind{
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
 	{errs.Has[*cluster.NameError], Conflict, ""},
 	{anyOf(cluster.ErrTooOld), Conflict, "use a newer wpd"},
+	{anyOf(cluster.ErrOlderMembers), Conflict, "docs/operations/upgrades.md has the steps"},
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*fsm.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},

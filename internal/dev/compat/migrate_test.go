@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -163,7 +164,8 @@ func TestClusterWaitsForAnOldMemberUntilItIsRemoved(t *testing.T) {
 	const anyPort = "127.0.0.1:0"
 	data := compat.Releases()[1].Data(t)
 	first := server{grpc: freeAddress(t, anyPort), http: freeAddress(t, anyPort)}
-	await := startMembers(t, anyPort, dataDirs(data)[:2], writerArgs(anyPort, data), "--listen", first.grpc, "--http-listen", first.http)
+	join := freeAddress(t, anyPort)
+	await := startMembers(t, anyPort, join, dataDirs(data)[:2], writerArgs(anyPort, data), "--listen", first.grpc, "--http-listen", first.http)
 
 	const reason = "waits for the members that run an older version: n3."
 	awaitUnready(t, first, reason)
@@ -173,11 +175,36 @@ func TestClusterWaitsForAnOldMemberUntilItIsRemoved(t *testing.T) {
 		require.Contains(t, string(said), reason, args)
 	}
 
+	// A new node would get no vote, so it must not look like a replacement, also after a restart.
+	newcomer := slices.Concat(writerArgs(anyPort, data), []string{"--data-dir", t.TempDir(), "--node-id=n4",
+		"--raft-listen", anyPort, "--gossip-listen", anyPort, "--join", join, "--lease-ttl=10s", "--end-with-stdin=false"})
+	for range 2 {
+		said, err := runAtMost(t, time.Minute, command(current(t), nil, newcomer...))
+		require.EqualError(t, err, "exit status 4", said)
+		require.Contains(t, said, "takes no new node while these members run an older version: n3.")
+	}
+
 	first.wpd(t, "cluster", "remove", "n3", "--yes")
 	s := await()
+	ready, stop := startNode(t, current(t), true, newcomer)
+	require.NotZero(t, <-ready, "the same data directory joins after the migration")
+	stop()
+	s.wpd(t, "cluster", "remove", "n4", "--yes")
 	require.True(t, slices.ContainsFunc(data.Logs, func(l compat.Log) bool { return l.Config.Durability == wpd.DurabilityJournal }))
 	useData(t, s, data)
 	upgrade(t, s, data)
+}
+
+// runAtMost runs a command that should end by itself, and kills it after the limit.
+func runAtMost(t *testing.T, limit time.Duration, cmd *exec.Cmd) (said string, _ error) {
+	t.Helper()
+	var out strings.Builder
+	cmd.Stderr = &out
+	require.NoError(t, cmd.Start())
+	kill := time.AfterFunc(limit, func() { assert.NoError(t, cmd.Process.Kill()) })
+	defer kill.Stop()
+	err := cmd.Wait()
+	return out.String(), err
 }
 
 // awaitUnready waits until a node gives a reason for not being ready.

@@ -44,7 +44,7 @@ func serveAt(t *testing.T, host string, data compat.Data, flags ...string) serve
 	if len(data.Peers) == 0 {
 		return startSingle(t, current(t), false, append(flags, "--data-dir", data.DataDir, "--journal-copies=1"))
 	}
-	return startMembers(t, anyPort, dataDirs(data), flags)()
+	return startMembers(t, anyPort, freeAddress(t, anyPort), dataDirs(data), flags)()
 }
 
 // writerArgs returns the arguments of a node that writes.
@@ -63,9 +63,8 @@ func freeAddress(t *testing.T, anyPort string) string {
 }
 
 // startMembers starts the nodes of a cluster, of which the first also gets firstFlags. The result waits until all are ready.
-func startMembers(t *testing.T, anyPort string, dirs, flags []string, firstFlags ...string) (await func() server) {
+func startMembers(t *testing.T, anyPort, join string, dirs, flags []string, firstFlags ...string) (await func() server) {
 	t.Helper()
-	join := freeAddress(t, anyPort)
 	gossip := join
 	var readies []<-chan server
 	var stops []func()
