@@ -62,15 +62,18 @@ func TestAdoptCuts(t *testing.T) {
 	mustApply(t, s, NewNextIncarnation(1, 10, 10, 10, []string{"z"}, "z"))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "z", Name: "a", Boot: 1}))
 	ref := fragment.IndexRef{Key: "index", Size: 1}
+	cut := func(from, to uint64, index fragment.IndexRef) fragment.Cut {
+		return fragment.Cut{From: from, To: to, Index: index}
+	}
 	c := Chain{Epoch: 7, Node: "y", Boot: 3, Incarnation: 1, Window: 8, Kind: KindObjects, Sealer: "z"}
-	for _, wrong := range [][]fragment.Cut{{{2, 5, ref}}, {{1, 5, ref}, {6, 9, ref}}, {{1, 1, ref}}, {{1, 5, fragment.IndexRef{}}}} {
+	for _, wrong := range [][]fragment.Cut{{cut(2, 5, ref)}, {cut(1, 5, ref), cut(6, 9, ref)}, {cut(1, 1, ref)}, {cut(1, 5, fragment.IndexRef{})}} {
 		c.Cuts = wrong
 		r, err := s.Apply(s.AppliedIndex()+1, NewAdoptChain(c))
 		require.NoError(t, err)
 		var invalid *InvalidError
 		require.ErrorAs(t, r.Err, &invalid)
 	}
-	c.Cuts = []fragment.Cut{{1, 5, ref}, {5, 9, ref}}
+	c.Cuts = []fragment.Cut{cut(1, 5, ref), cut(5, 9, ref)}
 	mustApply(t, s, NewAdoptChain(c))
 	there, ok := s.Chain(7)
 	require.True(t, ok)
