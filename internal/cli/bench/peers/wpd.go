@@ -81,7 +81,7 @@ func serveWPD(ctx context.Context, args []string, ready func()) error {
 	if err != nil {
 		return err
 	}
-	return (&servecmd.Service{Settings: s, Out: os.Stderr, Opened: func(*node.Node) { ready() }}).Run(ctx)
+	return (&servecmd.Daemon{Settings: s, Out: os.Stderr, Opened: func(*node.Node) { ready() }}).Run(ctx)
 }
 
 // startWPD starts n daemons with their default settings, and returns a client.
