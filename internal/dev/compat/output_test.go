@@ -2,6 +2,7 @@ package compat_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 )
 
@@ -20,11 +22,30 @@ type output struct {
 	client string
 	env    []string
 	fields []string
+	// belowServed says that the client is a release that cannot read migrated metadata.
+	belowServed bool
+}
+
+// run runs a command. If an old client refuses the migrated metadata, the current one takes its place.
+func (o *output) run(args ...string) string {
+	o.t.Helper()
+	if !o.belowServed {
+		return run(o.t, o.client, o.env, args...)
+	}
+	var said strings.Builder
+	cmd := command(o.client, o.env, args...)
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	if err == nil {
+		return string(out)
+	}
+	require.Regexp(o.t, fmt.Sprintf(`(version|level|feature) %d\b.* knows`, fsm.LevelServed), said.String(), args)
+	return run(o.t, current(o.t), o.env, args...)
 }
 
 func (o *output) observe(name string, args ...string) {
 	o.t.Helper()
-	out := run(o.t, o.client, o.env, slices.Concat(strings.Fields(name), args, []string{"-o", "json"})...)
+	out := o.run(slices.Concat(strings.Fields(name), args, []string{"-o", "json"})...)
 	require.NotEmpty(o.t, out, name)
 	o.fields = appendJSON(o.t, o.fields, name+": ", out)
 }
@@ -34,6 +55,7 @@ func (o *output) observe(name string, args ...string) {
 func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.Data) {
 	t.Helper()
 	o, data := &output{t: t, client: client}, r.Data(t)
+	o.belowServed = client != current(t) && data.Level < fsm.LevelServed
 	if len(data.Peers) > 0 {
 		o.ofCluster(r.Data(t))
 		data = recovered(t, data)

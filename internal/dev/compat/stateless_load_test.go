@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/dev/compat"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
@@ -46,11 +47,13 @@ func TestStatelessUpgradeUnderLoad(t *testing.T) {
 			load.awaitProgress(t)
 			old.stop()
 		}
-		replace(present, false)
-		replace(released, true)
 		replace(present, true)
-		replace(released, false)
-		replace(present, false)
+		if data.Level >= fsm.LevelServed { // a migration leaves no way back
+			replace(released, true)
+			replace(present, false)
+			replace(released, false)
+			replace(present, false)
+		}
 		upgrade(t, s, data)
 		load.awaitProgress(t)
 		s.wpd(t, "gc", "run", "--wait")
