@@ -92,7 +92,7 @@ var ErrOlderMembers = errors.New("the cluster takes no new node while these memb
 
 // checkMayRegister refuses a new node before the migration. Only a member with a lease gets a vote, so
 // replacing the members by such nodes would leave no voter. The node stays unregistered, so a restart is refused too.
-func (m *Member) checkMayRegister() (err error) {
+func checkMayRegister(m *Member) (err error) {
 	m.View(func(s *fsm.State) {
 		_, known := s.Node(m.me.Identity)
 		behind := fsm.NodesBehind(s, fsm.LevelServed)

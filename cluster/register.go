@@ -23,7 +23,7 @@ func (m *Member) register(ctx context.Context) error {
 	if err := m.initCluster(ctx); err != nil {
 		return err
 	}
-	if err := m.checkMayRegister(); err != nil {
+	if err := checkMayRegister(m); err != nil {
 		return err
 	}
 	n := m.config.Info
