@@ -66,12 +66,21 @@ type price struct {
 }
 
 // pricesOf returns the prices of an expression's nodes, by id. A node without one runs in a time
-// that the expression's length bounds, once for the entry or once for a priced step of a loop.
+// that the expression's length bounds, once for the entry or once for each step of a loop.
+//
+// A loop's condition pays for its step, and the elements of a list pay for the list. CEL appends to the result
+// of a loop in place only if it recognizes those two nodes. Otherwise reading that result takes quadratic time.
 func pricesOf(tree *ast.AST) (prices map[int64]price, err error) {
 	prices = make(map[int64]price)
-	bySize := func(e ast.Expr, factor uint64) {
-		if isSized(tree, e) {
-			prices[e.ID()] = price{factor: factor}
+	var bySize func(ast.Expr)
+	bySize = func(e ast.Expr) {
+		switch {
+		case e.Kind() == ast.ListKind:
+			for _, element := range e.AsList().Elements() {
+				bySize(element)
+			}
+		case isSized(tree, e):
+			prices[e.ID()] = price{factor: 1}
 		}
 	}
 	ast.PreOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
@@ -79,12 +88,12 @@ func pricesOf(tree *ast.AST) (prices map[int64]price, err error) {
 		case ast.ComprehensionKind:
 			loop := e.AsComprehension()
 			prices[loop.IterRange().ID()] = price{factor: 1}
-			prices[loop.LoopStep().ID()] = price{fixed: fixedCost(loop.LoopStep())}
+			prices[loop.LoopCondition().ID()] = price{fixed: fixedCost(loop.LoopStep())}
 		case ast.CallKind:
 			switch args := operands(e.AsCall()); e.AsCall().FunctionName() {
 			case operators.Conditional, operators.LogicalAnd, operators.LogicalOr:
 			case operators.Index:
-				bySize(args[1], 1)
+				bySize(args[1])
 			case overloads.Matches:
 				size, wrong := regexSize(tree, args[1])
 				if prices[args[0].ID()] = (price{factor: size}); err == nil {
@@ -92,7 +101,7 @@ func pricesOf(tree *ast.AST) (prices map[int64]price, err error) {
 				}
 			default:
 				for _, arg := range args {
-					bySize(arg, 1)
+					bySize(arg)
 				}
 			}
 		}

@@ -121,6 +121,22 @@ func TestWrongExpressions(t *testing.T) {
 	}
 }
 
+// The meter charges once for each element, so building a list must not take more.
+func TestListsAreBuiltInLinearTime(t *testing.T) {
+	for _, expression := range []string{
+		`json.map(x, x + 1).all(x, x == 2)`,
+		`json.map(x, x > 0, [x]).all(x, x[0] == 1)`,
+		`json.filter(x, x > 0).all(x, x == 1)`,
+	} {
+		f := compile(t, expression)
+		allocations := func(elements int) float64 {
+			e := entry("[" + strings.Repeat("1,", elements-1) + "1]")
+			return testing.AllocsPerRun(1, func() { require.Equal(t, "true", outcome(t, f, e)) })
+		}
+		require.Less(t, allocations(2000), 3*allocations(1000), expression)
+	}
+}
+
 func TestCostIsLimited(t *testing.T) {
 	large := strings.Repeat("a", 1<<20)
 	list := func(n int) string { return "[" + strings.Repeat("1,", n-1) + "1]" }
