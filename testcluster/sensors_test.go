@@ -45,7 +45,8 @@ func (x *journaled) awaitMoveFrom(i int, want wpd.Durability) {
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		x.put(1, want)
 		require.Less(x, time.Since(began), 5*time.Second)
-		if w := x.Writer("a"); w >= 0 && w != i {
+		// A log whose chain was sealed just now has no writer until the next append.
+		if w := x.writerOf("a"); w != "" && w != x.Node(i).Name {
 			return
 		}
 	}
