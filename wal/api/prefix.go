@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -29,7 +30,8 @@ type PrefixRequest struct {
 	Follow bool   // go on after the page that has CaughtUp
 	// AllowStale ends a read before the open transactions. Otherwise it waits for them as the default level does.
 	AllowStale bool
-	// AllowIncomplete sets PrefixPage.MissedDeletions where the read would fail with a *MissedDeletionsError.
+	// AllowIncomplete sets PrefixPage.MissedDeletions where the read would fail with a *MissedDeletionsError, and
+	// PrefixPage.Trimmed where it would fail with a *PrefixTrimError.
 	AllowIncomplete bool
 }
 
@@ -41,14 +43,14 @@ type PrefixReader interface {
 	ReadPrefix(ctx context.Context, r PrefixRequest) (PrefixStream, error)
 }
 
-// PrefixStream returns the committed entries of the logs under a prefix. Each log's entries come in order. They repeat only
-// in a stream that began at a position. Not safe for concurrent use.
+// PrefixStream returns the committed entries of the logs under a prefix. Each log's entries come in order, and once,
+// except as PrefixPage.MayRepeat says. Not safe for concurrent use.
 type PrefixStream interface {
-	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *PrefixLossError (the
-	// next call goes on behind the lost entries); ErrUnavailable (the next call tries again); ErrClosed; the
+	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *PrefixLossError and
+	// *PrefixTrimError (the next call goes on after those entries); ErrUnavailable (the next call tries again); ErrClosed; the
 	// context's, after which the stream stays usable; any other of Stream.Next, such as that of a missing key.
 	Next(ctx context.Context) (PrefixPage, error)
-	// Position is that of the last page or *PrefixLossError. Before the first, it is where the stream starts.
+	// Position is that of the last page, *PrefixLossError or *PrefixTrimError. Before the first, it is where the stream starts.
 	Position() string
 	// Release frees what the stream has fetched ahead. Next fetches it again.
 	Release()
@@ -65,6 +67,56 @@ type PrefixPage struct {
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
 	MissedDeletions []string
+	// DeletedLogs were deleted, or have expired, with entries that the reader has not had.
+	DeletedLogs []DeletedLog
+	// Trimmed has the entries that were trimmed before the reader got them, in a read that goes on without an error:
+	// one with AllowIncomplete, or one from PrefixEarliest that has never caught up.
+	Trimmed []PrefixTrim
+	// MayHaveMissed says that the position is too old for wpd to tell whether unread entries were deleted or trimmed.
+	MayHaveMissed bool
+	// MayRepeat names the logs whose entries in this page the reader may have had before. That takes a position of an
+	// earlier feature level, or compaction by key of entries on both sides of the position.
+	MayRepeat []string
+}
+
+// HasNews reports whether the page has more than a position and CaughtUp.
+func (p *PrefixPage) HasNews() bool {
+	return p.MayHaveMissed || len(p.Runs)+len(p.MissedDeletions)+len(p.DeletedLogs)+len(p.Trimmed) > 0
+}
+
+// DeletedLog is a log that no longer exists. Another log may have its name by now.
+type DeletedLog struct {
+	Name string
+	Log  fragment.LogID
+}
+
+// PrefixTrim says that the entries [From, To) of a log were trimmed before the reader got them.
+type PrefixTrim struct {
+	Name string
+	Log  fragment.LogID
+	From fragment.LSN // 0: only the end of the unread entries is known
+	To   fragment.LSN
+}
+
+func (t PrefixTrim) String() string {
+	if t.From == 0 {
+		return fmt.Sprintf("entries of log %q before LSN %d were trimmed before they were read", t.Name, t.To)
+	}
+	return fmt.Sprintf("LSNs %d to %d of log %q were trimmed before they were read", t.From, t.To-1, t.Name)
+}
+
+// PrefixTrimError reports a PrefixTrim. It also matches *TrimmedError.
+type PrefixTrimError struct {
+	Trim     PrefixTrim
+	Position string // after the trimmed entries
+}
+
+func (e *PrefixTrimError) Error() string {
+	return fmt.Sprintf("%v; to go on after them, read from the position %s", e.Trim, e.Position)
+}
+
+func (e *PrefixTrimError) Unwrap() error {
+	return &TrimmedError{LSN: cmp.Or(e.Trim.From, e.Trim.To-1), First: e.Trim.To}
 }
 
 // PrefixRun is consecutive entries of one log.

@@ -177,8 +177,6 @@ type pageBuilder struct {
 	bytes int
 }
 
-func (p *pageBuilder) hasNews() bool { return len(p.Runs) > 0 || len(p.MissedDeletions) > 0 }
-
 // Next implements api.PrefixStream.
 func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 	st.mu.Lock()
@@ -193,7 +191,7 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 		err = st.fill(ctx, &page)
 	}
 	st.startIdleTimer()
-	if err == nil || page.hasNews() {
+	if err == nil || page.HasNews() {
 		if ctx.Err() == nil || isLoss(err) {
 			st.pending = err
 		}
@@ -251,7 +249,7 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 			return err
 		}
 		page.CaughtUp = st.endRound()
-		if page.CaughtUp || page.hasNews() {
+		if page.CaughtUp || page.HasNews() {
 			return nil
 		}
 		if !waits {
