@@ -91,6 +91,7 @@ func (s *State) nextIncarnation(c *fsmpb.NextIncarnation) (Result, error) {
 	s.reseal(c.GetSealer(), func(*Chain) bool { return true })
 	s.abandonJobs()
 	s.suspendTokens()
+	s.deleted.forget(s.deleted.last()) // only positions of the earlier incarnation could need them, and those are refused
 	return Result{}, nil
 }
 

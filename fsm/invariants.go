@@ -72,7 +72,7 @@ func checkRecords(s *State) error {
 	if s.holders != nil && !maps.Equal(s.holders, seen) {
 		return errors.New("the attachments that are listed as in use are not those of the logs")
 	}
-	return cmp.Or(s.checkTrash(chainOf), s.checkTokens())
+	return cmp.Or(s.checkTrash(chainOf), s.checkTokens(), checkDeletedLogs(s))
 }
 
 func (s *State) checkCluster() error {

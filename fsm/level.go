@@ -25,6 +25,9 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LastBackup.mount_point": levelBackupDetails,
 	"wpd.fsm.v1.LastBackup.keep_micros": levelBackupDetails,
 	"wpd.fsm.v1.RecordBackup.of_keys":   levelBackupDetails,
+
+	"wpd.fsm.v1.DeleteLog.time_micros":        LevelDeletedLogs,
+	"wpd.fsm.v1.PurgeTrash.deletions_through": LevelDeletedLogs,
 }
 
 // LevelError refuses a command before it is proposed: a node may not know it yet, and

@@ -33,6 +33,7 @@ const (
 	stageLog
 	stageTrash
 	stageToken
+	stageDeleted
 	stageEnd
 )
 
@@ -80,6 +81,8 @@ func (l *loader) load(rec *fsmpb.Record) error {
 	case *fsmpb.Record_Token:
 		err = l.enter(stageToken)
 		l.s.tokens = append(l.s.tokens, tokenOf(k.Token))
+	case *fsmpb.Record_DeletedLog:
+		err = l.deletedLog(k.DeletedLog)
 	case *fsmpb.Record_End:
 		err = l.end(k.End)
 	default:
@@ -162,6 +165,7 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.topicDefaults = h.GetTopicDefaults()
 	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
 	s.trashSince = fragment.Micros(h.GetTrashSinceMicros())
+	s.deleted.forgotten = h.GetDeletionsForgotten()
 	c := h.GetCollection()
 	s.collection = Collection{
 		Paused: c.GetPaused(), Changed: c.GetChanged(), CutsRequested: c.GetCutsRequested(),

@@ -73,6 +73,7 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	if !c.GetPartition() { // a recovery may put the log back
 		s.dropBases(l)
 		s.dropSnapshots(l)
+		recordDeletion(s, l, c)
 	}
 	return Result{Log: l, Trash: kept}, nil
 }

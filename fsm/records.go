@@ -19,6 +19,7 @@ func (s *State) headProto() *fsmpb.Head {
 		HighestAttachment: uint64(s.highestAttachment),
 		TrashWindowMicros: int64(s.trashWindow), TrashSinceMicros: int64(s.trashSince),
 		LastBackup: s.lastBackup.proto(), TopicDefaults: s.topicDefaults,
+		DeletionsForgotten: s.deleted.forgotten,
 	}
 	for _, b := range s.keyCopies {
 		h.KeyCopies = append(h.KeyCopies, b.proto())

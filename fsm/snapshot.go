@@ -71,6 +71,7 @@ func (s *State) Freeze() *Frozen {
 	f.created = cloneTree(s.created)
 	f.trash = cloneTree(s.trash)
 	f.trashLinks = cloneTree(s.trashLinks)
+	f.deleted = s.deleted.clone()
 	return &Frozen{s: &f}
 }
 
@@ -132,6 +133,7 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 			return
 		}
 	}
+	s.deleted.put(put)
 }
 
 // putLog is records for one log. trashTail is 0 unless the log is in the trash.

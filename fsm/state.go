@@ -53,6 +53,8 @@ type State struct {
 	trashLinks  tree[trashLink]  // derived from trash
 	formerIDs   tree[*Log]       // the logs that have a FormerID, by that
 
+	deleted deletedLogs
+
 	// holders has the attachments under which a log has an extent, so that what
 	// adopts logs one by one need not look at all of them each time. The first
 	// adoption makes it, then it follows the logs; nil: it is not made. What a
@@ -80,6 +82,8 @@ func New() *State {
 		trash:      newTree(func(a, b *TrashItem) bool { return a.ID < b.ID }),
 		trashLinks: newTree(trashLink.less),
 		formerIDs:  newTree(func(a, b *Log) bool { return a.FormerID < b.FormerID }),
+
+		deleted: newDeletedLogs(),
 	}
 }
 

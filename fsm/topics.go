@@ -237,6 +237,7 @@ func (s *State) deleteTopic(c *fsmpb.DeleteLog) (Result, error) {
 		s.dropLog(l)
 		s.dropBases(l)
 		s.dropSnapshots(l)
+		recordDeletion(s, l, c)
 	}
 	return Result{Deleted: &logs, Trash: kept}, nil
 }

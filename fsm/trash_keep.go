@@ -107,6 +107,7 @@ func (s *State) setTrashWindow(c *fsmpb.SetTrashWindow) error {
 }
 
 func (s *State) purgeTrash(c *fsmpb.PurgeTrash) Result {
+	s.deleted.forget(c.GetDeletionsThrough())
 	change := &TrashChange{}
 	for _, id := range c.GetItems() {
 		if item, ok := s.TrashItem(fragment.LogID(id)); ok {

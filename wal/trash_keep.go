@@ -48,6 +48,7 @@ func (s *Trash) proposeWith(ctx context.Context, c *fsmpb.Command, o trashOption
 	if !o.Routine {
 		fsm.KeepInTrash(c, &fsmpb.KeepInTrash{TimeMicros: int64(nowMicros()), Owner: o.owner(ctx)})
 	}
+	s.meta.View(func(m *fsm.State) { fsm.DateDeletion(m, c, nowMicros()) })
 	r, err := s.meta.Propose(ctx, c)
 	if err == nil && r.Trash != nil {
 		s.kept(ctx, r.Trash)

@@ -3305,8 +3305,9 @@ func (x *ForkTopic) GetPartitions() []*ForkLog {
 type DeleteLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
-	Partition     bool                   `protobuf:"varint,90,opt,name=partition,proto3" json:"partition,omitempty"` // feature level 4; it may be one of several partitions
-	Keep          *KeepInTrash           `protobuf:"bytes,150,opt,name=keep,proto3" json:"keep,omitempty"`           // feature level 6
+	Partition     bool                   `protobuf:"varint,90,opt,name=partition,proto3" json:"partition,omitempty"`                      // feature level 4; it may be one of several partitions
+	Keep          *KeepInTrash           `protobuf:"bytes,150,opt,name=keep,proto3" json:"keep,omitempty"`                                // feature level 6
+	TimeMicros    int64                  `protobuf:"varint,250,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"` // feature level 9; for the DeletedLog
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3360,6 +3361,13 @@ func (x *DeleteLog) GetKeep() *KeepInTrash {
 		return x.Keep
 	}
 	return nil
+}
+
+func (x *DeleteLog) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
 }
 
 // ConfigureLog replaces a configuration, decided on "version".
@@ -4111,10 +4119,11 @@ func (x *FinishRestore) GetRestored() uint64 {
 
 // PurgeTrash removes items, and skips those that are gone.
 type PurgeTrash struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Items         []uint64               `protobuf:"varint,1,rep,packed,name=items,proto3" json:"items,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Items            []uint64               `protobuf:"varint,1,rep,packed,name=items,proto3" json:"items,omitempty"`
+	DeletionsThrough uint64                 `protobuf:"varint,250,opt,name=deletions_through,json=deletionsThrough,proto3" json:"deletions_through,omitempty"` // feature level 9; removes the DeletedLogs up to this number
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PurgeTrash) Reset() {
@@ -4152,6 +4161,13 @@ func (x *PurgeTrash) GetItems() []uint64 {
 		return x.Items
 	}
 	return nil
+}
+
+func (x *PurgeTrash) GetDeletionsThrough() uint64 {
+	if x != nil {
+		return x.DeletionsThrough
+	}
+	return 0
 }
 
 // CommitInTrash tells the items of deleted logs that a transaction has committed since.
@@ -6290,7 +6306,7 @@ func (x *Token) GetClaim() string {
 // nodes by identity, then chains by epoch, each followed by its cuts and its accepted losses, then
 // logs by id, each followed by its extents, its mirror's state, its holds, its snapshots, its ancestors
 // and its shared extents, then the items of the trash by id, each followed by
-// its logs in the same form, then tokens by name, then end.
+// its logs in the same form, then tokens by name, then deleted logs by number, then end.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Record:
@@ -6315,6 +6331,7 @@ type Record struct {
 	//	*Record_MirrorState
 	//	*Record_LostObjects
 	//	*Record_LostEntries
+	//	*Record_DeletedLog
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6537,6 +6554,15 @@ func (x *Record) GetLostEntries() *LostEntries {
 	return nil
 }
 
+func (x *Record) GetDeletedLog() *DeletedLog {
+	if x != nil {
+		if x, ok := x.Record.(*Record_DeletedLog); ok {
+			return x.DeletedLog
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -6621,6 +6647,10 @@ type Record_LostEntries struct {
 	LostEntries *LostEntries `protobuf:"bytes,241,opt,name=lost_entries,json=lostEntries,proto3,oneof"` // feature level 8; after the lost objects of its chain
 }
 
+type Record_DeletedLog struct {
+	DeletedLog *DeletedLog `protobuf:"bytes,250,opt,name=deleted_log,json=deletedLog,proto3,oneof"` // feature level 9
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -6661,6 +6691,94 @@ func (*Record_LostObjects) isRecord_Record() {}
 
 func (*Record_LostEntries) isRecord_Record() {}
 
+func (*Record_DeletedLog) isRecord_Record() {}
+
+// DeletedLog is a user's log that was deleted, and may have had entries. The records are
+// numbered in their order, from Head.deletions_forgotten + 1.
+type DeletedLog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	EpochBefore   uint64                 `protobuf:"varint,3,opt,name=epoch_before,json=epochBefore,proto3" json:"epoch_before,omitempty"` // of the extent before its last; 0: it had none
+	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                                // of its last extent; 0: it had none
+	Inherited     bool                   `protobuf:"varint,5,opt,name=inherited,proto3" json:"inherited,omitempty"`                        // it had entries in no extent of its own
+	TimeMicros    int64                  `protobuf:"varint,6,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletedLog) Reset() {
+	*x = DeletedLog{}
+	mi := &file_fsm_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletedLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletedLog) ProtoMessage() {}
+
+func (x *DeletedLog) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletedLog.ProtoReflect.Descriptor instead.
+func (*DeletedLog) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *DeletedLog) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *DeletedLog) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeletedLog) GetEpochBefore() uint64 {
+	if x != nil {
+		return x.EpochBefore
+	}
+	return 0
+}
+
+func (x *DeletedLog) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *DeletedLog) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
+}
+
+func (x *DeletedLog) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
 // Run is 1 to 64 consecutive extents or cuts. docs/internals/format.md specifies the bytes.
 type Run struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6671,7 +6789,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6801,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[76]
+	mi := &file_fsm_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6814,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{76}
+	return file_fsm_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Run) GetItems() []byte {
@@ -6707,28 +6825,29 @@ func (x *Run) GetItems() []byte {
 }
 
 type Head struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Applied           uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	Cluster           []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // empty before InitCluster
-	Incarnation       uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Feature           uint64                 `protobuf:"varint,4,opt,name=feature,proto3" json:"feature,omitempty"`
-	HighestEpoch      uint64                 `protobuf:"varint,5,opt,name=highest_epoch,json=highestEpoch,proto3" json:"highest_epoch,omitempty"`
-	HighestLog        uint64                 `protobuf:"varint,6,opt,name=highest_log,json=highestLog,proto3" json:"highest_log,omitempty"`
-	HighestAttachment uint64                 `protobuf:"varint,7,opt,name=highest_attachment,json=highestAttachment,proto3" json:"highest_attachment,omitempty"`
-	Collection        *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"`                                             // absent while all of it is zero
-	TrashWindowMicros int64                  `protobuf:"varint,150,opt,name=trash_window_micros,json=trashWindowMicros,proto3" json:"trash_window_micros,omitempty"` // feature level 6
-	TrashSinceMicros  int64                  `protobuf:"varint,190,opt,name=trash_since_micros,json=trashSinceMicros,proto3" json:"trash_since_micros,omitempty"`    // feature level 6; see SetTrashWindow
-	LastBackup        *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                         // feature level 6; absent if there was none
-	BackupTargets     []*LastBackup          `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`                // feature level 7; sorted by target
-	KeyCopies         []*LastBackup          `protobuf:"bytes,201,rep,name=key_copies,json=keyCopies,proto3" json:"key_copies,omitempty"`                            // feature level 9; sorted by target
-	TopicDefaults     string                 `protobuf:"bytes,230,opt,name=topic_defaults,json=topicDefaults,proto3" json:"topic_defaults,omitempty"`                // feature level 6; see SetTopicDefaults
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Applied            uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	Cluster            []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // empty before InitCluster
+	Incarnation        uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Feature            uint64                 `protobuf:"varint,4,opt,name=feature,proto3" json:"feature,omitempty"`
+	HighestEpoch       uint64                 `protobuf:"varint,5,opt,name=highest_epoch,json=highestEpoch,proto3" json:"highest_epoch,omitempty"`
+	HighestLog         uint64                 `protobuf:"varint,6,opt,name=highest_log,json=highestLog,proto3" json:"highest_log,omitempty"`
+	HighestAttachment  uint64                 `protobuf:"varint,7,opt,name=highest_attachment,json=highestAttachment,proto3" json:"highest_attachment,omitempty"`
+	Collection         *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"`                                              // absent while all of it is zero
+	TrashWindowMicros  int64                  `protobuf:"varint,150,opt,name=trash_window_micros,json=trashWindowMicros,proto3" json:"trash_window_micros,omitempty"`  // feature level 6
+	TrashSinceMicros   int64                  `protobuf:"varint,190,opt,name=trash_since_micros,json=trashSinceMicros,proto3" json:"trash_since_micros,omitempty"`     // feature level 6; see SetTrashWindow
+	LastBackup         *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                          // feature level 6; absent if there was none
+	BackupTargets      []*LastBackup          `protobuf:"bytes,200,rep,name=backup_targets,json=backupTargets,proto3" json:"backup_targets,omitempty"`                 // feature level 7; sorted by target
+	KeyCopies          []*LastBackup          `protobuf:"bytes,201,rep,name=key_copies,json=keyCopies,proto3" json:"key_copies,omitempty"`                             // feature level 9; sorted by target
+	TopicDefaults      string                 `protobuf:"bytes,230,opt,name=topic_defaults,json=topicDefaults,proto3" json:"topic_defaults,omitempty"`                 // feature level 6; see SetTopicDefaults
+	DeletionsForgotten uint64                 `protobuf:"varint,250,opt,name=deletions_forgotten,json=deletionsForgotten,proto3" json:"deletions_forgotten,omitempty"` // feature level 9; counts the DeletedLogs that were removed
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +6859,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[77]
+	mi := &file_fsm_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +6872,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{77}
+	return file_fsm_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -6854,6 +6973,13 @@ func (x *Head) GetTopicDefaults() string {
 	return ""
 }
 
+func (x *Head) GetDeletionsForgotten() uint64 {
+	if x != nil {
+		return x.DeletionsForgotten
+	}
+	return 0
+}
+
 type Collection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
@@ -6869,7 +6995,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +7007,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[78]
+	mi := &file_fsm_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +7020,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{78}
+	return file_fsm_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -6969,7 +7095,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6981,7 +7107,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[79]
+	mi := &file_fsm_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6994,7 +7120,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{79}
+	return file_fsm_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Node) GetIdentity() string {
@@ -7129,7 +7255,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7141,7 +7267,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[80]
+	mi := &file_fsm_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7154,7 +7280,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{80}
+	return file_fsm_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -7302,7 +7428,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7314,7 +7440,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[81]
+	mi := &file_fsm_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7327,7 +7453,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{81}
+	return file_fsm_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -7369,7 +7495,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7381,7 +7507,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[82]
+	mi := &file_fsm_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7394,7 +7520,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{82}
+	return file_fsm_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -7445,7 +7571,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +7583,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[83]
+	mi := &file_fsm_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +7596,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{83}
+	return file_fsm_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Log) GetId() uint64 {
@@ -7618,7 +7744,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7630,7 +7756,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[84]
+	mi := &file_fsm_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7643,7 +7769,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{84}
+	return file_fsm_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -7677,7 +7803,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7689,7 +7815,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[85]
+	mi := &file_fsm_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7702,7 +7828,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{85}
+	return file_fsm_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -7730,7 +7856,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7742,7 +7868,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[86]
+	mi := &file_fsm_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7755,7 +7881,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{86}
+	return file_fsm_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -7787,7 +7913,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7799,7 +7925,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[87]
+	mi := &file_fsm_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7812,7 +7938,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{87}
+	return file_fsm_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -7867,7 +7993,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7879,7 +8005,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[88]
+	mi := &file_fsm_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7892,7 +8018,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{88}
+	return file_fsm_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Hold) GetName() string {
@@ -7922,7 +8048,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7934,7 +8060,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[89]
+	mi := &file_fsm_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7947,7 +8073,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{89}
+	return file_fsm_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -7995,7 +8121,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8007,7 +8133,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[90]
+	mi := &file_fsm_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8020,7 +8146,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{90}
+	return file_fsm_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -8044,7 +8170,7 @@ type CreateImport struct {
 
 func (x *CreateImport) Reset() {
 	*x = CreateImport{}
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8056,7 +8182,7 @@ func (x *CreateImport) String() string {
 func (*CreateImport) ProtoMessage() {}
 
 func (x *CreateImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[91]
+	mi := &file_fsm_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8069,7 +8195,7 @@ func (x *CreateImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateImport.ProtoReflect.Descriptor instead.
 func (*CreateImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{91}
+	return file_fsm_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *CreateImport) GetCreate() *CreateLog {
@@ -8121,7 +8247,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8133,7 +8259,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[92]
+	mi := &file_fsm_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8146,7 +8272,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{92}
+	return file_fsm_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CleanedPart) GetTo() uint64 {
@@ -8197,7 +8323,7 @@ type OpenImport struct {
 
 func (x *OpenImport) Reset() {
 	*x = OpenImport{}
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8335,7 @@ func (x *OpenImport) String() string {
 func (*OpenImport) ProtoMessage() {}
 
 func (x *OpenImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[93]
+	mi := &file_fsm_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8348,7 @@ func (x *OpenImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenImport.ProtoReflect.Descriptor instead.
 func (*OpenImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{93}
+	return file_fsm_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *OpenImport) GetLog() uint64 {
@@ -8263,7 +8389,7 @@ type PromoteImport struct {
 
 func (x *PromoteImport) Reset() {
 	*x = PromoteImport{}
-	mi := &file_fsm_proto_msgTypes[94]
+	mi := &file_fsm_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8275,7 +8401,7 @@ func (x *PromoteImport) String() string {
 func (*PromoteImport) ProtoMessage() {}
 
 func (x *PromoteImport) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[94]
+	mi := &file_fsm_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8414,7 @@ func (x *PromoteImport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteImport.ProtoReflect.Descriptor instead.
 func (*PromoteImport) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{94}
+	return file_fsm_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PromoteImport) GetLog() uint64 {
@@ -8311,7 +8437,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_fsm_proto_msgTypes[95]
+	mi := &file_fsm_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8323,7 +8449,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[95]
+	mi := &file_fsm_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8336,7 +8462,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{95}
+	return file_fsm_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Import) GetSource() string {
@@ -8379,7 +8505,7 @@ type SetMirrorState struct {
 
 func (x *SetMirrorState) Reset() {
 	*x = SetMirrorState{}
-	mi := &file_fsm_proto_msgTypes[96]
+	mi := &file_fsm_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8391,7 +8517,7 @@ func (x *SetMirrorState) String() string {
 func (*SetMirrorState) ProtoMessage() {}
 
 func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[96]
+	mi := &file_fsm_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8404,7 +8530,7 @@ func (x *SetMirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMirrorState.ProtoReflect.Descriptor instead.
 func (*SetMirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{96}
+	return file_fsm_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SetMirrorState) GetLog() uint64 {
@@ -8441,7 +8567,7 @@ type MirrorState struct {
 
 func (x *MirrorState) Reset() {
 	*x = MirrorState{}
-	mi := &file_fsm_proto_msgTypes[97]
+	mi := &file_fsm_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8453,7 +8579,7 @@ func (x *MirrorState) String() string {
 func (*MirrorState) ProtoMessage() {}
 
 func (x *MirrorState) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[97]
+	mi := &file_fsm_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8466,7 +8592,7 @@ func (x *MirrorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorState.ProtoReflect.Descriptor instead.
 func (*MirrorState) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{97}
+	return file_fsm_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MirrorState) GetOverrides() []string {
@@ -8772,11 +8898,13 @@ const file_fsm_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x123\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x13.wpd.fsm.v1.ForkLogR\n" +
-	"partitions\"i\n" +
+	"partitions\"\x8b\x01\n" +
 	"\tDeleteLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1c\n" +
 	"\tpartition\x18Z \x01(\bR\tpartition\x12,\n" +
-	"\x04keep\x18\x96\x01 \x01(\v2\x17.wpd.fsm.v1.KeepInTrashR\x04keep\"\xc6\x01\n" +
+	"\x04keep\x18\x96\x01 \x01(\v2\x17.wpd.fsm.v1.KeepInTrashR\x04keep\x12 \n" +
+	"\vtime_micros\x18\xfa\x01 \x01(\x03R\n" +
+	"timeMicros\"\xc6\x01\n" +
 	"\fConfigureLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12-\n" +
@@ -8841,10 +8969,11 @@ const file_fsm_proto_rawDesc = "" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\"?\n" +
 	"\rFinishRestore\x12\x12\n" +
 	"\x04item\x18\x01 \x01(\x04R\x04item\x12\x1a\n" +
-	"\brestored\x18\x02 \x01(\x04R\brestored\"\"\n" +
+	"\brestored\x18\x02 \x01(\x04R\brestored\"P\n" +
 	"\n" +
 	"PurgeTrash\x12\x14\n" +
-	"\x05items\x18\x01 \x03(\x04R\x05items\"Y\n" +
+	"\x05items\x18\x01 \x03(\x04R\x05items\x12,\n" +
+	"\x11deletions_through\x18\xfa\x01 \x01(\x04R\x10deletionsThrough\"Y\n" +
 	"\rCommitInTrash\x12\x14\n" +
 	"\x05items\x18\x01 \x03(\x04R\x05items\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\x03R\bproducer\x12\x16\n" +
@@ -9012,7 +9141,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
 	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\x12\x15\n" +
-	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xfd\a\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xb9\b\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -9036,10 +9165,21 @@ const file_fsm_proto_rawDesc = "" +
 	"\ftrash_commit\x18\xab\x01 \x01(\v2\x17.wpd.fsm.v1.TrashCommitH\x00R\vtrashCommit\x12=\n" +
 	"\fmirror_state\x18\xa0\x01 \x01(\v2\x17.wpd.fsm.v1.MirrorStateH\x00R\vmirrorState\x12=\n" +
 	"\flost_objects\x18\xf0\x01 \x01(\v2\x17.wpd.fsm.v1.LostObjectsH\x00R\vlostObjects\x12=\n" +
-	"\flost_entries\x18\xf1\x01 \x01(\v2\x17.wpd.fsm.v1.LostEntriesH\x00R\vlostEntriesB\b\n" +
-	"\x06record\"\x1b\n" +
+	"\flost_entries\x18\xf1\x01 \x01(\v2\x17.wpd.fsm.v1.LostEntriesH\x00R\vlostEntries\x12:\n" +
+	"\vdeleted_log\x18\xfa\x01 \x01(\v2\x16.wpd.fsm.v1.DeletedLogH\x00R\n" +
+	"deletedLogB\b\n" +
+	"\x06record\"\xaa\x01\n" +
+	"\n" +
+	"DeletedLog\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
+	"\fepoch_before\x18\x03 \x01(\x04R\vepochBefore\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1c\n" +
+	"\tinherited\x18\x05 \x01(\bR\tinherited\x12\x1f\n" +
+	"\vtime_micros\x18\x06 \x01(\x03R\n" +
+	"timeMicros\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"\xdd\x04\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\x8f\x05\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -9059,7 +9199,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0ebackup_targets\x18\xc8\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\rbackupTargets\x126\n" +
 	"\n" +
 	"key_copies\x18\xc9\x01 \x03(\v2\x16.wpd.fsm.v1.LastBackupR\tkeyCopies\x12&\n" +
-	"\x0etopic_defaults\x18\xe6\x01 \x01(\tR\rtopicDefaults\"\xcc\x01\n" +
+	"\x0etopic_defaults\x18\xe6\x01 \x01(\tR\rtopicDefaults\x120\n" +
+	"\x13deletions_forgotten\x18\xfa\x01 \x01(\x04R\x12deletionsForgotten\"\xcc\x01\n" +
 	"\n" +
 	"Collection\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x18\n" +
@@ -9231,7 +9372,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 99)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),            // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),        // 1: wpd.fsm.v1.InitCluster
@@ -9309,28 +9450,29 @@ var file_fsm_proto_goTypes = []any{
 	(*SetToken)(nil),           // 73: wpd.fsm.v1.SetToken
 	(*Token)(nil),              // 74: wpd.fsm.v1.Token
 	(*Record)(nil),             // 75: wpd.fsm.v1.Record
-	(*Run)(nil),                // 76: wpd.fsm.v1.Run
-	(*Head)(nil),               // 77: wpd.fsm.v1.Head
-	(*Collection)(nil),         // 78: wpd.fsm.v1.Collection
-	(*Node)(nil),               // 79: wpd.fsm.v1.Node
-	(*Chain)(nil),              // 80: wpd.fsm.v1.Chain
-	(*Compaction)(nil),         // 81: wpd.fsm.v1.Compaction
-	(*Cut)(nil),                // 82: wpd.fsm.v1.Cut
-	(*Log)(nil),                // 83: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),       // 84: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),               // 85: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),           // 86: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),       // 87: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),               // 88: wpd.fsm.v1.Hold
-	(*Extent)(nil),             // 89: wpd.fsm.v1.Extent
-	(*End)(nil),                // 90: wpd.fsm.v1.End
-	(*CreateImport)(nil),       // 91: wpd.fsm.v1.CreateImport
-	(*CleanedPart)(nil),        // 92: wpd.fsm.v1.CleanedPart
-	(*OpenImport)(nil),         // 93: wpd.fsm.v1.OpenImport
-	(*PromoteImport)(nil),      // 94: wpd.fsm.v1.PromoteImport
-	(*Import)(nil),             // 95: wpd.fsm.v1.Import
-	(*SetMirrorState)(nil),     // 96: wpd.fsm.v1.SetMirrorState
-	(*MirrorState)(nil),        // 97: wpd.fsm.v1.MirrorState
+	(*DeletedLog)(nil),         // 76: wpd.fsm.v1.DeletedLog
+	(*Run)(nil),                // 77: wpd.fsm.v1.Run
+	(*Head)(nil),               // 78: wpd.fsm.v1.Head
+	(*Collection)(nil),         // 79: wpd.fsm.v1.Collection
+	(*Node)(nil),               // 80: wpd.fsm.v1.Node
+	(*Chain)(nil),              // 81: wpd.fsm.v1.Chain
+	(*Compaction)(nil),         // 82: wpd.fsm.v1.Compaction
+	(*Cut)(nil),                // 83: wpd.fsm.v1.Cut
+	(*Log)(nil),                // 84: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),       // 85: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),               // 86: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),           // 87: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),       // 88: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),               // 89: wpd.fsm.v1.Hold
+	(*Extent)(nil),             // 90: wpd.fsm.v1.Extent
+	(*End)(nil),                // 91: wpd.fsm.v1.End
+	(*CreateImport)(nil),       // 92: wpd.fsm.v1.CreateImport
+	(*CleanedPart)(nil),        // 93: wpd.fsm.v1.CleanedPart
+	(*OpenImport)(nil),         // 94: wpd.fsm.v1.OpenImport
+	(*PromoteImport)(nil),      // 95: wpd.fsm.v1.PromoteImport
+	(*Import)(nil),             // 96: wpd.fsm.v1.Import
+	(*SetMirrorState)(nil),     // 97: wpd.fsm.v1.SetMirrorState
+	(*MirrorState)(nil),        // 98: wpd.fsm.v1.MirrorState
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,   // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -9377,9 +9519,9 @@ var file_fsm_proto_depIdxs = []int32{
 	26,  // 41: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	16,  // 42: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
 	29,  // 43: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	91,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
-	93,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
-	94,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
+	92,  // 44: wpd.fsm.v1.Command.create_import:type_name -> wpd.fsm.v1.CreateImport
+	94,  // 45: wpd.fsm.v1.Command.open_import:type_name -> wpd.fsm.v1.OpenImport
+	95,  // 46: wpd.fsm.v1.Command.promote_import:type_name -> wpd.fsm.v1.PromoteImport
 	21,  // 47: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
 	22,  // 48: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	23,  // 49: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
@@ -9394,7 +9536,7 @@ var file_fsm_proto_depIdxs = []int32{
 	64,  // 58: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
 	65,  // 59: wpd.fsm.v1.Command.forget_backup_target:type_name -> wpd.fsm.v1.ForgetBackupTarget
 	37,  // 60: wpd.fsm.v1.Command.set_topic_defaults:type_name -> wpd.fsm.v1.SetTopicDefaults
-	96,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
+	97,  // 61: wpd.fsm.v1.Command.set_mirror_state:type_name -> wpd.fsm.v1.SetMirrorState
 	59,  // 62: wpd.fsm.v1.Command.accept_loss:type_name -> wpd.fsm.v1.AcceptLoss
 	48,  // 63: wpd.fsm.v1.Command.replace_indexes:type_name -> wpd.fsm.v1.ReplaceIndexes
 	6,   // 64: wpd.fsm.v1.GrantChain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
@@ -9418,18 +9560,18 @@ var file_fsm_proto_depIdxs = []int32{
 	28,  // 82: wpd.fsm.v1.RestoreTrash.partitions:type_name -> wpd.fsm.v1.ForkLog
 	40,  // 83: wpd.fsm.v1.RestoreTrash.groups:type_name -> wpd.fsm.v1.GroupPatterns
 	40,  // 84: wpd.fsm.v1.TrashItem.restored_groups:type_name -> wpd.fsm.v1.GroupPatterns
-	82,  // 85: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	82,  // 86: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
+	83,  // 85: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	83,  // 86: wpd.fsm.v1.ReplaceIndexes.cut:type_name -> wpd.fsm.v1.Cut
 	11,  // 87: wpd.fsm.v1.ReplaceIndexes.seal:type_name -> wpd.fsm.v1.Seal
 	13,  // 88: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	89,  // 89: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	85,  // 90: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	86,  // 91: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	87,  // 92: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	95,  // 93: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
+	90,  // 89: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	86,  // 90: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	87,  // 91: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	88,  // 92: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	96,  // 93: wpd.fsm.v1.AdoptLog.import:type_name -> wpd.fsm.v1.Import
 	15,  // 94: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
 	19,  // 95: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	89,  // 96: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	90,  // 96: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
 	54,  // 97: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
 	55,  // 98: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
 	12,  // 99: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
@@ -9437,49 +9579,50 @@ var file_fsm_proto_depIdxs = []int32{
 	61,  // 101: wpd.fsm.v1.AcceptLoss.entries:type_name -> wpd.fsm.v1.LostEntries
 	66,  // 102: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
 	74,  // 103: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	77,  // 104: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	79,  // 105: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	80,  // 106: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	82,  // 107: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	83,  // 108: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	89,  // 109: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	90,  // 110: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	88,  // 111: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	78,  // 104: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	80,  // 105: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	81,  // 106: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	83,  // 107: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	84,  // 108: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	90,  // 109: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	91,  // 110: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	89,  // 111: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
 	74,  // 112: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	86,  // 113: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	87,  // 114: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	76,  // 115: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	76,  // 116: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	87,  // 113: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	88,  // 114: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	77,  // 115: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	77,  // 116: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
 	19,  // 117: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
 	18,  // 118: wpd.fsm.v1.Record.value_span:type_name -> wpd.fsm.v1.ValueSpan
 	45,  // 119: wpd.fsm.v1.Record.trash_item:type_name -> wpd.fsm.v1.TrashItem
 	44,  // 120: wpd.fsm.v1.Record.trash_commit:type_name -> wpd.fsm.v1.TrashCommit
-	97,  // 121: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
+	98,  // 121: wpd.fsm.v1.Record.mirror_state:type_name -> wpd.fsm.v1.MirrorState
 	60,  // 122: wpd.fsm.v1.Record.lost_objects:type_name -> wpd.fsm.v1.LostObjects
 	61,  // 123: wpd.fsm.v1.Record.lost_entries:type_name -> wpd.fsm.v1.LostEntries
-	78,  // 124: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	66,  // 125: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
-	66,  // 126: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
-	66,  // 127: wpd.fsm.v1.Head.key_copies:type_name -> wpd.fsm.v1.LastBackup
-	12,  // 128: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	81,  // 129: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	6,   // 130: wpd.fsm.v1.Chain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
-	55,  // 131: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	12,  // 132: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	13,  // 133: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	95,  // 134: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
-	85,  // 135: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	15,  // 136: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	84,  // 137: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	27,  // 138: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
-	92,  // 139: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	92,  // 140: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
-	97,  // 141: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
-	142, // [142:142] is the sub-list for method output_type
-	142, // [142:142] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	76,  // 124: wpd.fsm.v1.Record.deleted_log:type_name -> wpd.fsm.v1.DeletedLog
+	79,  // 125: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	66,  // 126: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	66,  // 127: wpd.fsm.v1.Head.backup_targets:type_name -> wpd.fsm.v1.LastBackup
+	66,  // 128: wpd.fsm.v1.Head.key_copies:type_name -> wpd.fsm.v1.LastBackup
+	12,  // 129: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	82,  // 130: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	6,   // 131: wpd.fsm.v1.Chain.journal_buckets:type_name -> wpd.fsm.v1.JournalBucket
+	55,  // 132: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	12,  // 133: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	13,  // 134: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	96,  // 135: wpd.fsm.v1.Log.import:type_name -> wpd.fsm.v1.Import
+	86,  // 136: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	15,  // 137: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	85,  // 138: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	27,  // 139: wpd.fsm.v1.CreateImport.create:type_name -> wpd.fsm.v1.CreateLog
+	93,  // 140: wpd.fsm.v1.CreateImport.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	93,  // 141: wpd.fsm.v1.Import.cleaned:type_name -> wpd.fsm.v1.CleanedPart
+	98,  // 142: wpd.fsm.v1.SetMirrorState.state:type_name -> wpd.fsm.v1.MirrorState
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -9575,6 +9718,7 @@ func file_fsm_proto_init() {
 		(*Record_MirrorState)(nil),
 		(*Record_LostObjects)(nil),
 		(*Record_LostEntries)(nil),
+		(*Record_DeletedLog)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -9582,7 +9726,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   98,
+			NumMessages:   99,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -37,7 +37,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	s.cfg.Meta.View(s.uncut.Prune)
 	errs := []error{s.expire(ctx, r, false)}
 	if leads {
-		errs = append(errs, s.expireTrash(ctx, r), s.retire(ctx, r))
+		errs = append(errs, s.expireTrash(ctx, r), s.forgetDeletions(ctx), s.retire(ctx, r))
 	}
 	s.allowInBackground()
 	errs = append(errs, s.compact(ctx, r, s.purgeDue(), func(c *fsm.Chain) bool {
@@ -119,9 +119,9 @@ func (s *Service) whole(ctx context.Context, r *Report) error {
 	}
 }
 
-// expireAll applies retention to all logs, and the window to the trash.
+// expireAll applies retention to all logs, the window to the trash, and their age to the records of deleted logs.
 func (s *Service) expireAll(ctx context.Context, r *Report) error {
-	return errors.Join(s.expire(ctx, r, true), s.expireTrash(ctx, r))
+	return errors.Join(s.expire(ctx, r, true), s.expireTrash(ctx, r), s.forgetDeletions(ctx))
 }
 
 // expire applies retention. It goes on while collection is paused.
