@@ -111,6 +111,7 @@ const (
 
 	recordLostObjects = 240
 	recordLostEntries = 241
+	recordDeletedLog  = 250
 )
 
 type record struct {
@@ -155,6 +156,8 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		case recordNode, recordHold, recordAncestor, recordToken, recordSnapshot:
 		case recordLostObjects, recordLostEntries:
 			must(log == nil && head.number(4) >= 8, "an accepted loss of no chain, or below level 8")
+		case recordDeletedLog:
+			must(head.number(4) >= 9, "a deleted log below level 9")
 		case recordValueSpan:
 			must(log != nil && head.number(4) >= 7, "a span of a large value of no log, or below level 7")
 		case recordTrashItem:
