@@ -1,5 +1,7 @@
 package fragment
 
+import "slices"
+
 // DecodeDirectory decodes the directory of an object: head is its first
 // HeadLen bytes, tail all from the directory on, to the end (see
 // Head.Directory). Errors: *CorruptError, *VersionError.
@@ -80,7 +82,8 @@ func (d *Directory) check(h Head) error {
 	strayRoot := h.Kind != KindRoot && d.Root != nil
 	strayCompacted := h.Kind != KindIndex && d.Index != nil && d.Index.Compacted
 	strayRecovered := h.Kind != KindFragment && d.Recovered != nil
-	if !ok || strayRoot || strayCompacted || strayRecovered {
+	straySteps := h.Kind != KindPack && slices.ContainsFunc(d.Slices, hasSteps)
+	if !ok || strayRoot || strayCompacted || strayRecovered || straySteps {
 		return corrupt(h.dirOffset, "directory: its parts do not fit a %s", h.Kind)
 	}
 	return nil

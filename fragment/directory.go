@@ -68,6 +68,7 @@ type Slice struct {
 	Sum              uint32 // checksum of the headers of its batches
 	Points           []Point
 	RecordTime       TimeBound // of the timestamps of its records
+	Steps            Steps     // only in a pack
 }
 
 // Point says that the batch which starts Offset bytes into a slice starts at
@@ -140,6 +141,7 @@ const (
 	sectionTerms     = 0x96
 	sectionDeep      = 0x97
 	sectionBuckets   = 0x98
+	sectionOrigins   = 0x99
 	sectionLevel     = 0x3e
 )
 
@@ -175,6 +177,7 @@ func (d *Directory) encode() []byte {
 	section(sectionTerms, slices.ContainsFunc(d.Attached, hasTerm64), d.appendTerms)
 	section(sectionDeep, d.hasDeep(), d.appendDeep)
 	section(sectionBuckets, len(d.JournalBuckets) > 0, d.appendJournalBuckets)
+	section(sectionOrigins, d.hasOrigins(), d.appendOrigins)
 	section(sectionLevel, d.Level > 0, func(b []byte) []byte { return appendUvarint(b, d.Level) })
 	return out
 }
@@ -196,11 +199,12 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
 		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
-			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionDeep, tag == sectionBuckets, tag == sectionLevel:
+			tag == sectionRoot, tag == sectionDeleted, tag == sectionImports, tag == sectionTerms, tag == sectionDeep, tag == sectionBuckets,
+			tag == sectionOrigins, tag == sectionLevel:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionBuckets, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionOrigins, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -277,6 +281,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeDeep(c)
 	case sectionBuckets:
 		d.decodeJournalBuckets(c)
+	case sectionOrigins:
+		d.decodeOrigins(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

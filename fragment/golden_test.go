@@ -95,13 +95,13 @@ func goldens(t testing.TB) map[string]Frozen {
 	}
 	job := Job{Incarnation: 1, Index: 77}
 	var pack PackBuilder
-	pack.Add(900, goldenBatches(t)[900][1], 0)
+	pack.Add(900, goldenBatches(t)[900][1], 0, Origin{})
 	for _, b := range goldenBatches(t)[1] {
-		pack.Add(1, b, 0)
+		pack.Add(1, b, 0, Origin{})
 	}
 	later := makeBatch(t, BatchMeta{Producer: 5, ProducerEpoch: 4, FirstSeq: 9, LowestSeq: 9}, item{data: []byte("behind a kept fragment")})
 	later.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: 50, Time: 1_790_000_000_000_009})
-	pack.Add(1, later, 0)
+	pack.Add(1, later, 0, Origin{})
 	compacted := &Index{From: 1, To: 10, Compacted: true, States: goldenStates(t)[:2], Objects: []IndexObject{
 		{ID: ObjectID{N: 4}, Bytes: 1 << 22}, {ID: ObjectID{Job: job, N: 1}, Bytes: 900},
 	}, Logs: []IndexLog{
@@ -148,6 +148,8 @@ func goldens(t testing.TB) map[string]Frozen {
 	deleted[1].Deleted = []ProducerID{3, 12<<32 | 1}
 	return map[string]Frozen{
 		"times":     goldenTimes(t),
+		"steps":     goldenSteps(t),
+		"origins":   goldenOrigins(t),
 		"imports":   goldenImports(t),
 		"deleted":   {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: deleted, Index: &Index{From: 1, To: 65, States: deleted[1:]}})},
 		"deep":      {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: goldenDeep(), Index: &Index{From: 1, To: 65, States: goldenDeep()[1:]}})},
@@ -228,7 +230,7 @@ func TestGolden(t *testing.T) {
 			if name == "fragment" || name == "sum" || name == "recovered" || name == "transactions" || name == "imports" {
 				again = rebuild(got).Object
 			}
-			if name == "pack" || name == "times" {
+			if name == "pack" || name == "steps" || name == "times" {
 				again = want.Object // it has no compressed batch
 			}
 			require.Equal(t, golden, object(again))
@@ -290,7 +292,10 @@ func dump(t testing.TB, f Frozen) []byte {
 		fmt.Fprintf(&out, "recovered %+v\n", *d.Recovered)
 	}
 	for i, s := range d.Slices {
-		fmt.Fprintln(&out, strings.Replace(fmt.Sprintf("slice %+v", s), " Absent:0", "", 1))
+		fmt.Fprintln(&out, strings.NewReplacer(" Absent:0", "", " Steps:"+string(s.Steps), "").Replace(fmt.Sprintf("slice %+v", s)))
+		for count, later := range RawSteps(s.Steps) {
+			fmt.Fprintf(&out, "  step count=%d later=%d\n", count, later)
+		}
 		for _, b := range f.Batches[i] {
 			fmt.Fprintf(&out, "  batch bytes=%d LSN=%d time=%d epoch=%d attachment=%d codec=%s count=%d raw=%d producer=%#x/%d seq=%d lowest=%d generation=%d payload=%08x\n",
 				b.Len(), b.From(), b.Time(), b.Epoch(), b.Attachment(), b.Codec(), b.Count(), b.RawLen(), uint64(b.Producer()), b.ProducerEpoch(), b.FirstSeq(), b.LowestSeq(), b.Generation(), b.PayloadChecksum())
@@ -329,9 +334,12 @@ func dump(t testing.TB, f Frozen) []byte {
 				fmt.Fprintf(&out, "    %s\n", strings.Replace(fmt.Sprintf("%+v", r), " Job:{Incarnation:0 Index:0}", "", 1))
 			}
 		}
+		for _, s := range d.Index.Dropped {
+			fmt.Fprintf(&out, "  dropped %+v\n", s)
+		}
 		dumpStates(&out, d.Index.States)
 	}
-	return bytes.ReplaceAll(out.Bytes(), []byte(" RecordTime:none"), nil)
+	return []byte(strings.NewReplacer(" RecordTime:none", "", " Origin:{First:0 Last:0}", "").Replace(out.String()))
 }
 
 func dumpStates(out *bytes.Buffer, states []LogState) {

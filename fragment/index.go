@@ -22,6 +22,8 @@ type Index struct {
 	// Every other fragment of [From, To) may be deleted.
 	Compacted bool
 	Objects   []IndexObject
+	// Dropped is by log, attachment and LSN. Only a compacted index has it, from feature level 9 on.
+	Dropped []Dropped
 }
 
 // IndexLog holds the slices of one log under one attachment, in order.
@@ -42,6 +44,7 @@ type Row struct {
 	Lost             bool
 	Job              Job       // not zero: the slice is in pack N of this compaction, not in fragment N
 	RecordTime       TimeBound // of the timestamps of its records
+	Origin           Origin    // of a slice in a pack; see Span
 }
 
 // Object returns the fragment or pack that the slice is in.

@@ -51,6 +51,7 @@ type Builder struct {
 type building struct {
 	slice   Slice
 	batches []Batch
+	packed  *packedOrigin // only in a pack
 }
 
 // Add puts a stamped batch behind those of its log. bound limits the timestamps of its records; 0 means unknown. A

@@ -42,16 +42,37 @@ type PackBuilder struct {
 	open Builder
 }
 
+// packedOrigin is the origin of a slice that is being built.
+type packedOrigin struct {
+	Origin
+	exact    bool // each batch is known to be from one fragment
+	steps    []byte
+	stepFrom LSN // the first LSN from the fragment Last
+}
+
 // Add puts a stamped batch behind those of its log. The batch starts a new slice unless it
 // continues the log's last one. The batches of a log must come in the order of their LSNs.
-// bound is that of Builder.Add.
-func (p *PackBuilder) Add(log LogID, b Batch, bound TimeBound) {
-	if s := p.open.slices[log]; s != nil && (s.slice.End() != b.From() || s.slice.Attachment != b.Attachment()) {
+// bound is that of Builder.Add. origin may be zero.
+func (p *PackBuilder) Add(log LogID, b Batch, bound TimeBound, origin Origin) {
+	exact := origin.First > 0 && origin.First == origin.Last
+	if s := p.open.slices[log]; s != nil && (s.slice.End() != b.From() || s.slice.Attachment != b.Attachment() || s.packed.exact != exact) {
 		p.done = append(p.done, s)
 		delete(p.open.slices, log)
 	}
 	p.open.Add(log, b, bound)
+	s := p.open.slices[log]
+	if s.packed == nil {
+		s.packed = &packedOrigin{Origin: origin, exact: exact, stepFrom: b.From()}
+	}
+	if o := s.packed; exact && origin.Last > o.Last {
+		o.steps = appendStep(o.steps, b.From()-o.stepFrom, origin.Last-o.Last)
+		o.stepFrom = b.From()
+	}
+	s.packed.Last = max(s.packed.Last, origin.Last)
 }
+
+// Origin returns that of slice i of the frozen pack, for its row.
+func (p *PackBuilder) Origin(i int) Origin { return p.open.order[i].packed.Origin }
 
 // Len is about how large the pack would be, in bytes; 0 while it is empty.
 func (p *PackBuilder) Len() int { return p.open.Len() }
@@ -61,6 +82,9 @@ func (p *PackBuilder) Freeze(cluster ClusterID, e Epoch, j Job, n uint64) Frozen
 	all := slices.Clone(p.done)
 	for _, s := range p.open.slices {
 		all = append(all, s)
+	}
+	for _, s := range all {
+		s.slice.Steps = Steps(s.packed.steps)
 	}
 	d := &Directory{}
 	p.open.layout(all, d)

@@ -38,6 +38,9 @@ func inSecond(t *testing.T, f fragment.Frozen) *decoder.Object {
 			Log: uint64(s.Log), Attachment: uint64(s.Attachment), First: uint64(s.First), Count: uint64(s.Count) + s.Absent, TimeMin: int64(s.TimeMin), TimeMax: int64(s.TimeMax),
 			Offset: uint64(s.Offset), Length: uint64(s.Length), Sum: s.Sum, RecordTime: boundInSecond(s.RecordTime),
 		}
+		for count, later := range fragment.RawSteps(s.Steps) {
+			x.Steps = append(x.Steps, decoder.OriginStep{Count: uint64(count), Later: later})
+		}
 		for _, p := range s.Points {
 			x.Points = append(x.Points, decoder.Point{LSN: uint64(p.LSN), Offset: uint64(p.Offset)})
 		}
@@ -88,12 +91,18 @@ func inSecond(t *testing.T, f fragment.Frozen) *decoder.Object {
 		for _, listed := range x.Objects {
 			o.Index.Objects = append(o.Index.Objects, decoder.Listed{Job: decoder.Job(listed.ID.Job), N: listed.ID.N, Bytes: uint64(listed.Bytes)})
 		}
+		for _, d := range x.Dropped {
+			o.Index.Dropped = append(o.Index.Dropped, decoder.Dropped{
+				Log: uint64(d.Log), Attachment: uint64(d.Attachment), From: uint64(d.From), To: uint64(d.To), Origin: decoder.Origin(d.Origin),
+			})
+		}
 		for _, l := range x.Logs {
 			log := decoder.IndexLog{Log: uint64(l.Log), Attachment: uint64(l.Attachment)}
 			for _, r := range l.Rows {
 				log.Rows = append(log.Rows, decoder.Row{
 					N: r.N, Lost: r.Lost, First: uint64(r.First), Count: r.Count, Offset: uint64(r.Offset), Length: uint64(r.Length),
 					TimeMin: int64(r.TimeMin), TimeMax: int64(r.TimeMax), Job: decoder.Job(r.Job), RecordTime: boundInSecond(r.RecordTime),
+					Origin: decoder.Origin(r.Origin),
 				})
 			}
 			o.Index.Logs = append(o.Index.Logs, log)

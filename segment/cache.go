@@ -55,7 +55,7 @@ type queue struct {
 	bytes int64
 }
 
-// cacheKey names a fragment, a slice of a pack, an index (by its key), or a block of one.
+// cacheKey names a fragment, a slice or the steps of a pack, an index (by its key), or a block of one.
 type cacheKey struct {
 	epoch  fragment.Epoch
 	n      uint64
@@ -86,6 +86,7 @@ type cached struct {
 	ranges int  // the range requests that slices came from
 	index  *indexstore.Index
 	block  []byte // of an index, as it is stored
+	steps  fragment.PackSteps
 
 	// Guarded by the cache's mutex.
 	class class

@@ -135,8 +135,11 @@ type RowIndex struct {
 	cuts   []fragment.Cut // up to its own
 }
 
-// Compacted reports whether the cut is. It then lacks the rows of trimmed entries, and those in packs name no fragment.
+// Compacted reports whether the cut is. It then lacks the rows of trimmed entries.
 func (x RowIndex) Compacted() bool { return x.cuts[len(x.cuts)-1].Compacted() }
+
+// From returns the first object of the cut.
+func (x RowIndex) From() uint64 { return x.cuts[len(x.cuts)-1].From }
 
 // Starts returns where each of its blocks begins, in order. An index without parts is one block.
 func (x RowIndex) Starts(ctx context.Context) (starts []indexstore.Position, _ error) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -24,6 +25,7 @@ var Limits = Sizes{Whole: 64 << 10, Block: 32 << 10, RowPart: 8 << 20, StatePart
 const (
 	rowBytes        = 24
 	logBytes        = 32
+	droppedBytes    = 12
 	producerBytes   = 40
 	batchBytes      = 16
 	kafkaBytes      = 16
@@ -137,15 +139,19 @@ type rowSplitter struct {
 // rowBlocks splits the rows and the ends of x. The rows of one log may fill many blocks, and each of those has its end.
 func rowBlocks(x *fragment.Index, limit int) []*rowBlock {
 	s := &rowSplitter{whole: x, limit: limit}
-	logs, states := x.Logs, x.States
-	for len(logs) > 0 || len(states) > 0 {
-		var log fragment.LogID
+	logs, states, dropped := x.Logs, x.States, x.Dropped
+	for len(logs) > 0 || len(states) > 0 || len(dropped) > 0 {
+		log := fragment.LogID(math.MaxUint64)
+		if len(logs) > 0 {
+			log = logs[0].Log
+		}
+		if len(dropped) > 0 {
+			log = min(log, dropped[0].Log)
+		}
 		var end []fragment.LogState // one or none
-		if len(logs) == 0 || len(states) > 0 && states[0].Log <= logs[0].Log {
+		if len(states) > 0 && states[0].Log <= log {
 			log, end = states[0].Log, Ends(states[:1])
 			states = states[1:]
-		} else {
-			log = logs[0].Log
 		}
 		n := 0
 		for n < len(logs) && logs[n].Log == log {
@@ -153,6 +159,9 @@ func rowBlocks(x *fragment.Index, limit int) []*rowBlock {
 		}
 		s.addLog(log, end, logs[:n])
 		logs = logs[n:]
+		for ; len(dropped) > 0 && dropped[0].Log == log; dropped = dropped[1:] {
+			s.addDropped(dropped[0])
+		}
 	}
 	if x.Compacted {
 		s.listObjects()
@@ -182,6 +191,18 @@ func (s *rowSplitter) addLog(log fragment.LogID, end []fragment.LogState, attach
 		}
 		next = Position{Log: log, Attachment: l.Attachment + 1}
 	}
+}
+
+// addDropped puts a span of the last log into the block that would have a row with its first LSN.
+func (s *rowSplitter) addDropped(d fragment.Dropped) {
+	at := Position{Log: d.Log, Attachment: d.Attachment, LSN: d.From}
+	i := len(s.blocks) - 1
+	for s.blocks[i].first.Compare(at) > 0 {
+		i--
+	}
+	b := s.blocks[i]
+	b.index.Dropped = append(b.index.Dropped, d)
+	b.bytes += droppedBytes
 }
 
 func (s *rowSplitter) last() *rowBlock {
@@ -244,6 +265,7 @@ func joinRows(r *Root, blocks []*fragment.Index) (*fragment.Index, error) {
 				x.Logs = append(x.Logs, l)
 			}
 		}
+		x.Dropped = append(x.Dropped, b.Dropped...)
 		for _, s := range b.States {
 			if n := len(x.States) - 1; n < 0 || x.States[n].Log != s.Log {
 				x.States = append(x.States, s)

@@ -98,9 +98,12 @@ func (c *chain) takeRows(b *bucket, x *Index, held map[Listed][]Slice) {
 				s.reach(r.First + r.Count)
 				continue
 			}
+			origin := r.Origin
+			r.Origin = Origin{}
 			all := held[Listed{Job: r.Job, N: r.N}]
 			i := slices.IndexFunc(all, func(s Slice) bool { return s.Log == l.Log && s.Attachment == l.Attachment && s.row(r.Job, r.N) == r })
 			must(i >= 0, "row %+v of log %d is no slice of its object", r, l.Log)
+			all[i].checkSteps(origin)
 			s.add(all[i])
 		}
 	}

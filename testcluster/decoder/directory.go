@@ -32,6 +32,7 @@ type (
 		Points                        []Point
 		Batches                       []Batch
 		RecordTime                    Bound
+		Steps                         []OriginStep
 	}
 	// Point is where a batch begins in a slice.
 	Point struct{ LSN, Offset uint64 }
@@ -118,6 +119,8 @@ func (o *Object) directory(b []byte) {
 			o.deepPipelines(s)
 		case 0x98:
 			o.journalBuckets(s)
+		case 0x99:
+			o.origins(s)
 		case 0x3e:
 			o.Level = s.uvarint()
 			must(o.Opening != nil && o.Level > 0, "a feature level in an opening")

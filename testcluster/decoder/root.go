@@ -110,6 +110,7 @@ func indexOf(o *Object, get func(key string) ([]byte, error)) *Index {
 // addRows appends a row block. It may continue the last log of the block before.
 func (x *Index) addRows(b *Index) {
 	x.Objects = append(x.Objects, b.Objects...)
+	x.Dropped = append(x.Dropped, b.Dropped...)
 	for _, l := range b.Logs {
 		if last := len(x.Logs) - 1; last >= 0 && x.Logs[last].Attachment == l.Attachment && x.Logs[last].Log == l.Log {
 			x.Logs[last].Rows = append(x.Logs[last].Rows, l.Rows...)

@@ -36,6 +36,7 @@ type (
 		// Compacted says that it is a compacted index. Its rows then point into Objects.
 		Compacted bool
 		Objects   []Listed
+		Dropped   []Dropped
 	}
 	// IndexLog is one stay of a log on a chain.
 	IndexLog struct {
@@ -50,6 +51,7 @@ type (
 		TimeMin, TimeMax             int64
 		Job                          Job // not zero: N is a pack of this job
 		RecordTime                   Bound
+		Origin                       Origin
 	}
 )
 

@@ -54,15 +54,16 @@ type PrefixPosition struct {
 	NeededFrom fragment.LSN
 
 	// Passed has, for at most PrefixPassedMax logs that are compacted by key, an LSN up to which the reader needs no
-	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelPrefixPassed.
+	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelExactPositions.
 	Passed map[fragment.LogID]fragment.LSN
 }
 
 const (
 	// PrefixPassedMax keeps a position below about 1 kB.
 	PrefixPassedMax = 128
-	// LevelPrefixPassed is the feature level from which all nodes decode PrefixPosition.Passed.
-	LevelPrefixPassed = 9
+	// LevelExactPositions is the feature level from which compaction keeps the origins of entries, and from which all
+	// nodes decode the positions that rest on them.
+	LevelExactPositions = 9
 )
 
 // PrefixScope is what a position belongs to.

@@ -63,7 +63,7 @@ func (st *prefixStream) notePassed(m *fsm.Log, lsn fragment.LSN) {
 	if lsn <= before || full {
 		return
 	}
-	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(api.LevelPrefixPassed) == nil }) {
+	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(api.LevelExactPositions) == nil }) {
 		return
 	}
 	if st.at.Passed == nil {

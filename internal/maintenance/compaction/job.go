@@ -57,6 +57,9 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 	if r.compacted && r.cuts == 1 && !frees {
 		return left, nil // those that were read are now known as futile
 	}
+	if err := j.readSteps(ctx); err != nil {
+		return false, err
+	}
 	began, err := p.cfg.Meta.Propose(ctx, fsm.NewBeginCompaction(p.epoch, r.from, r.to, r.chain.Compaction.Version))
 	if err != nil {
 		return false, fmt.Errorf("begin on objects [%d, %d): %w", r.from, r.to, err)

@@ -57,7 +57,8 @@ type run struct {
 
 	stays   map[stayKey]*stay
 	objects map[fragment.ObjectID]*object
-	states  []fragment.LogState // at to
+	dropped map[stayKey][]fragment.Span // see fragment.Dropped
+	states  []fragment.LogState         // at to
 	// stateParts have the producers at to, if states lack them.
 	stateParts []indexstore.Part
 
@@ -96,6 +97,8 @@ type object struct {
 	parts  []part // its live rows, once it is chosen to be copied
 	copied bool   // they are in the scratch space
 	merged bool   // its live rows are read as they are written: see mergeReader
+
+	steps fragment.PackSteps // if it is a pack that is copied or merged
 }
 
 func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first fragment.Cut) *run {
@@ -103,6 +106,7 @@ func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first fragment.Cut) *r
 		cluster: cluster, chain: chain, from: first.From, to: first.From, compacted: first.Compacted(), oldest: math.MaxInt64,
 		firstKey: first.Index.Key,
 		stays:    make(map[stayKey]*stay), objects: make(map[fragment.ObjectID]*object),
+		dropped: make(map[stayKey][]fragment.Span),
 	}
 }
 
@@ -131,6 +135,7 @@ func (r *run) take(cut fragment.Cut, x cutIndex, needs []need) {
 	r.to = cut.To
 	r.states = x.States
 	r.stateParts = x.root.StateParts()
+	r.takeOrigins(x.Index, needs)
 	for _, o := range x.Objects {
 		r.object(o.ID).bytes = uint64(o.Bytes)
 		r.bytes += uint64(o.Bytes)

@@ -20,11 +20,12 @@ type packWriter struct {
 	packs   uint64
 	rows    map[stayKey][]fragment.Row
 	objects []fragment.IndexObject
+	origins bool // see keepsOrigins
 }
 
 // writePacks writes the copied batches as packs, and returns the index of the compacted cut.
 func (j *job) writePacks(ctx context.Context) (*fragment.Index, error) {
-	w := &packWriter{job: j, merged: newMergeReader(j), rows: make(map[stayKey][]fragment.Row)}
+	w := &packWriter{job: j, merged: newMergeReader(j), rows: make(map[stayKey][]fragment.Row), origins: j.keepsOrigins()}
 	for _, o := range j.run.objects {
 		if o.slices > 0 && !o.copied && !o.merged {
 			w.objects = append(w.objects, fragment.IndexObject{ID: o.id, Bytes: uint32(o.bytes)})
@@ -40,6 +41,7 @@ func (j *job) writePacks(ctx context.Context) (*fragment.Index, error) {
 		for _, row := range s.rows {
 			o := j.run.objects[row.Object()]
 			if row.Lost || !o.copied && !o.merged {
+				row.Origin = w.stored(row.Origin)
 				w.rows[s.stayKey] = append(w.rows[s.stayKey], row)
 			} else if err := w.copyRow(ctx, s, row, at); err != nil {
 				return nil, err
@@ -53,6 +55,14 @@ func (j *job) writePacks(ctx context.Context) (*fragment.Index, error) {
 		return nil, err
 	}
 	return w.index(), nil
+}
+
+// stored returns what the job writes of an origin.
+func (w *packWriter) stored(o fragment.Origin) fragment.Origin {
+	if !w.origins {
+		return fragment.Origin{}
+	}
+	return o
 }
 
 // endsBetween reports whether the pack ends between two stays that follow each other.
@@ -83,8 +93,9 @@ func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at 
 	if err != nil {
 		return fmt.Errorf("read the scratch file: %w", err)
 	}
-	for _, batch := range batches {
+	for batch, origin := range w.withOrigins(row, batches) {
 		if !s.need.has(batch.From(), batch.To()) {
+			w.run.drop(s.stayKey, fragment.Span{From: batch.From(), To: batch.To(), Origin: origin})
 			continue
 		}
 		if w.pack.Len()+batch.Len() > fragment.FragmentBytes {
@@ -92,7 +103,7 @@ func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at 
 				return err
 			}
 		}
-		w.pack.Add(s.log, batch, row.RecordTime)
+		w.pack.Add(s.log, batch, row.RecordTime, w.stored(origin))
 	}
 	return nil
 }
@@ -104,18 +115,20 @@ func (w *packWriter) flush(ctx context.Context) error {
 	w.packs++
 	id := fragment.ObjectID{Job: w.id, N: w.packs}
 	f := w.pack.Freeze(w.run.cluster, w.epoch, id.Job, id.N)
-	w.pack = fragment.PackBuilder{}
 	if err := w.create(ctx, id.Key(w.epoch), f.Object); err != nil {
 		return err
 	}
 	w.stats.Packs++
 	o := fragment.IndexObject{ID: id}
-	for _, s := range f.Directory.Slices {
+	for i, s := range f.Directory.Slices {
+		row := s.Row(id)
+		row.Origin = w.pack.Origin(i)
 		k := stayKey{s.Log, s.Attachment}
-		w.rows[k] = append(w.rows[k], s.Row(id))
+		w.rows[k] = append(w.rows[k], row)
 		o.Bytes += s.Length
 	}
 	w.objects = append(w.objects, o)
+	w.pack = fragment.PackBuilder{}
 	return nil
 }
 
@@ -123,6 +136,9 @@ func (w *packWriter) flush(ctx context.Context) error {
 // would be taken for an extent that was never written, and sealers must all start from the same.
 func (w *packWriter) index() *fragment.Index {
 	x := &fragment.Index{From: w.run.from, To: w.run.to, Compacted: true, States: w.run.states, Objects: w.objects}
+	if w.origins {
+		x.Dropped = w.droppedSpans()
+	}
 	slices.SortFunc(x.Objects, func(a, b fragment.IndexObject) int { return a.ID.Compare(b.ID) })
 	for k, rows := range w.rows {
 		slices.SortStableFunc(rows, func(a, b fragment.Row) int { return cmp.Compare(a.First, b.First) })

@@ -137,7 +137,7 @@ func (c *copier) add(ctx context.Context, log fragment.LogID, b source) error {
 			return err
 		}
 	}
-	c.pack.Add(log, b.Batch, b.bound)
+	c.pack.Add(log, b.Batch, b.bound, fragment.Origin{}) // a recovery ends all positions
 	return nil
 }
 
