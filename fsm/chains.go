@@ -37,6 +37,9 @@ func (s *State) grantChain(c *fsmpb.GrantChain) (Result, error) {
 		CutsDone:    s.collection.CutsRequested,
 		Journals:    slices.Clone(c.GetJournals()),
 	}
+	if s.cluster.Feature >= LevelChainNonce {
+		granted.Nonce = n.Nonce
+	}
 	if buckets := c.GetJournalBuckets(); len(buckets) > 0 {
 		granted.JournalBuckets = journalBucketsOf(buckets)
 		granted.JournalNonce = n.Nonce

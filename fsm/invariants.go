@@ -42,9 +42,11 @@ func checkRecords(s *State) error {
 		}
 	}
 	unsealed := 0
+	var seals uint64
 	chains := make(map[fragment.Epoch]*Chain) // for the extents: ten times as fast as the tree
 	for c := range s.Chains() {
 		chains[c.Epoch] = c
+		seals += sealDigest(c)
 		if err := s.checkChain(c); err != nil {
 			return fmt.Errorf("chain %s: %w", c.Epoch, err)
 		}
@@ -54,6 +56,9 @@ func checkRecords(s *State) error {
 	}
 	if s.unsealed.Len() != unsealed {
 		return fmt.Errorf("%d chains are listed as unsealed, %d are", s.unsealed.Len(), unsealed)
+	}
+	if s.sealsDigest != seals {
+		return errors.New("the digest of the seals is not that of the chains")
 	}
 	seen := make(attachmentSet)
 	chainOf := func(e fragment.Epoch) *Chain { return chains[e] }

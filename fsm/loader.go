@@ -222,6 +222,10 @@ func (l *loader) beginChain(p *fsmpb.Chain) error {
 		Journals:     p.GetJournals(),
 		LossAccepted: p.GetLossAccepted(),
 	}
+	if have := len(p.GetNonce()); have != 0 && have != len(c.Nonce) {
+		return fmt.Errorf("the nonce of chain %s has %d bytes", c.Epoch, have)
+	}
+	copy(c.Nonce[:], p.GetNonce())
 	if err := c.loadJournalBuckets(p); err != nil {
 		return err
 	}

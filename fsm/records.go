@@ -65,6 +65,9 @@ func (c *Chain) proto() *fsmpb.Chain {
 		Journals:     c.Journals,
 		LossAccepted: c.LossAccepted,
 	}
+	if c.Nonce != (fragment.Nonce{}) {
+		p.Nonce = slices.Clone(c.Nonce[:])
+	}
 	if len(c.JournalBuckets) > 0 {
 		p.JournalBuckets = journalBucketsProto(c.JournalBuckets)
 		p.JournalNonce = slices.Clone(c.JournalNonce[:])

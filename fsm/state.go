@@ -42,7 +42,8 @@ type State struct {
 	counts     logCounts
 	changes    changeList
 
-	snapshotMetadataBytes int // derived from logs
+	snapshotMetadataBytes int    // derived from logs
+	sealsDigest           uint64 // derived from chains; see HistoryDigest
 
 	logsFootprint  Footprint // derived from logs
 	trashFootprint Footprint // derived from trash
@@ -271,7 +272,10 @@ func (s *State) live(identity string) (*Node, error) {
 }
 
 func (s *State) putChain(c *Chain) {
-	s.chains.ReplaceOrInsert(c)
+	if old, replaced := s.chains.ReplaceOrInsert(c); replaced {
+		s.sealsDigest -= sealDigest(old)
+	}
+	s.sealsDigest += sealDigest(c)
 	if c.State == ChainSealed {
 		s.unsealed.Delete(c)
 		return

@@ -77,6 +77,9 @@ type Chain struct {
 	Node        string // identity of the writer
 	Boot        uint64 // the life of the writer that it was granted to
 	Incarnation uint64 // of the cluster when it was granted
+	// Nonce is that of the boot that it was granted to. It is zero if the grant came before LevelChainNonce, or if a recovery
+	// has adopted the chain.
+	Nonce       fragment.Nonce
 	Window      uint32 // W: fragments in flight at most
 	Kind        ChainKind
 	Log         fragment.LogID // the only log that may be attached; 0 = any may

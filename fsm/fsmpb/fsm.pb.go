@@ -7249,6 +7249,7 @@ type Chain struct {
 	LossAccepted   bool                   `protobuf:"varint,17,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
 	JournalBuckets []*JournalBucket       `protobuf:"bytes,18,rep,name=journal_buckets,json=journalBuckets,proto3" json:"journal_buckets,omitempty"`
 	JournalNonce   []byte                 `protobuf:"bytes,19,opt,name=journal_nonce,json=journalNonce,proto3" json:"journal_nonce,omitempty"` // 16 bytes; empty without journal_buckets
+	Nonce          []byte                 `protobuf:"bytes,20,opt,name=nonce,proto3" json:"nonce,omitempty"`                                   // 16 bytes; empty unless it was granted at feature level 9 or later
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7412,6 +7413,13 @@ func (x *Chain) GetJournalBuckets() []*JournalBucket {
 func (x *Chain) GetJournalNonce() []byte {
 	if x != nil {
 		return x.JournalNonce
+	}
+	return nil
+}
+
+func (x *Chain) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
 	}
 	return nil
 }
@@ -9227,7 +9235,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\aremoved\x18\f \x01(\bR\aremoved\x12\x16\n" +
 	"\x06broker\x18Z \x01(\rR\x06broker\x12\x14\n" +
 	"\x05kafka\x18[ \x01(\tR\x05kafka\x12(\n" +
-	"\x0fkafka_listeners\x18\xc8\x01 \x01(\tR\x0ekafkaListeners\"\xd8\x04\n" +
+	"\x0fkafka_listeners\x18\xc8\x01 \x01(\tR\x0ekafkaListeners\"\xee\x04\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -9251,7 +9259,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\bjournals\x18\x10 \x03(\tR\bjournals\x12#\n" +
 	"\rloss_accepted\x18\x11 \x01(\bR\flossAccepted\x12B\n" +
 	"\x0fjournal_buckets\x18\x12 \x03(\v2\x19.wpd.fsm.v1.JournalBucketR\x0ejournalBuckets\x12#\n" +
-	"\rjournal_nonce\x18\x13 \x01(\fR\fjournalNonce\"m\n" +
+	"\rjournal_nonce\x18\x13 \x01(\fR\fjournalNonce\x12\x14\n" +
+	"\x05nonce\x18\x14 \x01(\fR\x05nonce\"m\n" +
 	"\n" +
 	"Compaction\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12!\n" +

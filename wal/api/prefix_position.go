@@ -21,6 +21,8 @@ type PrefixPoint struct {
 	Log fragment.LogID
 	// Base says that a base with this id or a lower one has only entries from before the point.
 	Base fragment.LogID
+	// History tells apart two histories of the cluster that have the same epochs. It has at most 40 bits; 0: unknown.
+	History uint64
 }
 
 // ChainEnd says that the objects of a chain below N lie before a PrefixPoint.

@@ -12,23 +12,43 @@ import (
 	"github.com/wpd-io/wpd/wal/chains"
 )
 
-// checkPoint refuses a point that lies beyond what the cluster has, as it does after a bucket was put back to a copy.
-// The caller has read the chains to their ends.
-func (s *Service) checkPoint(ctx context.Context, p api.PrefixPoint) error {
-	beyond := s.metadataShow(func(m *fsm.State) bool { return p.Epoch > m.HighestEpoch() || p.Log > m.HighestLog() })
+// historyBits is the size of PrefixPoint.History.
+const historyBits = 40
+
+// historyOf returns the History of a point, which is never 0. Every node gets the same value at any later time, unless the
+// cluster has gone back to an earlier state. m must be at least as new as the metadata from which the point was made.
+func historyOf(m *fsm.State, p api.PrefixPoint) uint64 {
+	open := make([]fragment.Epoch, 0, 8)
 	for _, end := range p.Open {
-		if beyond {
-			break
+		open = append(open, end.Epoch)
+	}
+	return max(fsm.HistoryDigest(m, p.Epoch, open)>>(64-historyBits), 1)
+}
+
+var errPointOfOtherHistory = fmt.Errorf("%w: the position lies beyond what the cluster holds, or is from another history of it: "+
+	"the bucket may have been put back to an older copy; drop what you have built from the entries, and start over from %s",
+	api.ErrInvalid, api.PrefixEarliest)
+
+// checkPoint refuses a point before which the cluster had objects that it does not have, as after a bucket was put back to a copy.
+// The caller has confirmed the metadata, and read the chains to their ends.
+func (s *Service) checkPoint(ctx context.Context, p api.PrefixPoint) error {
+	known := s.metadataShow(func(m *fsm.State) bool {
+		if p.Epoch > m.HighestEpoch() || p.Log > m.HighestLog() {
+			return false
 		}
+		return p.History == 0 || p.History == historyOf(m, p)
+	})
+	if !known {
+		return errPointOfOtherHistory
+	}
+	for _, end := range p.Open {
 		reached, err := s.chainReaches(ctx, end)
 		if err != nil {
 			return err
 		}
-		beyond = !reached
-	}
-	if beyond {
-		return fmt.Errorf("%w: the position lies beyond what the cluster holds, which may have been put back to an older copy; "+
-			"drop what you have built from the entries, and start over from %s", api.ErrInvalid, api.PrefixEarliest)
+		if !reached {
+			return errPointOfOtherHistory
+		}
 	}
 	return nil
 }
