@@ -18,7 +18,8 @@ type PrefixOptions struct {
 	Follow bool   // wait for new entries and new logs after the page that has CaughtUp
 	// AllowStale ends a read without Follow before the open transactions. Otherwise it waits for them, as Log.Reader does.
 	AllowStale bool
-	// AllowIncomplete goes on where a read would fail with a *MissedDeletionsError: see PrefixPage.MissedDeletions.
+	// AllowIncomplete goes on where a read would fail with a *MissedDeletionsError or a *PrefixTrimError: see
+	// PrefixPage.MissedDeletions and PrefixPage.Trimmed.
 	AllowIncomplete bool
 }
 
@@ -33,8 +34,8 @@ type PrefixEntry struct {
 // A read model applies the entries and stores the position in one transaction. The caller may keep and change all of it.
 type PrefixPage struct {
 	Entries []PrefixEntry
-	// Position is where to go on once the entries are applied. It is opaque, and its length does not depend on the
-	// number of logs.
+	// Position is where to go on once the entries are applied. It is opaque and short. It grows by a few
+	// characters for each log that an open transaction holds back, to about 6 kB at most.
 	Position string
 	// CaughtUp is set in one page of a reader. The reader has then returned all entries that were acknowledged when it
 	// was opened. With Follow or AllowStale, it lacks those from the start of a transaction that is still open.
@@ -42,7 +43,56 @@ type PrefixPage struct {
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
 	// A table that was built from such a log may keep deleted keys, and must be built anew. It needs AllowIncomplete.
 	MissedDeletions []string
+	// DeletedLogs were deleted, or have expired, with entries that the reader has not had.
+	DeletedLogs []DeletedLog
+	// Trimmed has the entries that were trimmed before the reader got them, in a read that goes on without an error:
+	// one with AllowIncomplete, or one from PrefixEarliest that has never caught up.
+	Trimmed []PrefixTrim
+	// MayHaveMissed says that the position is too old for wpd to tell whether unread entries were deleted or trimmed.
+	MayHaveMissed bool
+	// MayRepeat names the logs whose entries in this page the reader may have had before. docs/use/event-sourcing.md
+	// lists the causes.
+	MayRepeat []string
 }
+
+// DeletedLog is a log under a prefix that no longer exists. Another log may have its name by now.
+//
+// Its definition:
+//
+//	type DeletedLog struct {
+//		Name string
+//		Log  LogID
+//	}
+type DeletedLog = api.DeletedLog
+
+// PrefixTrim says that the entries [From, To) of a log were trimmed before the reader of a prefix got them.
+//
+// Its definition:
+//
+//	type PrefixTrim struct {
+//		Name string
+//		Log  LogID
+//		From LSN // 0: only the end of the unread entries is known
+//		To   LSN
+//	}
+//
+//	func (t PrefixTrim) String() string
+type PrefixTrim = api.PrefixTrim
+
+// PrefixTrimError reports a PrefixTrim. It also matches *TrimmedError.
+// The reader's next call continues after these entries, and so does a read from Position.
+//
+// Its definition:
+//
+//	type PrefixTrimError struct {
+//		Trim     PrefixTrim
+//		Position string // after the trimmed entries
+//	}
+//
+//	func (e *PrefixTrimError) Error() string
+//
+//	func (e *PrefixTrimError) Unwrap() error
+type PrefixTrimError = api.PrefixTrimError
 
 // PrefixLossError reports that entries of one log under a prefix are lost. It also matches *DataLossError.
 // The reader's next call continues after these entries, and so does a read from Position.
@@ -70,9 +120,8 @@ type PrefixReader struct {
 // ReadPrefix opens a reader of the committed entries of all logs whose names begin with prefix, including those that
 // are created later. Close it when done. ctx bounds only the opening.
 //
-// Each log's entries come in order, and there is no order between logs. Entries may repeat in a read that starts at a
-// position, and when the reader has resumed after a broken connection. So skip an entry unless its LSN is above the last
-// one that you have applied of its LogID. docs/use/event-sourcing.md has an example.
+// Each log's entries come in order, and there is no order between logs. A read from a position returns exactly the
+// entries after it, or says what is missing or may repeat: see PrefixPage. docs/use/event-sourcing.md has an example.
 //
 // Errors: ErrInvalid (no name can begin with prefix; the position is malformed, or belongs to another prefix, cluster or
 // incarnation; the nodes are too old); ErrNotAllowed, unless one grant allows to read the whole prefix; ErrUnavailable;
@@ -91,9 +140,9 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 // Next returns the next page. It blocks while it fetches and, with Follow, until there is one. If a node fails, the
 // reader resumes at any other, as a Reader does.
 //
-// Errors: io.EOF after the page with CaughtUp, without Follow; *PrefixLossError, after which the next call continues
-// after the lost entries; *MissedDeletionsError; ErrKey; ErrNotAllowed; ErrClosed; ErrUnavailable and ctx.Err(), after
-// which the call may be repeated.
+// Errors: io.EOF after the page with CaughtUp, without Follow; *PrefixLossError and *PrefixTrimError, after which the
+// next call continues after those entries; *MissedDeletionsError; ErrKey; ErrNotAllowed; ErrClosed; ErrUnavailable and
+// ctx.Err(), after which the call may be repeated.
 func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 	if r.closed {
 		return PrefixPage{}, ErrClosed
@@ -117,11 +166,14 @@ func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 			entries = append(entries, PrefixEntry{Entry: entry, Log: run.Name, LogID: run.Log})
 		}
 	}
-	return PrefixPage{Entries: entries, Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}, nil
+	return PrefixPage{
+		Entries: entries, Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions,
+		DeletedLogs: page.DeletedLogs, Trimmed: page.Trimmed, MayHaveMissed: page.MayHaveMissed, MayRepeat: page.MayRepeat,
+	}, nil
 }
 
-// Position returns the position of the last page or *PrefixLossError. Before the first, it is where the read starts.
-// Pass it as PrefixOptions.From to resume the read.
+// Position returns the position of the last page, *PrefixLossError or *PrefixTrimError. Before the first, it is where
+// the read starts. Pass it as PrefixOptions.From to resume the read.
 func (r *PrefixReader) Position() string { return r.stream.Position() }
 
 // Close releases the reader; later calls return ErrClosed. It is safe to call more than once.

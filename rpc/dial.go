@@ -58,7 +58,7 @@ func Connect(addr string, dial Dialer, t Tries, opts ...grpc.DialOption) (*grpc.
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: ClientPingEvery, Timeout: ClientPingTimeout}),
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(Codec{})),
-		grpc.WithMaxHeaderListSize(HeaderBytesMax),
+		grpc.WithMaxHeaderListSize(trailerBytesMax),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
 	}, opts...)...)

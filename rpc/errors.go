@@ -82,8 +82,14 @@ func ToError(err error) *logv1.Error {
 	if x, ok := errors.AsType[resumable](err); ok {
 		e.Resume = x.Resume()
 	}
-	if x, ok := errors.AsType[named](err); ok {
-		e.What = x.LogName()
+	if name, position, ok := api.PrefixGap(err); ok {
+		e.What = name
+		e.Resume = position
+	}
+	if x, ok := errors.AsType[*api.PrefixTrimError](err); ok {
+		e.LogId = uint64(x.Trim.Log)
+		e.From = uint64(x.Trim.From)
+		e.To = uint64(x.Trim.To)
 	}
 	if x, ok := errors.AsType[sequenced](err); ok {
 		e.LastSequence = new(x.LastSequence())
@@ -101,16 +107,10 @@ func ToError(err error) *logv1.Error {
 	return e
 }
 
-// resumable is an error after which a streaming append, or a read of a prefix, can go on.
+// resumable is an error after which a streaming append can go on.
 type resumable interface {
 	error
 	Resume() string
-}
-
-// named is an error that says which of a call's logs it concerns.
-type named interface {
-	error
-	LogName() string
 }
 
 // sequenced is an error that says how far a streaming append is stored.

@@ -18,7 +18,8 @@ import (
 const errorDomain = "wpd"
 
 // Most gRPC libraries drop a response whose trailers exceed 8 KiB, and report another error. The trailers have each
-// text up to four times, mostly in base64. These limits keep the sum below that.
+// text up to four times, mostly in base64. These limits keep the sum below that, unless the position of a prefix is
+// unusually long: it cannot be shortened.
 const (
 	statusTextMax = 640  // the message of the status, and of the Error in MetadataError
 	errorTextMax  = 2048 // the message of the Error in the details

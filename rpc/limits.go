@@ -61,6 +61,8 @@ const (
 	StreamsMax = 256
 	// HeaderBytesMax bounds the metadata of a call.
 	HeaderBytesMax = 16 << 10
+	// trailerBytesMax bounds the metadata of a response. An error has the position of a prefix three times, in base64.
+	trailerBytesMax = 64 << 10
 	// ReceiveBytesMax bounds the bytes of batches that a server is receiving and has not yet passed to the log service.
 	ReceiveBytesMax = 32 << 20
 	// HandshakeTimeout bounds the time until a connection completes the HTTP/2 handshake.

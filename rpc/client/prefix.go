@@ -115,7 +115,26 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error
 		st.Release()
 		return api.PrefixPage{}, &api.MissedDeletionsError{Log: missed[0]}
 	}
-	page := api.PrefixPage{Position: m.GetPosition(), CaughtUp: m.GetCaughtUp() && !st.caughtUp, MissedDeletions: m.GetMissedDeletions()}
+	page := prefixPageFrom(m)
+	page.CaughtUp = page.CaughtUp && !st.caughtUp
+	st.outage = outage{}
+	st.r.From = page.Position
+	st.caughtUp = st.caughtUp || page.CaughtUp
+	return page, nil
+}
+
+func prefixPageFrom(m *logv1.ReadPrefixResponse) api.PrefixPage {
+	page := api.PrefixPage{
+		Position: m.GetPosition(), CaughtUp: m.GetCaughtUp(),
+		MissedDeletions: m.GetMissedDeletions(), MayHaveMissed: m.GetMayHaveMissed(), MayRepeat: m.GetMayRepeat(),
+	}
+	for _, log := range m.GetDeletedLogs() {
+		page.DeletedLogs = append(page.DeletedLogs, api.DeletedLog{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId())})
+	}
+	for _, t := range m.GetTrimmed() {
+		trim := api.PrefixTrim{Name: t.GetLog(), Log: fragment.LogID(t.GetLogId()), From: fragment.LSN(t.GetFromLsn()), To: fragment.LSN(t.GetToLsn())}
+		page.Trimmed = append(page.Trimmed, trim)
+	}
 	for _, log := range m.GetLogs() {
 		run := api.PrefixRun{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
 		for i, e := range log.GetEntries() {
@@ -123,10 +142,7 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error
 		}
 		page.Runs = append(page.Runs, run)
 	}
-	st.outage = outage{}
-	st.r.From = page.Position
-	st.caughtUp = st.caughtUp || page.CaughtUp
-	return page, nil
+	return page
 }
 
 // callEnded reports whether the stream should resume with a new call. If not, err is the result for Next.
@@ -137,20 +153,36 @@ func (st *prefixStream) callEnded() (again bool, err error) {
 		return false, protocolErrorf("a read of a prefix ends early")
 	}
 	again, err = st.pool.streamEnded(call.used, call.err)
-	loss, lost := errors.AsType[*api.DataLossError](err)
 	details := detailsOf(call.err)
 	if details.GetWhat() == api.PrefixLossIsNext {
 		return true, nil
 	}
-	if !lost || details.GetResume() == "" {
+	gap := prefixGapFrom(err, details)
+	if gap == nil {
 		return again, err
 	}
 	st.r.From = details.GetResume()
 	st.outage = outage{}
-	return false, &api.PrefixLossError{Name: details.GetWhat(), Position: st.r.From, Loss: loss}
+	return false, gap
 }
 
-// Release implements api.PrefixStream. It ends the call, so entries may repeat afterwards.
+// prefixGapFrom returns the *api.PrefixLossError or *api.PrefixTrimError that a call has ended with, or nil.
+func prefixGapFrom(err error, details *logv1.Error) error {
+	name, position := details.GetWhat(), details.GetResume()
+	if position == "" {
+		return nil
+	}
+	if loss, ok := errors.AsType[*api.DataLossError](err); ok {
+		return &api.PrefixLossError{Name: name, Position: position, Loss: loss}
+	}
+	if details.GetReason() == logv1.ErrorReason_ERROR_REASON_TRIMMED {
+		trim := api.PrefixTrim{Name: name, Log: fragment.LogID(details.GetLogId()), From: fragment.LSN(details.GetFrom()), To: fragment.LSN(details.GetTo())}
+		return &api.PrefixTrimError{Trim: trim, Position: position}
+	}
+	return nil
+}
+
+// Release implements api.PrefixStream. It ends the call, and Next makes another.
 func (st *prefixStream) Release() {
 	if st.call != nil {
 		st.call.cancel()

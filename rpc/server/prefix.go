@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 
 	"google.golang.org/grpc/metadata"
 
@@ -32,9 +31,9 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		}
 		defer source.Close() //nolint:errcheck // it only frees memory
 		page := api.PrefixPage{Position: source.Position()}
-		sentEntries := false
+		sentNews := false
 		for {
-			sentEntries = sentEntries || len(page.Runs) > 0 || len(page.MissedDeletions) > 0
+			sentNews = sentNews || page.HasNews()
 			if err := x.s.sendPage(stream, prefixPageTo(page, convert), source.Release); err != nil {
 				return err
 			}
@@ -43,30 +42,31 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 				return err
 			}
 			page, err = source.Next(ctx)
-			switch loss, lost := errors.AsType[*api.PrefixLossError](err); {
-			case lost && sentEntries:
-				return errLossIsNext
-			case lost:
-				return prefixLoss{loss}
-			case err != nil:
+			if _, _, isGap := api.PrefixGap(err); isGap && sentNews {
+				return errGapIsNext
+			}
+			if err != nil {
 				return err
 			}
 		}
 	})
 }
 
-// errLossIsNext takes the place of a loss in a call that has sent entries. Some gRPC libraries drop unread responses when
-// an error arrives, and a client that went on behind the loss would skip their entries.
-var errLossIsNext = &api.BusyError{What: api.PrefixLossIsNext}
-
-// prefixLoss gives rpc.ToError the details of a loss.
-type prefixLoss struct{ *api.PrefixLossError }
-
-func (e prefixLoss) LogName() string { return e.Name }
-func (e prefixLoss) Resume() string  { return e.Position }
+// errGapIsNext takes the place of a loss or a trim in a call that has sent entries or notices. Some gRPC libraries drop
+// unread responses when an error arrives, and a client that went on from the error's position would skip them.
+var errGapIsNext = &api.BusyError{What: api.PrefixLossIsNext}
 
 func prefixPageTo(page api.PrefixPage, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
-	response := &logv1.ReadPrefixResponse{Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions}
+	response := &logv1.ReadPrefixResponse{
+		Position: page.Position, CaughtUp: page.CaughtUp,
+		MissedDeletions: page.MissedDeletions, MayHaveMissed: page.MayHaveMissed, MayRepeat: page.MayRepeat,
+	}
+	for _, log := range page.DeletedLogs {
+		response.DeletedLogs = append(response.DeletedLogs, &logv1.PrefixDeletedLog{Log: log.Name, LogId: uint64(log.Log)})
+	}
+	for _, t := range page.Trimmed {
+		response.Trimmed = append(response.Trimmed, &logv1.PrefixTrim{Log: t.Name, LogId: uint64(t.Log), FromLsn: uint64(t.From), ToLsn: uint64(t.To)})
+	}
 	for _, run := range page.Runs {
 		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})
 	}

@@ -2,8 +2,11 @@ package server_test
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,10 +16,13 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice/servicetest"
 )
 
 func newPrefixWorld(t *testing.T) *world {
@@ -107,6 +113,74 @@ func TestPrefixLossComesInACallWithoutEntries(t *testing.T) {
 		_, entries, code = read(position)
 		require.Zero(t, entries)
 		require.Equal(t, codes.DataLoss, code)
+	})
+}
+
+// scriptedPrefix gives the steps after a position, which is a number of steps with padding.
+type scriptedPrefix struct {
+	servicetest.Stub
+	steps []prefixStep
+}
+
+type prefixStep struct {
+	page api.PrefixPage
+	err  error
+}
+
+// longPosition has the greatest length that a node gives out.
+func longPosition(steps int) string { return fmt.Sprintf("%06000d", steps) }
+
+func (p *scriptedPrefix) ReadPrefix(_ context.Context, r api.PrefixRequest) (api.PrefixStream, error) {
+	at, err := strconv.Atoi(r.From)
+	return &scriptedPrefixStream{steps: p.steps, at: at}, err
+}
+
+type scriptedPrefixStream struct {
+	steps []prefixStep
+	at    int
+}
+
+func (s *scriptedPrefixStream) Next(context.Context) (api.PrefixPage, error) {
+	if s.at == len(s.steps) {
+		return api.PrefixPage{}, io.EOF
+	}
+	step := s.steps[s.at]
+	s.at++
+	return step.page, step.err
+}
+
+func (s *scriptedPrefixStream) Position() string { return longPosition(s.at) }
+func (s *scriptedPrefixStream) Release()         {}
+func (s *scriptedPrefixStream) Close() error     { return nil }
+
+func TestPrefixNoticesAndTrimsReachTheGoClient(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		trim := api.PrefixTrim{Name: "a", Log: 1, From: 3, To: 5}
+		steps := []prefixStep{
+			{page: api.PrefixPage{Position: longPosition(1), DeletedLogs: []api.DeletedLog{{Name: "b", Log: 2}}}},
+			{err: &api.PrefixTrimError{Position: longPosition(2), Trim: trim}},
+			{err: &api.PrefixTrimError{Position: longPosition(3), Trim: api.PrefixTrim{Name: "c", Log: 3, To: 9}}},
+			{page: api.PrefixPage{Position: longPosition(4), Trimmed: []api.PrefixTrim{trim}, MayHaveMissed: true, MayRepeat: []string{"d"}, CaughtUp: true}},
+		}
+		s := serve(t, server.Config{Logs: &scriptedPrefix{steps: steps}})
+		remote, err := client.Dial(t.Context(), client.Config{Addrs: []string{"node:1"}, Dialer: s.dialer})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, remote.Close()) })
+		stream, err := remote.ReadPrefix(t.Context(), api.PrefixRequest{From: "0"})
+		require.NoError(t, err)
+		for i, want := range steps {
+			page, err := stream.Next(t.Context())
+			require.Equal(t, want, prefixStep{page, err})
+			require.Equal(t, longPosition(i+1), stream.Position())
+		}
+		require.NoError(t, stream.Close())
+
+		// The trim's position must not overtake the notice before it.
+		call, err := logv1.NewPrefixServiceClient(s.conn()).ReadPrefix(t.Context(), &logv1.ReadPrefixRequest{From: "0"})
+		for err == nil {
+			_, err = call.Recv()
+		}
+		require.Equal(t, codes.Unavailable, status.Code(err))
 	})
 }
 

@@ -53,7 +53,7 @@ const (
 	ErrorReason_ERROR_REASON_FENCED ErrorReason = 11
 	// The tail is not where it was wanted: want, tail.
 	ErrorReason_ERROR_REASON_TAIL ErrorReason = 12
-	// The LSN is trimmed: lsn, first.
+	// The LSN is trimmed: lsn, first. Of a prefix, also what, log_id, from, to and resume.
 	ErrorReason_ERROR_REASON_TRIMMED ErrorReason = 13
 	// The position lies past the durable tail: lsn, tail. With conflict, it lay past the tail of the
 	// copy that the cluster was restored from; see Level.incarnation.
@@ -225,7 +225,7 @@ type Error struct {
 	// Name of a hold.
 	Hold string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
 	// Set if EntryService.AppendStream can go on with this value in the place of the earlier one.
-	// Of PrefixService.ReadPrefix: the position behind the lost entries.
+	// Of PrefixService.ReadPrefix: the position after the lost or trimmed entries.
 	Resume string `protobuf:"bytes,23,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Of an opened EntryService.AppendStream: its producer's entries up to this sequence are stored,
 	// even if their answers did not reach you. Whether later ones are, the reason says. If it is absent,

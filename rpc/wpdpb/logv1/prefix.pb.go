@@ -26,12 +26,12 @@ type ReadPrefixRequest struct {
 	// Empty: all logs.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Empty or "earliest": the first entry left of each log. "tail": the entries that come after the
-	// start of the call, though a resumption may also return earlier ones. Otherwise the position of a response.
+	// start of the call. Otherwise the position of a response.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// Wait for more. Otherwise the call ends after the response that has caught_up.
 	Follow bool `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
-	// A strict read fails with MISSED_DELETIONS where another one sets missed_deletions. If absent, it is as in
-	// ReadEntriesRequest.
+	// A strict read fails with MISSED_DELETIONS or TRIMMED where another one sets missed_deletions or trimmed.
+	// If absent, it is as in ReadEntriesRequest.
 	Strict *bool `protobuf:"varint,4,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	// Without follow, end before the transactions that are open. Otherwise the read waits up to 20 s for
 	// them, and then fails with OPEN_TRANSACTION.
@@ -120,8 +120,19 @@ type ReadPrefixResponse struct {
 	// The names of logs in which compaction by key may have removed tombstones before the reader got them.
 	// A table that was built from such a log may keep deleted keys. A strict read fails instead.
 	MissedDeletions []string `protobuf:"bytes,4,rep,name=missed_deletions,json=missedDeletions,proto3" json:"missed_deletions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The logs that were deleted, or have expired, with entries that the reader has not had.
+	DeletedLogs []*PrefixDeletedLog `protobuf:"bytes,5,rep,name=deleted_logs,json=deletedLogs,proto3" json:"deleted_logs,omitempty"`
+	// The entries that were trimmed before the reader got them. A strict read fails instead, unless it began
+	// at the earliest entries and has never caught up.
+	Trimmed []*PrefixTrim `protobuf:"bytes,6,rep,name=trimmed,proto3" json:"trimmed,omitempty"`
+	// The position is too old for the node to tell whether unread entries were deleted or trimmed.
+	MayHaveMissed bool `protobuf:"varint,7,opt,name=may_have_missed,json=mayHaveMissed,proto3" json:"may_have_missed,omitempty"`
+	// The names of logs whose entries in this response the reader may have had before. That takes a position
+	// from below feature level 9, compaction by key on both sides of the position, or more than 1,024 logs that
+	// open transactions held back there.
+	MayRepeat     []string `protobuf:"bytes,8,rep,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadPrefixResponse) Reset() {
@@ -182,6 +193,157 @@ func (x *ReadPrefixResponse) GetMissedDeletions() []string {
 	return nil
 }
 
+func (x *ReadPrefixResponse) GetDeletedLogs() []*PrefixDeletedLog {
+	if x != nil {
+		return x.DeletedLogs
+	}
+	return nil
+}
+
+func (x *ReadPrefixResponse) GetTrimmed() []*PrefixTrim {
+	if x != nil {
+		return x.Trimmed
+	}
+	return nil
+}
+
+func (x *ReadPrefixResponse) GetMayHaveMissed() bool {
+	if x != nil {
+		return x.MayHaveMissed
+	}
+	return false
+}
+
+func (x *ReadPrefixResponse) GetMayRepeat() []string {
+	if x != nil {
+		return x.MayRepeat
+	}
+	return nil
+}
+
+// PrefixDeletedLog is a log that no longer exists. Another log may have its name by now.
+type PrefixDeletedLog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	LogId         uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixDeletedLog) Reset() {
+	*x = PrefixDeletedLog{}
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixDeletedLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixDeletedLog) ProtoMessage() {}
+
+func (x *PrefixDeletedLog) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixDeletedLog.ProtoReflect.Descriptor instead.
+func (*PrefixDeletedLog) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_prefix_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PrefixDeletedLog) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *PrefixDeletedLog) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+// PrefixTrim is the unread entries [from_lsn, to_lsn) of a log that were trimmed.
+type PrefixTrim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	LogId uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// 0: only the end of the unread entries is known.
+	FromLsn       uint64 `protobuf:"varint,3,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn         uint64 `protobuf:"varint,4,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixTrim) Reset() {
+	*x = PrefixTrim{}
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixTrim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixTrim) ProtoMessage() {}
+
+func (x *PrefixTrim) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixTrim.ProtoReflect.Descriptor instead.
+func (*PrefixTrim) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_prefix_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PrefixTrim) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *PrefixTrim) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *PrefixTrim) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *PrefixTrim) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
 // PrefixEntries is consecutive entries of one log. Their LSNs have gaps where entries were trimmed,
 // compacted or aborted, and at the markers of transactions.
 type PrefixEntries struct {
@@ -198,7 +360,7 @@ type PrefixEntries struct {
 
 func (x *PrefixEntries) Reset() {
 	*x = PrefixEntries{}
-	mi := &file_wpd_log_v1_prefix_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -210,7 +372,7 @@ func (x *PrefixEntries) String() string {
 func (*PrefixEntries) ProtoMessage() {}
 
 func (x *PrefixEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_prefix_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_prefix_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -223,7 +385,7 @@ func (x *PrefixEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixEntries.ProtoReflect.Descriptor instead.
 func (*PrefixEntries) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_prefix_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_prefix_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PrefixEntries) GetLog() string {
@@ -260,12 +422,26 @@ const file_wpd_log_v1_prefix_proto_rawDesc = "" +
 	"\x06strict\x18\x04 \x01(\bH\x00R\x06strict\x88\x01\x01\x12\x1f\n" +
 	"\vallow_stale\x18\x05 \x01(\bR\n" +
 	"allowStaleB\t\n" +
-	"\a_strict\"\xa7\x01\n" +
+	"\a_strict\"\xe1\x02\n" +
 	"\x12ReadPrefixResponse\x12-\n" +
 	"\x04logs\x18\x01 \x03(\v2\x19.wpd.log.v1.PrefixEntriesR\x04logs\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\tR\bposition\x12\x1b\n" +
 	"\tcaught_up\x18\x03 \x01(\bR\bcaughtUp\x12)\n" +
-	"\x10missed_deletions\x18\x04 \x03(\tR\x0fmissedDeletions\"e\n" +
+	"\x10missed_deletions\x18\x04 \x03(\tR\x0fmissedDeletions\x12?\n" +
+	"\fdeleted_logs\x18\x05 \x03(\v2\x1c.wpd.log.v1.PrefixDeletedLogR\vdeletedLogs\x120\n" +
+	"\atrimmed\x18\x06 \x03(\v2\x16.wpd.log.v1.PrefixTrimR\atrimmed\x12&\n" +
+	"\x0fmay_have_missed\x18\a \x01(\bR\rmayHaveMissed\x12\x1d\n" +
+	"\n" +
+	"may_repeat\x18\b \x03(\tR\tmayRepeat\";\n" +
+	"\x10PrefixDeletedLog\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
+	"\x06log_id\x18\x02 \x01(\x04R\x05logId\"g\n" +
+	"\n" +
+	"PrefixTrim\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
+	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x19\n" +
+	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"e\n" +
 	"\rPrefixEntries\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12+\n" +
@@ -286,23 +462,27 @@ func file_wpd_log_v1_prefix_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_prefix_proto_rawDescData
 }
 
-var file_wpd_log_v1_prefix_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_wpd_log_v1_prefix_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_wpd_log_v1_prefix_proto_goTypes = []any{
 	(*ReadPrefixRequest)(nil),  // 0: wpd.log.v1.ReadPrefixRequest
 	(*ReadPrefixResponse)(nil), // 1: wpd.log.v1.ReadPrefixResponse
-	(*PrefixEntries)(nil),      // 2: wpd.log.v1.PrefixEntries
-	(*Entry)(nil),              // 3: wpd.log.v1.Entry
+	(*PrefixDeletedLog)(nil),   // 2: wpd.log.v1.PrefixDeletedLog
+	(*PrefixTrim)(nil),         // 3: wpd.log.v1.PrefixTrim
+	(*PrefixEntries)(nil),      // 4: wpd.log.v1.PrefixEntries
+	(*Entry)(nil),              // 5: wpd.log.v1.Entry
 }
 var file_wpd_log_v1_prefix_proto_depIdxs = []int32{
-	2, // 0: wpd.log.v1.ReadPrefixResponse.logs:type_name -> wpd.log.v1.PrefixEntries
-	3, // 1: wpd.log.v1.PrefixEntries.entries:type_name -> wpd.log.v1.Entry
-	0, // 2: wpd.log.v1.PrefixService.ReadPrefix:input_type -> wpd.log.v1.ReadPrefixRequest
-	1, // 3: wpd.log.v1.PrefixService.ReadPrefix:output_type -> wpd.log.v1.ReadPrefixResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 0: wpd.log.v1.ReadPrefixResponse.logs:type_name -> wpd.log.v1.PrefixEntries
+	2, // 1: wpd.log.v1.ReadPrefixResponse.deleted_logs:type_name -> wpd.log.v1.PrefixDeletedLog
+	3, // 2: wpd.log.v1.ReadPrefixResponse.trimmed:type_name -> wpd.log.v1.PrefixTrim
+	5, // 3: wpd.log.v1.PrefixEntries.entries:type_name -> wpd.log.v1.Entry
+	0, // 4: wpd.log.v1.PrefixService.ReadPrefix:input_type -> wpd.log.v1.ReadPrefixRequest
+	1, // 5: wpd.log.v1.PrefixService.ReadPrefix:output_type -> wpd.log.v1.ReadPrefixResponse
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_prefix_proto_init() }
@@ -318,7 +498,7 @@ func file_wpd_log_v1_prefix_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_prefix_proto_rawDesc), len(file_wpd_log_v1_prefix_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

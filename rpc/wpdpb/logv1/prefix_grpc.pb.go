@@ -33,15 +33,16 @@ type PrefixServiceClient interface {
 	// created later. Each log's entries come in order, and there is no order between logs. An entry of a
 	// journal log comes once it is in the bucket. One grant of the token must allow to read the whole prefix.
 	//
-	// The first response has no entries, and tells where the read starts. After a broken call, call
-	// again at any node with the last position. Entries may then come again: skip an entry unless its
-	// lsn is above the last one that you have applied of that log_id.
+	// The first response has no entries, and tells where the read starts. Apply each response and store
+	// its position together. After a broken call, call again at any node with that position: exactly the
+	// entries after it come, except as may_repeat says.
 	//
 	// INVALID: the position is malformed, or belongs to another prefix, cluster or incarnation.
 	//
-	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. To go on
-	// behind them, call again from the error's resume. That skips nothing else: a call that has sent
-	// entries ends with UNAVAILABLE instead, and the next call reports the loss.
+	// DATA_LOSS, TRIMMED: the unread entries [from, to) of the log log_id, whose name is in what, are lost,
+	// or were trimmed. from is 0 if it is unknown. To go on after them, call again from the error's resume.
+	// That skips nothing else: a call that has sent entries or notices ends with UNAVAILABLE instead, and
+	// the next call reports the error.
 	ReadPrefix(ctx context.Context, in *ReadPrefixRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadPrefixResponse], error)
 }
 
@@ -83,15 +84,16 @@ type PrefixServiceServer interface {
 	// created later. Each log's entries come in order, and there is no order between logs. An entry of a
 	// journal log comes once it is in the bucket. One grant of the token must allow to read the whole prefix.
 	//
-	// The first response has no entries, and tells where the read starts. After a broken call, call
-	// again at any node with the last position. Entries may then come again: skip an entry unless its
-	// lsn is above the last one that you have applied of that log_id.
+	// The first response has no entries, and tells where the read starts. Apply each response and store
+	// its position together. After a broken call, call again at any node with that position: exactly the
+	// entries after it come, except as may_repeat says.
 	//
 	// INVALID: the position is malformed, or belongs to another prefix, cluster or incarnation.
 	//
-	// DATA_LOSS: the entries [from, to) of the log log_id, whose name is in what, are lost. To go on
-	// behind them, call again from the error's resume. That skips nothing else: a call that has sent
-	// entries ends with UNAVAILABLE instead, and the next call reports the loss.
+	// DATA_LOSS, TRIMMED: the unread entries [from, to) of the log log_id, whose name is in what, are lost,
+	// or were trimmed. from is 0 if it is unknown. To go on after them, call again from the error's resume.
+	// That skips nothing else: a call that has sent entries or notices ends with UNAVAILABLE instead, and
+	// the next call reports the error.
 	ReadPrefix(*ReadPrefixRequest, grpc.ServerStreamingServer[ReadPrefixResponse]) error
 	mustEmbedUnimplementedPrefixServiceServer()
 }
