@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,7 +25,8 @@ import (
 type scriptedPrefix struct {
 	data     []byte            // of each entry
 	fault    func(n int) error // what comes in place of a page; may return nil
-	missed   []string          // of the first page
+	notices  api.PrefixPage    // of the first page
+	empty    bool              // the pages have no entries
 	releases atomic.Int64
 }
 
@@ -50,9 +52,13 @@ func (s *scriptedStream) Next(context.Context) (api.PrefixPage, error) {
 	first := fragment.LSN(2*s.next + 1)
 	s.next++
 	run := api.PrefixRun{Name: "a", Log: 1, Entries: []api.Match{{Entry: entry, LSN: first}, {Entry: entry, LSN: first + 1}}}
-	page := api.PrefixPage{Runs: []api.PrefixRun{run}, Position: s.Position()}
+	var page api.PrefixPage
 	if first == 1 {
-		page.MissedDeletions = s.prefix.missed
+		page = s.prefix.notices
+	}
+	page.Position = s.Position()
+	if !s.prefix.empty {
+		page.Runs = []api.PrefixRun{run}
 	}
 	return page, nil
 }
@@ -105,36 +111,66 @@ func allEvents(t *testing.T, response *http.Response) (all []string, last sentEv
 	return all, last
 }
 
-func TestPrefixNamesMissedDeletionsOnce(t *testing.T) {
-	get := (&scriptedPrefix{fault: faultAt(3, api.ErrInvalid), missed: []string{"a"}}).serve(t)
-	for _, query := range []string{"", "follow"} {
-		text, err := io.ReadAll(get(200, query, "").Body)
-		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-		require.Equal(t, 1, strings.Count(string(text), `"missed_deletions":["a"]`), string(text))
+func TestPrefixTellsEachNoticeOnceWithItsPosition(t *testing.T) {
+	trimmed := []api.PrefixTrim{{Name: "c", Log: 3, From: 4, To: 6}, {Name: "d", Log: 4, To: 9}}
+	for want, notices := range map[string]api.PrefixPage{
+		`"missed_deletions":["a"]`:                {MissedDeletions: []string{"a"}},
+		`"deleted_logs":[{"log":"b","log_id":2}]`: {DeletedLogs: []api.DeletedLog{{Name: "b", Log: 2}}},
+		`"may_have_missed":true`:                  {MayHaveMissed: true},
+		`"may_repeat":["a"]`:                      {MayRepeat: []string{"a"}},
+
+		`"trimmed":[{"log":"c","log_id":3,"from_lsn":4,"to_lsn":6},{"log":"d","log_id":4,"to_lsn":9}]`: {Trimmed: trimmed},
+	} {
+		// Without entries, only the notice keeps the error from being the response's status.
+		for _, empty := range []bool{false, true} {
+			gap := &api.PrefixTrimError{Trim: trimmed[0], Position: "p4"}
+			get := (&scriptedPrefix{fault: faultAt(3, gap), notices: notices, empty: empty}).serve(t)
+			for _, query := range []string{"", "follow"} {
+				text, err := io.ReadAll(get(200, query, "").Body)
+				require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+				require.Equal(t, 1, strings.Count(string(text), want), string(text))
+				before, _, _ := strings.Cut(string(text), want)
+				require.LessOrEqual(t, len(regexp.MustCompile(`"position":"p[1-9]`).FindAllString(before, -1)), 1, string(text))
+			}
+		}
 	}
 }
 
-func TestPrefixLossOverHTTP(t *testing.T) {
-	loss := &api.PrefixLossError{Name: "a", Position: "p2", Loss: &api.DataLossError{From: 3, To: 5, Err: io.ErrUnexpectedEOF}}
-	get := (&scriptedPrefix{fault: faultAt(1, loss)}).serve(t)
-
+func TestPrefixResponseHoldsFewNotices(t *testing.T) {
+	notices := api.PrefixPage{DeletedLogs: make([]api.DeletedLog, 2000)}
+	get := (&scriptedPrefix{fault: faultAt(1, api.ErrInvalid), notices: notices, empty: true}).serve(t)
 	text, err := io.ReadAll(get(200, "", "").Body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "the response must not look complete")
-	require.Equal(t, []prefixLine{
-		{Log: "a", LogID: 1, LSN: 1},
-		{Log: "a", LogID: 1, LSN: 2},
-		{Position: "p1"},
-		{Error: loss.Error(), Status: 410, Resume: "p2"},
-	}, prefixLines(t, string(text)))
-	require.Equal(t, "p2", get(410, "from=p1", "").Header.Get("Stream-Next-Offset"))
+	require.NoError(t, err)
+	require.Equal(t, "p1", prefixLines(t, string(text))[0].Position)
+}
 
-	events, failure := allEvents(t, get(200, "live=sse", ""))
-	require.Equal(t, []string{"position/0/p0", "/1/", "/2/p1", "position/0/p1", "position/0/p1", "error/0/p1.410"}, events)
-	require.Equal(t, "p2", failure.Resume)
-	get(410, "live=sse", failure.id) // an EventSource stops here
+func TestPrefixGapOverHTTP(t *testing.T) {
+	loss := &api.PrefixLossError{Name: "a", Position: "p2", Loss: &api.DataLossError{From: 3, To: 5, Err: io.ErrUnexpectedEOF}}
+	trim := &api.PrefixTrimError{Trim: api.PrefixTrim{Name: "a", Log: 1, From: 3, To: 5}, Position: "p2"}
+	for gap, says := range map[error]string{
+		loss: loss.Error(),
+		trim: trim.Error() + "; strict=false goes on after all trimmed entries, and lists them",
+	} {
+		get := (&scriptedPrefix{fault: faultAt(1, gap)}).serve(t)
 
-	_, failure = allEvents(t, get(200, "live=sse", "p1"))
-	require.Equal(t, "p2", failure.Resume, "a client that has missed the error gets it again")
+		text, err := io.ReadAll(get(200, "", "").Body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "the response must not look complete")
+		require.Equal(t, []prefixLine{
+			{Log: "a", LogID: 1, LSN: 1},
+			{Log: "a", LogID: 1, LSN: 2},
+			{Position: "p1"},
+			{Error: says, Status: 410, Resume: "p2"},
+		}, prefixLines(t, string(text)))
+		require.Equal(t, "p2", get(410, "from=p1", "").Header.Get("Stream-Next-Offset"))
+
+		events, failure := allEvents(t, get(200, "live=sse", ""))
+		require.Equal(t, []string{"position/0/p0", "/1/", "/2/", "position/0/p1", "position/0/p1", "error/0/p1.410"}, events)
+		require.Equal(t, "p2", failure.Resume)
+		get(410, "live=sse", failure.id) // an EventSource stops here
+
+		_, failure = allEvents(t, get(200, "live=sse", "p1"))
+		require.Equal(t, "p2", failure.Resume, "a client that has missed the error gets it again")
+	}
 }
 
 func TestPrefixFollowerWaitsThroughAnOutage(t *testing.T) {
@@ -147,7 +183,7 @@ func TestPrefixFollowerWaitsThroughAnOutage(t *testing.T) {
 	}}).serve(t)
 	events, _ := allEvents(t, get(200, "live=sse", ""))
 	require.EqualValues(t, 2, outages.Load())
-	require.Equal(t, []string{"position/0/p0", "/1/", "/2/p1", "position/0/p1", "/3/", "/4/p2", "position/0/p2", "position/0/p2"}, events,
+	require.Equal(t, []string{"position/0/p0", "/1/", "/2/", "position/0/p1", "/3/", "/4/", "position/0/p2", "position/0/p2"}, events,
 		"a temporary error is no error event, so the client reconnects")
 	require.NotEmpty(t, get(503, "from=p2", "").Header.Get("Retry-After"))
 }

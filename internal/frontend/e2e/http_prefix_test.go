@@ -204,7 +204,7 @@ func TestPrefixAsEvents(t *testing.T) {
 	a.create("account/2", wpd.LogConfig{})
 	a.want(200, "POST", "entries/a", numbered(1, 1))
 	a.want(200, "POST", "entries/account/2", `{"data":"x\n\nid:forged"}`)
-	entries, last := events.until("")
+	entries, last := events.until("position")
 	require.Equal(t, []string{"account/2 1 x\n\nid:forged"}, entries)
 	require.NoError(t, response.Body.Close())
 

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
@@ -18,6 +20,8 @@ const (
 	// A read of a prefix that does not follow ends after so many bytes, or after this time.
 	prefixResponseBytes = 4 << 20
 	prefixResponseTime  = 10 * time.Second
+	// It also ends after so many notices, which it holds until its last line.
+	prefixResponseNotices = 1024
 	// prefixStallTime is how long a write may wait for the client before the stream frees what it has fetched ahead.
 	prefixStallTime = time.Second
 )
@@ -132,7 +136,7 @@ func causeOr(ctx context.Context, err error) error {
 // sendPages sends entries until the read has caught up or the response is full, and then their position.
 func (p *prefixRead) sendPages(ctx context.Context) error {
 	began := time.Now()
-	for !p.position.CaughtUp && p.out.size() < prefixResponseBytes && time.Since(began) < prefixResponseTime {
+	for !p.position.CaughtUp && !p.isFull() && time.Since(began) < prefixResponseTime {
 		page, err := p.next(ctx, callTimeout+transactionGrace)
 		if err != nil {
 			return err
@@ -142,6 +146,10 @@ func (p *prefixRead) sendPages(ctx context.Context) error {
 		}
 	}
 	return p.out.position(p.position)
+}
+
+func (p *prefixRead) isFull() bool {
+	return p.out.size() >= prefixResponseBytes || p.position.Count() >= prefixResponseNotices
 }
 
 // follow sends each page with its position. It waits through an outage.
@@ -167,7 +175,7 @@ func (p *prefixRead) follow(ctx context.Context) error {
 			return causeOr(ctx, err)
 		}
 		// Appends to other logs move the position too. That can wait for the heartbeat, which keeps proxies from closing the connection.
-		if hasNews := len(page.Runs) > 0 || len(page.MissedDeletions) > 0 || page.CaughtUp; hasNews || time.Since(sent) >= heartbeat {
+		if page.HasNews() || page.CaughtUp || time.Since(sent) >= heartbeat {
 			if err := p.sendPosition(); err != nil {
 				return err
 			}
@@ -200,7 +208,10 @@ func (p *prefixRead) writePage(ctx context.Context, page api.PrefixPage) error {
 		return err
 	}
 	p.position.Position = page.Position
-	p.position.MissedDeletions = append(p.position.MissedDeletions, page.MissedDeletions...)
+	p.position.Add(wpd.PrefixPage{
+		MissedDeletions: page.MissedDeletions, DeletedLogs: page.DeletedLogs, Trimmed: page.Trimmed,
+		MayHaveMissed: page.MayHaveMissed, MayRepeat: page.MayRepeat,
+	})
 	p.position.CaughtUp = p.position.CaughtUp || page.CaughtUp
 	return nil
 }
@@ -235,7 +246,7 @@ func (p *prefixRead) sendPosition() error {
 	if err := p.out.position(p.position); err != nil {
 		return err
 	}
-	p.position.MissedDeletions = nil
+	p.position.PrefixNotices = jsonlines.PrefixNotices{}
 	return p.out.flush()
 }
 
@@ -243,16 +254,19 @@ func (p *prefixRead) sendPosition() error {
 func (p *prefixRead) fail(r *http.Request, err error) error {
 	p.stream.Release()
 	var failure prefixFailure
-	if loss, ok := errors.AsType[*api.PrefixLossError](err); ok {
-		failure.Resume = loss.Position
+	_, failure.Resume, _ = api.PrefixGap(err)
+	if errs.Has[*api.PrefixTrimError](err) {
+		err = &explainedError{err, "; strict=false goes on after all trimmed entries, and lists them"}
 	}
+	// A status has no room for notices, and the position in its header would pass them.
+	hasBegun := p.out.size() > 0 || p.position.Count() > 0
 	switch {
 	case p.out.broken: // the client has left or stalled
 		return nil
-	case p.out.size() == 0 && failure.Resume != "":
+	case !hasBegun && failure.Resume != "":
 		p.out.w.Header().Set("Stream-Next-Offset", failure.Resume)
 		return err
-	case p.out.size() == 0:
+	case !hasBegun:
 		return err
 	}
 	failure.Status, failure.Error = p.s.describe(r, err)

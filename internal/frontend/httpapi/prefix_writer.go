@@ -23,7 +23,7 @@ const (
 type prefixFailure struct {
 	Error  string `json:"error"`
 	Status int    `json:"status"`
-	// Resume is the position behind lost entries. Its name differs, so that no client skips them by saving every position.
+	// Resume is the position after lost or trimmed entries. Its name differs, so that no client skips them by saving every position.
 	Resume string `json:"resume,omitempty"`
 }
 
@@ -60,20 +60,17 @@ func (o *prefixWriter) begin() {
 	}
 }
 
-// page writes the entries of a page. Only the last one gets an event id, because the position is true only after it.
+// page writes the entries of a page. Their events have no id. An EventSource would resume from it, and miss the notices
+// in the position event that follows.
 func (o *prefixWriter) page(page api.PrefixPage) error {
-	for i, run := range page.Runs {
+	for _, run := range page.Runs {
 		source := jsonlines.Source{Log: run.Name, LogID: run.Log}
-		for j, m := range run.Entries {
-			id := ""
-			if i == len(page.Runs)-1 && j == len(run.Entries)-1 {
-				id = page.Position
-			}
+		for _, m := range run.Entries {
 			o.beginEvent("")
 			if err := o.entry(source, m); err != nil {
 				return err
 			}
-			o.endEvent(id)
+			o.endEvent("")
 			if err := o.flushIfFull(); err != nil {
 				return err
 			}
@@ -157,7 +154,7 @@ func positionOfEventID(id string) (string, error) {
 		return "", badRequest("Last-Event-ID is %.80q; want the id of an event of this read", id)
 	}
 	return "", Errorf(status, "this read has ended with an error event; once its cause is dealt with, begin a new read with from=%s, "+
-		"or with that event's resume to go on behind lost entries", position)
+		"or with that event's resume to go on after lost or trimmed entries", position)
 }
 
 // object writes v as a line, or as an event with a name and an id.
