@@ -21,10 +21,14 @@ journal log's new entries once they are uploaded. The read always needs the lead
 at most 20s for open transactions. With --linearizable=false it ends before them.
 
 --from is then earliest, tail, or a position, which the command prints on stderr when it ends.
-With JSON, stdout has lines such as {"position":"…","caught_up":true} between the entries and
-at the end. A read from a position may repeat entries, or return some from before a start at
-the tail. --limit may end after the last position, so it does not suit paging. --where is
-applied by the command, so all entries travel.
+With JSON, stdout has a line such as {"position":"…","caught_up":true} after each page of
+entries. Store the two together: a read from the position returns exactly the later entries.
+--limit may end inside a page, whose entries then come again. --where is applied by the
+command, so all entries travel.
+
+If unread entries were trimmed, the read fails with exit code 3 and names a position after
+them; --strict=false goes on. Unread entries of a deleted or expired log never stop it. Text
+formats warn of both on stderr, and JSON has them in the position line.
 
 `
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -40,7 +41,6 @@ func readFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() e
 	}
 	// No position lies just behind a value. So a read that resumes must get past a broken one, or it would stop there for ever.
 	p.out.values.skipsLost = from != wpd.PrefixEarliest && from != wpd.PrefixTail
-	p.out.values.skipsTrimmed = true
 	if p.reader, err = client.ReadPrefix(ctx, s.Name, wpd.PrefixOptions{From: from, Follow: s.Follow, AllowStale: s.AllowStale, AllowIncomplete: !s.Strict}); err != nil {
 		return causeIfDone(ctx, err)
 	}
@@ -71,8 +71,9 @@ type nodePrefix struct {
 
 	printed     jsonlines.PrefixPosition // the last position on stdout
 	printedTime time.Time
+	notices     jsonlines.PrefixNotices // of the whole pages since then
 
-	missedDeletions []string // since then
+	saidRepeats bool
 }
 
 func (p *nodePrefix) read(ctx context.Context, take func(page) error) error {
@@ -107,27 +108,23 @@ func (p *nodePrefix) readPages(ctx context.Context, take func(page) error) error
 // passPage writes the entries of a page, up to the limit, and then its position.
 func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take func(page) error) error {
 	out, s := p.out, p.out.options
-	for _, log := range next.MissedDeletions {
-		out.progress.Clear()
-		fmt.Fprintf(out.streams.Err, "warning: the read may have missed deletions in log %s, whose tombstones have expired; "+
-			"build its table anew from the earliest entry\n", log)
-	}
-	p.missedDeletions = append(p.missedDeletions, next.MissedDeletions...)
+	p.warnOf(next)
 	for _, e := range next.Entries {
 		if out.limited() {
 			return nil
 		}
-		if err := p.passEntry(ctx, e, take); err != nil {
+		if err := p.passEntry(ctx, e, &next, take); err != nil {
 			return err
 		}
 	}
 	out.position = next.Position
+	p.notices.Add(next)
 	p.passed = p.delivered()
 	p.caughtUp = p.caughtUp || next.CaughtUp
 	if s.Filter != nil {
 		out.warnings = s.Filter.Warnings()
 	}
-	if hasNews := len(next.Entries) > 0 || len(next.MissedDeletions) > 0 || next.CaughtUp; hasNews || time.Since(p.printedTime) >= idlePositionEvery {
+	if hasNews := len(next.Entries) > 0 || p.notices.Count() > 0 || next.CaughtUp; hasNews || time.Since(p.printedTime) >= idlePositionEvery {
 		if err := p.printPosition(); err != nil {
 			return err
 		}
@@ -142,6 +139,34 @@ func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take fun
 	return nil
 }
 
+// warnOf prints the notices of a page on stderr. Where stdout has them, it prints only missed deletions.
+func (p *nodePrefix) warnOf(next wpd.PrefixPage) {
+	warn := func(format string, args ...any) {
+		p.out.progress.Clear()
+		fmt.Fprintf(p.out.streams.Err, "warning: "+format+"\n", args...)
+	}
+	for _, log := range next.MissedDeletions {
+		warn("the read may have missed deletions in log %s, whose tombstones have expired; build its table anew from the earliest entry", log)
+	}
+	if p.printsPositions() {
+		return
+	}
+	for _, log := range next.DeletedLogs {
+		warn("log %s (id %d) was deleted or has expired before all its entries were read", log.Name, log.Log)
+	}
+	for _, trim := range next.Trimmed {
+		warn("%v", trim)
+	}
+	if next.MayHaveMissed {
+		warn("the position is too old to tell whether unread entries were deleted or trimmed")
+	}
+	// Below feature level 9, most resumptions name many logs.
+	if len(next.MayRepeat) > 0 && !p.saidRepeats {
+		p.saidRepeats = true
+		warn("entries from before the position may come again, first in log %s; -o json names all such logs", next.MayRepeat[0])
+	}
+}
+
 // delivered returns how many entries were written or counted.
 func (p *nodePrefix) delivered() uint64 {
 	if p.out.options.CountOnly {
@@ -151,7 +176,7 @@ func (p *nodePrefix) delivered() uint64 {
 }
 
 // passEntry filters an entry, which the node does not do in a read of a prefix, and writes it.
-func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, take func(page) error) error {
+func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, of *wpd.PrefixPage, take func(page) error) error {
 	out, s := p.out, p.out.options
 	if s.Filter != nil {
 		m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
@@ -168,13 +193,14 @@ func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, take func
 	*out.entries.Source = jsonlines.Source{Log: e.Log, LogID: e.LogID}
 	write := func() error { return take(page{entries: []wpd.Entry{e.Entry}}) }
 	if _, large := e.LargeValue(); large {
-		return p.passValue(ctx, e, write)
+		return p.passValue(ctx, e, of, write)
 	}
 	return write()
 }
 
 // passValue calls write once the output can fetch the large value that e stands for.
-func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, write func() error) error {
+// If the value is gone by then, it adds a notice to e's page.
+func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, of *wpd.PrefixPage, write func() error) error {
 	out := p.out
 	out.values.log = e.Log
 	out.values.begun = false
@@ -190,11 +216,22 @@ func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, write fun
 		out.takeValuesFrom(ctx, log)
 		err = write()
 	}
-	if errors.Is(err, wpd.ErrNotFound) && !out.values.begun {
-		out.values.failed = 0
-		out.progress.Clear()
-		_, err = fmt.Fprintf(out.streams.Err, "warning: %s is left out, because that log is deleted\n", out.values.describe(e.LSN))
+	var why string
+	switch {
+	case out.values.begun:
+		return err
+	case errors.Is(err, wpd.ErrNotFound):
+		why = "that log is deleted"
+		of.DeletedLogs = slices.Compact(append(of.DeletedLogs, wpd.DeletedLog{Name: e.Log, Log: e.LogID}))
+	case errs.Has[*wpd.TrimmedError](err):
+		why = "its beginning is trimmed"
+		of.Trimmed = append(of.Trimmed, wpd.PrefixTrim{Name: e.Log, Log: e.LogID, From: e.LSN, To: e.LSN + 1})
+	default:
+		return err
 	}
+	out.values.failed = 0
+	out.progress.Clear()
+	_, err = fmt.Fprintf(out.streams.Err, "warning: %s is left out, because %s\n", out.values.describe(e.LSN), why)
 	return err
 }
 
@@ -206,9 +243,9 @@ func (p *nodePrefix) printsPositions() bool {
 
 // printPosition writes the position through the buffer of the entries, so it cannot reach stdout before them.
 func (p *nodePrefix) printPosition() error {
-	position := jsonlines.PrefixPosition{Position: p.out.position, CaughtUp: p.caughtUp, MissedDeletions: p.missedDeletions}
-	p.missedDeletions = nil
-	unchanged := position.Position == p.printed.Position && position.CaughtUp == p.printed.CaughtUp && position.MissedDeletions == nil
+	position := jsonlines.PrefixPosition{Position: p.out.position, CaughtUp: p.caughtUp, PrefixNotices: p.notices}
+	p.notices = jsonlines.PrefixNotices{}
+	unchanged := position.Position == p.printed.Position && position.CaughtUp == p.printed.CaughtUp && position.Count() == 0
 	if !p.printsPositions() || unchanged {
 		return nil
 	}
@@ -217,10 +254,11 @@ func (p *nodePrefix) printPosition() error {
 	return output.Streams{Out: p.out.w, Format: p.out.options.Format}.Object(position)
 }
 
-// flushPosition ends stdout with the position. A large value that has broken off stays the last thing there.
+// flushPosition ends stdout with the position, unless it ends inside a page. A program that stored the entries there
+// with that position would get them again. A large value that has broken off also stays the last thing there.
 func (p *nodePrefix) flushPosition() error {
-	if p.endsInsideValue() {
-		return nil
+	if p.endsInsideValue() || p.repeats() > 0 {
+		return p.out.w.Flush()
 	}
 	if err := p.printPosition(); err != nil {
 		return err
@@ -267,6 +305,11 @@ func (p *nodePrefix) stopped(err error) error {
 	out := p.out
 	if flushErr := p.flushPosition(); flushErr != nil {
 		return errors.Join(err, flushErr)
+	}
+	if trim, ok := errors.AsType[*wpd.PrefixTrimError](err); ok {
+		fmt.Fprintln(out.streams.Err, out.done())
+		advice := fmt.Sprintf("--from %s goes on after them; --strict=false %s goes on after all trimmed entries, and names them", trim.Position, p.resume())
+		return exit.Advise(exit.WithCode(exit.NotFound, errors.New(trim.Trim.String())), advice)
 	}
 	p.sayPosition()
 	if !p.endsInsideValue() {
