@@ -4,6 +4,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/router"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/segment/journal"
+	"github.com/wpd-io/wpd/wal"
 )
 
 // CloseListener takes the gRPC listener away from under its server.
@@ -25,6 +26,9 @@ func StoreRequests(n *Node) uint64 {
 	r := n.store.Requests()
 	return uint64(r.Create + r.Read + r.List + r.Delete)
 }
+
+// Logs returns the node's logs, as its background jobs call them.
+func Logs(n *Node) *wal.Service { return n.logs }
 
 // Router returns what the node's front ends call.
 func Router(n *Node) *router.Router { return n.router }

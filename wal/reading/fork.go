@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/chains"
@@ -65,10 +64,10 @@ func (at place) forFork(slice segment.Slice) (own segment.Slice) {
 	return own
 }
 
-// sharedBytes adds up the rows of a fork's shared extents.
-func (s *Service) sharedBytes(ctx context.Context, l *Log, m *fsm.Log) (bytes uint64, err error) {
-	for lsn := m.First; lsn < m.Fork.Start(); {
-		_, rows, err := s.rows(ctx, l, lsn, 1<<20)
+// sharedBytes adds up the rows of one of a fork's shared extents, from an LSN on.
+func (s *Service) sharedBytes(ctx context.Context, l *Log, x fragment.SharedExtent, from fragment.LSN) (bytes uint64, err error) {
+	for lsn := max(from, x.First); lsn < x.End; {
+		_, rows, err := s.rows(ctx, l, lsn, measuredRowsMax)
 		if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 			bytes, lsn = 0, trimmed.First
 			continue

@@ -41,6 +41,7 @@ type Log struct {
 	base   atomic.Pointer[keptBase]          // the last one that was read
 	txns   atomic.Pointer[fragment.TxnState] // changed under mu
 	holds  atomic.Int32
+	walk   atomic.Pointer[rowWalk] // nil unless a caller of Rows is between two extents
 
 	transient bool    // see transient.go
 	fetched   []fetch // the slices that a transient log was made with, in order

@@ -3,13 +3,11 @@ package reading
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/base"
@@ -38,7 +36,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf
 }
 
 // describeAt is Describe for a log whose tail is loaded.
-func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, infoOf func(*fsm.Log) api.LogInfo) (_ api.LogInfo, err error) {
+func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
 	m, info := st.Log.Unpacked(), infoOf(st.Log)
 	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
@@ -51,22 +49,25 @@ func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, in
 	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()
 	uploaded, recentBytes := l.backlog()
 	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
-	if info.Fork.SharedBytes, err = s.sharedBytes(ctx, l, m); err != nil {
-		return api.LogInfo{}, err
-	}
-	info.Cleaning.UncleanedBytes = recentBytes + info.Fork.SharedBytes
 	for i, x := range m.Extents {
 		to := info.Tail
 		if i+1 < len(m.Extents) {
 			to = m.Extents[i+1].First
 		}
-		if to <= x.First {
-			continue
+		if to > x.First {
+			info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
 		}
-		info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
-		if err := s.measure(ctx, &info, x, min(to, info.Tail-fragment.LSN(info.NotUploaded))); err != nil {
-			return api.LogInfo{}, err
-		}
+	}
+	size, err := s.sizeOf(ctx, l, m, &info)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	info.Bytes += size.own
+	info.TrimmedBytes += size.trimmed
+	info.Fork.SharedBytes = size.shared
+	info.Cleaning.UncleanedBytes = recentBytes + size.shared + size.uncleaned
+	if t := time.UnixMicro(int64(size.appended)); size.appended != 0 && t.After(info.LastAppend) {
+		info.LastAppend = t
 	}
 	switch b := m.Base; {
 	case b != nil && b.Log < m.ID: // older than the log, so it is its source's
@@ -91,50 +92,6 @@ func (l *Log) recentTime() time.Time {
 		return time.Time{}
 	}
 	return time.UnixMicro(int64(l.recent[len(l.recent)-1].Time()))
-}
-
-// measure adds up the bytes of an extent, and notes its last append.
-func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
-	from := x.First
-	untrimmed := max(info.First, info.Cleaning.To) <= x.First
-	if sum, ok := s.summed(x); ok && untrimmed && sum.end <= to {
-		info.Bytes += sum.bytes
-		info.Cleaning.UncleanedBytes += sum.bytes
-		if t := time.UnixMicro(int64(sum.appended)); sum.appended != 0 && t.After(info.LastAppend) {
-			info.LastAppend = t
-		}
-		if sum.end == to {
-			return nil
-		}
-		from = sum.end // on an open chain, the rest is in no cut yet
-	}
-	v, _, err := s.readable(ctx, x.Epoch)
-	if err != nil {
-		return err
-	}
-	k := segment.Stay{Log: info.ID, Attachment: x.Attachment, First: x.First}
-	for lsn := from; lsn < to; {
-		rows, err := s.reader.Rows(ctx, v.View, k, lsn, 1<<20)
-		if err != nil {
-			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
-		}
-		if len(rows) == 0 {
-			return nil
-		}
-		for _, r := range rows {
-			info.Bytes += uint64(r.Length)
-			if first := max(info.First, info.Cleaning.To); r.End() <= first {
-				info.TrimmedBytes += uint64(r.Length)
-			} else {
-				info.Cleaning.UncleanedBytes += uint64(r.Length) * uint64(r.End()-max(r.First, first)) / r.Count
-			}
-			if t := time.UnixMicro(int64(r.TimeMax)); !r.Lost && r.TimeMax != 0 && t.After(info.LastAppend) {
-				info.LastAppend = t
-			}
-			lsn = r.End()
-		}
-	}
-	return nil
 }
 
 // headReadBytes is more than the head of any object.

@@ -1,6 +1,8 @@
 package reading
 
 import (
+	"math"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/visibility"
 )
@@ -50,4 +52,37 @@ func (a *extentsAhead) load(s *Service, l *Log, from, end fragment.LSN, n int) {
 		from = x.End
 		*a = append(*a, from)
 	}
+}
+
+const (
+	// A walk has the indexes of walkGrowth extents loaded for each that it has passed, and of at most walkAheadMax.
+	walkGrowth   = 4
+	walkAheadMax = 64
+)
+
+// rowWalk is a series of calls of Rows that passes one extent after the other, as retention by size does.
+type rowWalk struct {
+	next   fragment.LSN // where the last extent that it passed ends
+	passed int
+	ahead  extentsAhead
+}
+
+// walkAhead is called when Rows returns the rows up to end. If they end their extent, it loads the indexes of the next
+// ones. It begins with the second extent, because many callers stop within the rows of the first.
+func (s *Service) walkAhead(l *Log, at place, end fragment.LSN) {
+	if at.to == 0 {
+		l.walk.Store(nil)
+		return
+	}
+	if end < at.to {
+		return
+	}
+	w := l.walk.Swap(nil)
+	if w == nil || w.next != at.attachment.First {
+		w = new(rowWalk)
+	}
+	w.ahead.load(s, l, at.to, math.MaxUint64, min(walkGrowth*w.passed, walkAheadMax))
+	w.next = at.to
+	w.passed++
+	l.walk.Store(w)
 }

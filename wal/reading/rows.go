@@ -135,8 +135,12 @@ func (s *Service) Rows(ctx context.Context, l *Log, from fragment.LSN, most int)
 		return s.withLog(l, func(m *fsm.Log) error {
 			if m.Base.Holds(from) {
 				rows, err = s.cleanedRows(ctx, l, m, from, math.MinInt64, most)
-			} else {
-				_, rows, err = s.rows(ctx, l, from, max(most, 1))
+				return err
+			}
+			var at place
+			at, rows, err = s.rows(ctx, l, from, max(most, 1))
+			if len(rows) > 0 && most > 1 {
+				s.walkAhead(l, at, rows[len(rows)-1].End())
 			}
 			return err
 		})

@@ -17,6 +17,8 @@ import (
 	"context"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -64,6 +66,7 @@ type Service struct {
 	settle         atomic.Pointer[txn.Settle] // nil until the node has started
 
 	summaries summaries
+	measuring *semaphore.Weighted // of measuredIndexesMax
 }
 
 // New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
@@ -71,6 +74,7 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	reader := segment.NewReader(meta.Store, cfg.Cache, cfg.DiskCache)
 	return &Service{
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader,
+		measuring: semaphore.NewWeighted(measuredIndexesMax),
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
 			link:    link.Of(meta.Store).Down,
