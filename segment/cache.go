@@ -15,7 +15,8 @@ import (
 // bytes. The oldest entry is evicted first, except that fragments at the tail of
 // a chain and indexes each have a protected share, so that a catch-up read cannot
 // evict them. A share that is not in use is free for any entry. Decoded index blocks
-// beyond a sixth of the cache go before all others. Safe for concurrent use.
+// beyond a sixth of the cache go before all others, and so do the slices of packs that were
+// read in passing. Safe for concurrent use.
 type Cache struct {
 	bytesMax int64
 
@@ -37,6 +38,7 @@ const (
 	classTail               // just written, or read at the end of an open chain
 	classIndex              // apart from classTail, because a catch-up read loads many
 	classBlock              // decoded from a block in classIndex, which takes a tenth of the memory; not protected
+	classPass               // a slice of a pack that ScanSlices has read; not protected
 	classes
 )
 
@@ -134,8 +136,8 @@ func slicesOf(f *fragment.Frozen) map[fragment.LogID][]fragment.Batch {
 }
 
 // putSlice adds one slice of a fragment or a pack.
-func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batch, bytes int) {
-	c.insert(&cached{key: k, bytes: int64(bytes), ranges: 1,
+func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batch, bytes int, class class) {
+	c.insert(&cached{key: k, bytes: int64(bytes), ranges: 1, class: class,
 		slices: map[fragment.LogID][]fragment.Batch{log: batches}})
 }
 
@@ -205,8 +207,10 @@ func (c *Cache) protect(k cacheKey) {
 // victimLocked returns the oldest entry that is not protected. A class's only entry is
 // protected even if it exceeds the share. If all are protected, it returns the oldest.
 func (c *Cache) victimLocked(now time.Time) *list.Element {
-	if blocks := &c.queues[classBlock]; blocks.bytes > c.bytesMax/6 && blocks.order.Len() > 1 {
-		return blocks.order.Back()
+	for _, class := range [...]class{classPass, classBlock} {
+		if q := &c.queues[class]; q.bytes > c.bytesMax/6 && q.order.Len() > 1 {
+			return q.order.Back()
+		}
 	}
 	var oldest, unprotected *list.Element
 	for class := range classes {

@@ -66,7 +66,7 @@ func (r *Reader) decodeSlice(e fragment.Epoch, k Stay, row fragment.Row, data []
 	if err != nil {
 		return nil, err
 	}
-	r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(data))
+	r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(data), r.class)
 	return map[fragment.LogID][]fragment.Batch{k.Log: batches}, nil
 }
 

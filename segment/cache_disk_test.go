@@ -94,7 +94,7 @@ func TestOnlyVerifiedBytesEnterTheDiskCache(t *testing.T) {
 	require.Len(t, rows, 2)
 	for _, row := range rows {
 		r := NewReader(b.store, NewCache(16<<20), d)
-		r.cache.putSlice(keyOf(testChain.Epoch, row), 2, b.sent[2][:1], 1) // makes the first read a whole one
+		r.cache.putSlice(keyOf(testChain.Epoch, row), 2, b.sent[2][:1], 1, classScan) // makes the first read a whole one
 		for range 2 {
 			s, err := r.Slice(t.Context(), testChain.Epoch, stayOf(1), row)
 			require.NoError(t, err)

@@ -145,8 +145,8 @@ func TestCacheCountsSharedBuffersInFull(t *testing.T) {
 	key := cacheKey{epoch: 7, n: 1}
 	slice := []fragment.Batch{makeBatch(1, 1, 1, 1, 1, 100)}
 	c.insert(&cached{key: key, bytes: 10_000, shared: true, slices: map[fragment.LogID][]fragment.Batch{1: slice}})
-	c.putSlice(key, 2, slice, 200)
-	c.putSlice(key, 3, slice, 200)
+	c.putSlice(key, 2, slice, 200, classScan)
+	c.putSlice(key, 3, slice, 200, classScan)
 	_, _, bytes := c.Stats()
 	require.EqualValues(t, 10_400+cachedBytes+3*cachedSliceBytes, bytes)
 }

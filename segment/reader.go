@@ -19,6 +19,7 @@ import (
 // changed.
 type Reader struct {
 	store Store
+	class class // of the slices that it caches
 	*readerState
 }
 
@@ -37,6 +38,7 @@ type readerState struct {
 	closed bool
 	busy   map[string]int // slices being read, by object
 	wholes recentKeys     // fragments that were read whole
+	spans  spansInFlight
 }
 
 // NewReader makes a reader that asks cache, then disk, and then the store. Either cache may be nil. The one in memory
@@ -307,7 +309,7 @@ func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay,
 	if err != nil {
 		return Slice{}, fragment.At(err, key, 0) // a newer slice is not lost: this program is too old for it
 	}
-	r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b)) // cap, because bytes read past the slice stay in memory too
+	r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b), r.class) // cap, because bytes read past the slice stay in memory too
 	if r.disk != nil {
 		r.disk.Put(diskSliceKey(e, row), b)
 	}

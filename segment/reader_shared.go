@@ -22,7 +22,7 @@ type SliceRead struct {
 	// SharedBytes is the size of that buffer, or 0 if the slice is not in it. One call has at most one such buffer.
 	SharedBytes int64
 
-	uncached bool // see ScanSlices
+	skipsDisk bool // see ScanSlices
 }
 
 // popularAfter is the number of range requests for different slices of a cached fragment after
@@ -76,32 +76,6 @@ func (r *Reader) ReadSlices(ctx context.Context, e fragment.Epoch, reads []*Slic
 		v, err := r.once(ctx, fmt.Sprintf("%s@%d", key, x.Row.Offset), func(ctx context.Context) (any, error) { return r.part(ctx, key, e, x.Stay, x.Row) })
 		x.Slice, x.Err = r.result(v, err, key, x.Stay, x.Row)
 	}
-}
-
-// smallFragmentBytes is up to which size ScanSlices reads a fragment whole.
-const smallFragmentBytes = 64 << 10
-
-// ScanSlices is ReadSlices for a caller that goes through most logs of a chain, one after the other. It needs the slices
-// of a pack once, so they do not replace what the caches hold. It comes back to a fragment for many logs, so a small one
-// is read whole into the cache. No row tells a fragment's size, so that is tried whenever the slices lie near its start.
-func (r *Reader) ScanSlices(ctx context.Context, e fragment.Epoch, reads []*SliceRead) {
-	if reads = r.readCached(ctx, e, reads); len(reads) == 0 {
-		return
-	}
-	first := reads[0]
-	key := first.Row.Object().Key(e)
-	_, to := spanOf(reads)
-	switch inPack := !first.Row.Job.IsZero(); {
-	case inPack:
-		for _, x := range reads {
-			x.uncached = true
-		}
-	case to <= smallFragmentBytes && r.cache.bytesMax >= fragment.FragmentBytes && !r.wholes.has(key):
-		_, _ = r.once(ctx, "small "+key, func(ctx context.Context) (any, error) { // after a failure, the slices are read by range
-			return r.whole(ctx, key, e, first.Stay, first.Row, smallFragmentBytes)
-		})
-	}
-	r.ReadSlices(ctx, e, reads)
 }
 
 func spanOf(reads []*SliceRead) (from, to int64) {
@@ -165,10 +139,7 @@ func (r *Reader) readSpan(ctx context.Context, key string, e fragment.Epoch, rea
 			continue
 		}
 		x.Slice.Batches = batches
-		if x.uncached {
-			continue
-		}
-		if r.disk != nil {
+		if r.disk != nil && !x.skipsDisk {
 			r.disk.Put(diskSliceKey(e, x.Row), own)
 		}
 		switch {
@@ -180,7 +151,7 @@ func (r *Reader) readSpan(ctx context.Context, key string, e fragment.Epoch, rea
 			entry.slices[x.Stay.Log] = batches
 			entry.bytes += int64(cap(own))
 		default:
-			r.cache.putSlice(keyOf(e, x.Row), x.Stay.Log, batches, cap(own))
+			r.cache.putSlice(keyOf(e, x.Row), x.Stay.Log, batches, cap(own), r.class)
 		}
 	}
 	if entry.bytes > 0 {

@@ -373,7 +373,7 @@ func TestCacheIsBounded(t *testing.T) {
 	size := batch.Len()
 	room := uint64(limit / (size + cachedBytes + cachedSliceBytes))
 	for n := uint64(1); n <= 20; n++ {
-		c.putSlice(cacheKey{epoch: 7, n: n}, 1, slice, size)
+		c.putSlice(cacheKey{epoch: 7, n: n}, 1, slice, size, classScan)
 		require.NotNil(t, c.Slice(7, 1, 1), "the first is used all the time")
 		_, _, bytes := c.Stats()
 		require.LessOrEqual(t, bytes, int64(limit))
@@ -382,10 +382,10 @@ func TestCacheIsBounded(t *testing.T) {
 		require.Equal(t, n > 20-room+1, c.Slice(7, n, 1) != nil, "%d", n)
 	}
 	// Slices of one fragment add up; what is too large is not taken.
-	c.putSlice(cacheKey{epoch: 7, n: 20}, 2, slice, size)
+	c.putSlice(cacheKey{epoch: 7, n: 20}, 2, slice, size, classScan)
 	require.NotNil(t, c.Slice(7, 20, 1))
 	require.NotNil(t, c.Slice(7, 20, 2))
-	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, limit)
+	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, limit, classScan)
 	require.Nil(t, c.Slice(7, 30, 1))
 	c.putIndex(cacheKey{index: "a"}, indexstore.Index{}, 1000)
 	require.NotNil(t, c.get(cacheKey{index: "a"}))
@@ -397,7 +397,7 @@ func TestCacheIsBounded(t *testing.T) {
 	require.NotZero(t, misses)
 	c.Close()
 	require.Nil(t, c.get(cacheKey{index: "a"}))
-	c.putSlice(cacheKey{epoch: 7, n: 1}, 1, slice, size)
+	c.putSlice(cacheKey{epoch: 7, n: 1}, 1, slice, size, classScan)
 	require.Nil(t, c.Slice(7, 1, 1), "it is closed")
 	_, _, bytes := c.Stats()
 	require.Zero(t, bytes)

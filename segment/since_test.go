@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -38,24 +37,4 @@ func TestTallyFindsTheRowsBetweenTwoObjects(t *testing.T) {
 		}
 		require.ElementsMatch(t, want, tally.between(from, to), "objects [%d, %d)", from, to)
 	}
-}
-
-func TestScanReadsASmallFragmentOnce(t *testing.T) {
-	logs := []fragment.LogID{1, 2, 3, 4, 5, 6}
-	b := build(t, 1, Options{}, func(int) []fragment.LogID { return logs })
-	v := b.sealed()
-	r := NewReader(b.store, NewCache(16<<20), nil)
-	var reads []*SliceRead
-	for _, log := range logs {
-		rows, err := r.Rows(t.Context(), v, stayOf(log), 1, 1)
-		require.NoError(t, err)
-		reads = append(reads, &SliceRead{Stay: stayOf(log), Row: rows[0]})
-	}
-	before := b.Count(blobtest.Any)
-	for _, x := range reads {
-		r.ScanSlices(t.Context(), testChain.Epoch, []*SliceRead{x})
-		require.NoError(t, x.Err)
-		require.True(t, x.Row.Fits(x.Slice.Batches))
-	}
-	require.Equal(t, before+1, b.Count(blobtest.Any))
 }

@@ -1,7 +1,6 @@
 package reading
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -9,13 +8,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
-
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/segment"
 )
 
+// A reader may stall or leave after any page, and then go on in the same stream or in another one. Two things keep that
+// from costing requests. All that a stream has fetched is in the node's cache, and so is what its requests bring after it
+// has left. And because a busy cache may lose that, a stream that resumes a round reads ahead less than it has delivered.
+
 const (
-	// groupBytesMin is what a stream may fetch even if the prefetch budget is used up.
+	// groupBytesMin is what a stream fetches at a time if it may not read ahead.
 	groupBytesMin = 256 << 10
 	// aheadBytesMin is how far a stream reads ahead until it has had to wait.
 	aheadBytesMin = 4 << 20
@@ -25,8 +25,6 @@ const (
 	slowGroup = 500 * time.Millisecond
 	// rowBytes is about the memory that a row takes in a group, besides its slice.
 	rowBytes = 256
-	// requestBytesMax bounds a request for several slices, so that a large group is fetched in parallel.
-	requestBytesMax = 1 << 20
 )
 
 // group is consecutive parts of a round whose slices are fetched together, with one request for the nearby slices of an object.
@@ -34,7 +32,9 @@ type group struct {
 	parts []*logPart // those that are not read yet
 	bytes int64
 	wide  bool          // see prefixScan
-	done  chan struct{} // closed once the parts have their slices and ends
+	done  chan struct{} // closed once the parts have their slices and ends; nil until the group is started
+
+	reserved int64 // its part of prefixMemory, from its start on
 }
 
 func (g *group) ready() bool {
@@ -53,37 +53,74 @@ type loader struct {
 	flow     uint64 // its requests share the link as one
 	requests *semaphore.Weighted
 
-	ctx    context.Context // of the requests; nil if there are no groups
-	cancel context.CancelFunc
-	groups []*group
-	bytes  int64 // of groups; they count in sweep.ahead
-	ahead  int64 // how many it aims at
+	run    *loadRun // nil if no group is started
+	groups []*group // only the last may not be started
+	bytes  int64    // of the started groups; they count in sweep.ahead
+	ahead  int64    // how many it aims at
+
+	resumes   bool  // an earlier scan, perhaps of another stream, has begun the round
+	delivered int64 // bytes of the groups that the reader has used up since the last drop
 
 	arrived time.Time     // when the reader got the first group
 	waited  time.Duration // for that
+}
+
+// loadRun has the contexts of a loader's groups, until it drops them.
+type loadRun struct {
+	wanted   context.Context // no request starts after its end
+	unwant   context.CancelFunc
+	inFlight context.Context // of the requests that have started
+	abort    context.CancelFunc
 }
 
 func newLoader(s *Service) loader {
 	return loader{s: s, flow: s.sweep.link.NewFlow(), requests: semaphore.NewWeighted(loneDepthMax), ahead: aheadBytesMin}
 }
 
-// drop forgets all groups, and ends their requests.
+// drop forgets all groups. The requests that are under way get some time to complete into the cache, and their groups count
+// until then.
 func (l *loader) drop() {
-	if l.ctx != nil {
-		l.cancel()
-		l.count(-l.bytes)
+	var loading []*group
+	for _, g := range l.groups {
+		switch {
+		case g.ready():
+			l.s.freeGroup(g)
+		case g.done != nil:
+			loading = append(loading, g)
+		}
 	}
-	l.ctx = nil
+	switch {
+	case len(loading) > 0:
+		l.run.unwant()
+		go l.s.freeWhenLoaded(loading, l.run.abort)
+	case l.run != nil:
+		l.run.abort()
+	}
+	l.run = nil
 	l.groups = nil
+	l.bytes = 0
 	l.ahead = aheadBytesMin
+	l.delivered = 0
 }
 
-func (l *loader) count(bytes int64) {
-	sw := l.s.sweep
+func (s *Service) freeWhenLoaded(groups []*group, abort context.CancelFunc) {
+	defer abort()
+	defer time.AfterFunc(releaseAfter, abort).Stop()
+	for _, g := range groups {
+		<-g.done
+		s.freeGroup(g)
+	}
+}
+
+func (s *Service) freeGroup(g *group) {
+	s.sweep.countAhead(-g.bytes)
+	s.prefixMemory.release(g.reserved)
+}
+
+func (sw *sweep) countAhead(bytes int64) {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	sw.ahead += bytes
-	l.bytes += bytes
 }
 
 // nextBytes returns the size of the next group, or 0 if the loader has enough.
@@ -94,6 +131,9 @@ func (l *loader) nextBytes() int64 {
 	ahead := min(l.ahead, sw.eachMax)
 	share := (sw.aheadMax - sw.ahead + l.bytes) / (aloneShare + 1) * aloneShare
 	ahead = min(ahead, share)
+	if l.resumes {
+		ahead = min(ahead, l.delivered/4*3)
+	}
 	size := max(ahead/aheadGroups, groupBytesMin)
 	if len(l.groups) > 0 && l.bytes+size/2 > ahead {
 		return 0
@@ -114,24 +154,11 @@ func (l *loader) first(ctx context.Context, plan func(context.Context, int64) (*
 		return l.groups[0].parts[0], nil
 	}
 	if len(l.groups) > 0 && len(l.groups[0].parts) == 0 {
-		l.count(-l.groups[0].bytes)
-		l.groups[0] = nil
-		l.groups = l.groups[1:]
-		l.adapt()
+		l.finishGroup()
 	}
 	began := time.Now()
-	for size := l.nextBytes(); size > 0; size = l.nextBytes() {
-		g, err := plan(ctx, size)
-		if err != nil {
-			return nil, err
-		}
-		if g == nil {
-			break
-		}
-		l.start(g)
-	}
-	if len(l.groups) == 0 {
-		return nil, nil
+	if err := l.fill(ctx, plan); err != nil || len(l.groups) == 0 {
+		return nil, err
 	}
 	select {
 	case <-l.groups[0].done:
@@ -140,6 +167,48 @@ func (l *loader) first(ctx context.Context, plan func(context.Context, int64) (*
 		return l.groups[0].parts[0], nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+}
+
+// finishGroup frees the first group, which the reader has used up.
+func (l *loader) finishGroup() {
+	g := l.groups[0]
+	l.groups[0] = nil
+	l.groups = l.groups[1:]
+	l.bytes -= g.bytes
+	l.delivered += g.bytes
+	l.s.freeGroup(g)
+	l.adapt()
+}
+
+// fill plans and starts groups until the loader has enough. It waits for memory only while it holds none, so streams never
+// wait for each other in a circle.
+func (l *loader) fill(ctx context.Context, plan func(context.Context, int64) (*group, error)) error {
+	memory := l.s.prefixMemory
+	for {
+		if n := len(l.groups); n > 0 && l.groups[n-1].done == nil {
+			g := l.groups[n-1]
+			g.reserved = memory.costOf(g)
+			switch {
+			case memory.tryReserve(g.reserved):
+			case n > 1:
+				return nil
+			default:
+				if err := memory.reserve(ctx, g.reserved); err != nil {
+					return err
+				}
+			}
+			l.start(g)
+		}
+		size := l.nextBytes()
+		if size == 0 {
+			return nil
+		}
+		g, err := plan(ctx, size)
+		if err != nil || g == nil {
+			return err
+		}
+		l.groups = append(l.groups, g)
 	}
 }
 
@@ -161,32 +230,30 @@ func (l *loader) pop() {
 }
 
 func (l *loader) start(g *group) {
-	if l.ctx == nil {
-		l.ctx, l.cancel = context.WithCancel(l.s.tasks.Context())
+	if l.run == nil {
+		l.run = &loadRun{}
+		l.run.inFlight, l.run.abort = context.WithCancel(l.s.tasks.Context())
+		l.run.wanted, l.run.unwant = context.WithCancel(l.run.inFlight)
 	}
-	l.groups = append(l.groups, g)
-	l.count(g.bytes)
-	ctx := l.ctx
+	l.bytes += g.bytes
+	l.s.sweep.countAhead(g.bytes)
+	run := l.run
 	g.done = make(chan struct{})
 	go func() {
 		defer close(g.done)
 		var loads sync.WaitGroup
 		defer loads.Wait()
 		if l.s.usesTransactions() {
-			loads.Go(func() { l.s.loadEnds(ctx, g.parts) })
+			loads.Go(func() { l.s.loadEnds(run.wanted, g.parts) })
 		}
 		reader := l.s.reader.InFlow(l.flow)
-		read := reader.ReadSlices
-		if g.wide {
-			read = reader.ScanSlices
-		}
 		for _, r := range requestsFor(g.parts) {
-			if l.requests.Acquire(ctx, 1) != nil {
+			if l.requests.Acquire(run.wanted, 1) != nil {
 				return
 			}
 			loads.Go(func() {
 				defer l.requests.Release(1)
-				read(ctx, r.epoch, r.reads)
+				reader.ScanSlices(run.inFlight, r.epoch, r.reads, g.wide)
 			})
 		}
 	}()
@@ -200,45 +267,4 @@ func (s *Service) loadEnds(ctx context.Context, parts []*logPart) {
 		lookUps.Go(func() error { return s.loadEnd(ctx, p) })
 	}
 	_ = lookUps.Wait() // see above
-}
-
-// rangeRequest is slices of one object, by offset.
-type rangeRequest struct {
-	epoch fragment.Epoch
-	reads []*segment.SliceRead
-}
-
-// requestsFor returns the requests for the slices of some parts.
-func requestsFor(parts []*logPart) (requests []rangeRequest) {
-	var objects []objectKey // in the order of their first use
-	byObject := make(map[objectKey][]*segment.SliceRead)
-	for _, p := range parts {
-		for i := range p.slices {
-			x := &p.slices[i]
-			key := objectKey{x.chain.view.Chain.Epoch, x.Row.Object()}
-			if byObject[key] == nil {
-				objects = append(objects, key)
-			}
-			byObject[key] = append(byObject[key], &x.SliceRead)
-		}
-	}
-	for _, key := range objects {
-		reads := byObject[key]
-		slices.SortFunc(reads, func(a, b *segment.SliceRead) int { return cmp.Compare(a.Row.Offset, b.Row.Offset) })
-		for len(reads) > 0 {
-			n := 1
-			for n < len(reads) && joins(reads[0].Row, reads[n-1].Row, reads[n].Row) {
-				n++
-			}
-			requests = append(requests, rangeRequest{key.epoch, reads[:n]})
-			reads = reads[n:]
-		}
-	}
-	return requests
-}
-
-// joins reports whether a request for the slices from first to last should also fetch a later one.
-func joins(first, last, later fragment.Row) bool {
-	gap := int64(later.Offset) - int64(last.Offset+last.Length)
-	return gap <= packGapBytesMin && later.Offset+later.Length-first.Offset <= requestBytesMax
 }

@@ -60,6 +60,7 @@ type Service struct {
 	chains         *chains.Set
 	reader         *segment.Reader
 	sweep          *sweep
+	prefixMemory   *prefixMemory
 	follows        follows
 	grown          signal // of any chain
 	transactionIDs atomic.Pointer[txn.OpenIDs]
@@ -74,7 +75,8 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	reader := segment.NewReader(meta.Store, cfg.Cache, cfg.DiskCache)
 	return &Service{
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader,
-		measuring: semaphore.NewWeighted(measuredIndexesMax),
+		measuring:    semaphore.NewWeighted(measuredIndexesMax),
+		prefixMemory: newPrefixMemory(cfg.PrefetchNodeBytes),
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes, cacheBytes: cfg.CacheBytes,
 			link:    link.Of(meta.Store).Down,
