@@ -14,6 +14,7 @@ import wpd
 AIO = sys.argv[1:] == ["aio"]
 objects = {}
 clients = []
+page_loops = {}
 
 
 class SourceError(Exception):
@@ -91,7 +92,7 @@ def show_entry(entry):
 def show_error(error):
     kind = "ArgumentError" if isinstance(error, TypeError | ValueError) else type(error).__name__
     shown = {"type": kind, "refused": isinstance(error, wpd.RefusedError), "message": str(error)}
-    for field, name in {"reason": "reason", "tail": "tail", "firstLsn": "first_lsn"}.items():
+    for field, name in {"reason": "reason", "tail": "tail", "firstLsn": "first_lsn", "resume": "resume"}.items():
         if hasattr(error, name):
             shown[field] = str(getattr(error, name))
     return {"error": shown}
@@ -134,6 +135,23 @@ async def take(reader, count):
         return reply
 
 
+async def take_page(reader):
+    loop = page_loops.pop(reader, None) or reader.pages()  # an error ends a loop
+    page = await anext(loop, None) if AIO else next(loop, None)
+    page_loops[reader] = loop
+    if page is None:
+        return {"done": True}
+    return {
+        "entries": [show_entry(entry) for entry in page.entries],
+        "position": page.position,
+        "caughtUp": page.caught_up,
+        "deletedLogs": [{"log": deleted.log, "logId": str(deleted.log_id)} for deleted in page.deleted_logs],
+        "trimmed": [{"log": t.log, "logId": str(t.log_id), "fromLsn": str(t.from_lsn), "toLsn": str(t.to_lsn)} for t in page.trimmed],
+        "mayHaveMissed": page.may_have_missed,
+        "mayRepeat": page.may_repeat,
+    }
+
+
 def chunks(request):
     yield from map(decode, request["chunks"])
     if request.get("fail"):
@@ -159,7 +177,8 @@ async def open_object(on, request):
         case "openLog":
             return await value(on.open_log(request["name"]))
         case "readPrefix":
-            return on.read_prefix(request["prefix"], **options(request, start="from", follow="follow") | options(request, start="position"))
+            settings = options(request, start="from", follow="follow", strict="strict") | options(request, start="position")
+            return on.read_prefix(request["prefix"], **settings)
         case "writer":
             settings = options(
                 request, producer="producer", term=("term", int), max_buffer_bytes="maxBufferBytes", stop_on_error="stopOnError"
@@ -225,6 +244,8 @@ async def serve(request):
             await value(on.wait_closed())
         case "next":
             return await take(on, request["count"])
+        case "nextPage":
+            return await take_page(on)
         case "close":
             await value(on.close())
         case unknown:

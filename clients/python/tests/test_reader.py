@@ -96,6 +96,45 @@ class CompleteReadTest(BlockingBase, unittest.TestCase):
         self.assertEqual(list(self.client.read_prefix("t", linearizable=False, strict=False)), [])
         self.assertEqual([(request.strict, request.allow_stale) for request in self.requests], [(True, False), (False, True)])
 
+    def test_a_page_of_a_prefix_has_its_entries_position_and_notices(self):
+        response = pb.ReadPrefixResponse(position="p1", caught_up=True, may_have_missed=True, may_repeat=["a"])
+        response.deleted_logs.add(log="b", log_id=2)
+        entries = [pb.Entry(lsn=1), pb.Entry(lsn=3, value_bytes=1), pb.Entry(lsn=4), pb.Entry(lsn=6, value_bytes=1)]
+        response.logs.add(log="a", log_id=1, entries=entries)
+        self.serve(calls.READ_PREFIX, lambda request, context: [response])
+
+        def read_value(request, context):
+            if request.lsn == 6:
+                abort(context, grpc.StatusCode.OUT_OF_RANGE, "TRIMMED")
+            return [pb.ReadValueResponse(data=b"v")]
+
+        self.serve(calls.READ_VALUE, read_value)
+        [got] = self.client.read_prefix("").pages()
+        self.assertEqual([entry.lsn for entry in got.entries], [1, 3, 4])
+        self.assertEqual((got.position, got.caught_up, got.may_have_missed, got.may_repeat), ("p1", True, True, ["a"]))
+        self.assertEqual((got.deleted_logs, got.trimmed), ([wpd.DeletedLog("b", 2)], [wpd.PrefixTrim("a", 1, 6, 7)]))
+
+        reader = self.client.read_prefix("")
+        with self.assertLogs("wpd", "WARNING") as logs:
+            self.assertEqual([entry.lsn for entry in reader], [1, 3, 4])
+        self.assertRegex("".join(logs.output), "deleted with unread entries: b.*too old.*trimmed in: a")
+        self.assertEqual(reader.position, "p1")
+
+    def test_a_prefix_reader_goes_on_after_missing_entries(self):
+        for kind, reason in ((wpd.TrimmedError, "TRIMMED"), (wpd.DataLossError, "DATA_LOSS")):
+
+            def respond(request, context, reason=reason):
+                if request.from_ == "p1":
+                    abort(context, grpc.StatusCode.OUT_OF_RANGE, reason, resume="p2")
+                return [pb.ReadPrefixResponse(position="p3")]
+
+            self.serve(calls.READ_PREFIX, respond)
+            reader = self.client.read_prefix("", "p1")
+            with self.assertRaises(kind) as caught:
+                list(reader.pages())
+            self.assertEqual((caught.exception.resume, reader.position), ("p2", "p2"))
+            self.assertEqual([got.position for got in reader.pages()], ["p3"])
+
 
 class CursorTest(BlockingBase, unittest.TestCase):
     def setUp(self):

@@ -68,10 +68,13 @@ export class TrimmedError extends RefusedError {
   override name = "TrimmedError";
   /** The first LSN that is left. */
   readonly firstLsn: bigint;
+  /** For the read of a prefix, the position after the trimmed entries. */
+  readonly resume: string | undefined;
 
-  constructor(message: string, firstLsn: bigint) {
+  constructor(message: string, firstLsn: bigint, resume?: string) {
     super(message, "TRIMMED");
     this.firstLsn = firstLsn;
+    this.resume = resume;
   }
 }
 

@@ -53,8 +53,11 @@ export class Failure extends Error {
         return new errors.FencedError(message);
       case "TAIL":
         return new errors.TailMismatchError(message, this.details.tail);
-      case "TRIMMED":
-        return new errors.TrimmedError(message, this.details.first);
+      case "TRIMMED": {
+        const { first, resume } = this.details;
+        if (!resume) return new errors.TrimmedError(message, first);
+        return new errors.TrimmedError(`${message}; strict: false goes on after all trimmed entries`, first, resume);
+      }
       case "DATA_LOSS": {
         const { from, to, resume, what } = this.details;
         if (!resume) return new errors.DataLossError(message, from, to, undefined);

@@ -10,6 +10,8 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   #pages: AsyncGenerator<Item[], void> | undefined;
   #page: Item[] = [];
   #index = 0;
+  /** The program has taken nothing of the page, which may be empty. */
+  #untouched = false;
   #fetching: Promise<void> | undefined;
   /** What has ended the read, until a call has thrown it. */
   #failure: { error: unknown } | undefined;
@@ -25,13 +27,16 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
    * @internal Yields pages, and is asked for the next one only when all items were taken.
    * The page with which the position becomes known must be empty.
    */
-  protected abstract pages(signal: AbortSignal): AsyncGenerator<Item[], void>;
+  protected abstract fetchPages(signal: AbortSignal): AsyncGenerator<Item[], void>;
 
   /** @internal Is called just before the program gets an item. */
   protected abstract onItem(item: Item, lastOfPage: boolean): void;
 
   /** @internal Whether the position is known. */
   protected abstract get placed(): boolean;
+
+  /** @internal Reports whether another call may go on after an error. fetchPages is then called again. */
+  protected goesOnAfter?(error: unknown): boolean;
 
   /** Waits until the position is known. A read from the tail then gets all that any client appends afterwards. */
   async ready(): Promise<void> {
@@ -48,21 +53,37 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   }
 
   async next(): Promise<IteratorResult<Item, undefined>> {
-    while (!this.#closed) {
-      if (this.#signal?.aborted) {
-        await this.close();
-        throw this.#signal.reason;
-      }
-      if (this.#index < this.#page.length) {
-        const value = this.#page[this.#index++] as Item;
-        this.onItem(value, this.#index === this.#page.length);
-        return { done: false, value };
-      }
-      this.#fetching ??= this.#fetch();
-      await this.#fetching;
+    while (this.#index >= this.#page.length || this.#signal?.aborted) {
+      if (!(await this.#advance())) return { done: true, value: undefined };
+    }
+    const value = this.#page[this.#index++] as Item;
+    this.#untouched = false;
+    this.onItem(value, this.#index === this.#page.length);
+    return { done: false, value };
+  }
+
+  /** @internal Is like next, but returns all that is left of a page, and does not call onItem. It returns undefined at the end. */
+  protected async takeItems(): Promise<Item[] | undefined> {
+    while ((!this.#untouched && this.#index >= this.#page.length) || this.#signal?.aborted) {
+      if (!(await this.#advance())) return undefined;
+    }
+    const items = this.#page.slice(this.#index);
+    this.#index = this.#page.length;
+    this.#untouched = false;
+    return items;
+  }
+
+  /** Waits for a fetch, or throws the error of the last one. It returns false at the end. */
+  async #advance(): Promise<boolean> {
+    if (!this.#closed && this.#signal?.aborted) {
+      await this.close();
+      throw this.#signal.reason;
     }
     this.#throwFailure();
-    return { done: true, value: undefined };
+    if (this.#closed) return false;
+    this.#fetching ??= this.#fetch();
+    await this.#fetching;
+    return true;
   }
 
   async return(): Promise<IteratorResult<Item, undefined>> {
@@ -74,6 +95,7 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   async close(): Promise<void> {
     this.#closed = true;
     this.#page = [];
+    this.#untouched = false;
     this.#withdraw();
     this.#controller.abort();
     await this.#pages?.return();
@@ -96,17 +118,24 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   async #fetch(): Promise<void> {
     if (!this.#pages) {
       this.#withdraw = onAbort(this.#signal, (reason) => this.#controller.abort(reason));
-      this.#pages = this.pages(this.#controller.signal);
+      this.#pages = this.fetchPages(this.#controller.signal);
     }
     try {
       const result = await this.#pages.next();
+      if (this.#closed) return;
       this.#page = result.value ?? [];
       this.#index = 0;
+      this.#untouched = true;
       if (result.done) await this.close();
     } catch (error) {
       if (this.#closed) return; // close has caused it
       this.#failure = { error };
-      await this.close();
+      if (this.goesOnAfter?.(error)) {
+        this.#withdraw();
+        this.#pages = undefined;
+      } else {
+        await this.close();
+      }
     } finally {
       this.#fetching = undefined;
     }

@@ -1,11 +1,13 @@
 import { type CallOptions, checkFlag, checkOptions, checkString } from "./arguments.js";
 import { Attempts } from "./attempts.js";
-import { decodeEntry, type Entry } from "./entries.js";
+import { decodeEntry } from "./entries.js";
+import { DataLossError, TrimmedError } from "./errors.js";
 import { isRefusal, missedDeletions } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { ReadPrefixResponse } from "./generated/wpd/log/v1/prefix.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
+import { describeMissed, emptyPageOf, type PrefixEntry, type PrefixPage } from "./prefix-page.js";
 import { prefixService } from "./rpc.js";
 import { checkMaxValueBytes, readValue, splitAtValues } from "./values.js";
 
@@ -16,18 +18,14 @@ export interface ReadPrefixOptions extends CallOptions {
   follow?: boolean | undefined;
   /** `false` ends the read before open transactions, instead of waiting for them. */
   linearizable?: boolean | undefined;
-  /** `false` accepts that compaction by key has removed deletions which the reader needs. */
+  /** `false` goes on where unread entries were trimmed, or compaction by key has removed deletions which the reader needs. */
   strict?: boolean | undefined;
   /** The size of the largest value that is read into memory. The default is 64 MiB. */
   maxValueBytes?: number | undefined;
 }
 
-export interface PrefixEntry extends Entry {
-  /** The log's name. */
-  log: string;
-  /** A log that is created again under the name has another id, and begins at LSN 1. */
-  logId: bigint;
-}
+/** A reader forgets the LSNs of the logs that have had no entry for longest, so that deleted logs do not add up. */
+const lastLsnsMax = 65_536;
 
 interface Item {
   log: string;
@@ -35,7 +33,10 @@ interface Item {
   entry: wire.Entry;
 }
 
-/** Iterates once over the entries of many logs. Each log's entries come in order, and none comes twice. */
+/**
+ * Iterates once over the entries of many logs. Each log's entries come in order. To store a position, use `pages`.
+ * After a TrimmedError or a DataLossError that has `resume`, another loop goes on after the missing entries.
+ */
 export class PrefixReader extends PageIterator<PrefixEntry> {
   readonly #nodes: Nodes;
   readonly #prefix: string;
@@ -44,11 +45,12 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   readonly #allowStale: boolean;
   readonly #strict: boolean;
   readonly #maxValueBytes: number;
-  /** The last LSN that was passed on, by log id. A resumed call may repeat entries. */
+  /** The last LSN that was passed on, by log id. A resumed call may repeat entries: see PrefixPage.mayRepeat. */
   readonly #lastLsns = new Map<bigint, bigint>();
   #position: string;
-  /** The position after the last entry of the page. */
-  #pageEnd = "";
+  #caughtUp = false;
+  /** The page whose last entries the iterator has. It lacks its entries. */
+  #ending: PrefixPage | undefined;
 
   /** @internal */
   constructor(nodes: Nodes, prefix: string, options: ReadPrefixOptions) {
@@ -66,12 +68,51 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   }
 
   /**
-   * Where a later reader can go on. That reader misses no entry, but may get some of this one's again.
+   * Where a later reader can go on. It moves at the end of each page, so that reader gets an unfinished page again.
    * It throws while a start at the tail is not known yet.
    */
   get position(): string {
     if (!this.placed) throw new TypeError(`${this.#what}: the position is not known yet; await the reader's ready()`);
     return this.#position;
+  }
+
+  /**
+   * Iterates over pages instead of entries. A page has its position, and says which unread entries are gone.
+   * A loop over entries tells that only in a process warning.
+   */
+  pages(): AsyncIterableIterator<PrefixPage, undefined> {
+    return {
+      next: () => this.#nextPage(),
+      return: async () => {
+        await this.close();
+        return { done: true, value: undefined };
+      },
+      [Symbol.asyncIterator]() {
+        return this;
+      },
+    };
+  }
+
+  async #nextPage(): Promise<IteratorResult<PrefixPage, undefined>> {
+    const entries: PrefixEntry[] = [];
+    do {
+      const part = await this.takeItems();
+      if (!part) return { done: true, value: undefined };
+      entries.push(...part);
+    } while (!this.#ending);
+    const page = { ...this.#ending, entries };
+    this.#ending = undefined;
+    this.#position = page.position;
+    return { done: false, value: page };
+  }
+
+  /** Moves the position past a page whose entries the program has taken one by one. */
+  #passPage(): void {
+    if (!this.#ending) return;
+    const missed = describeMissed(this.#ending);
+    if (missed) process.emitWarning(`${this.#what}: ${missed}`, { code: "WPD_MISSED_ENTRIES" });
+    this.#position = this.#ending.position;
+    this.#ending = undefined;
   }
 
   /** @internal */
@@ -81,11 +122,19 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
 
   /** @internal */
   protected override onItem(_: PrefixEntry, lastOfPage: boolean): void {
-    if (lastOfPage) this.#position = this.#pageEnd;
+    if (lastOfPage) this.#passPage();
   }
 
   /** @internal */
-  protected override async *pages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
+  protected override goesOnAfter(error: unknown): boolean {
+    const isGap = error instanceof TrimmedError || error instanceof DataLossError;
+    if (!isGap || !error.resume) return false;
+    this.#position = error.resume;
+    return true;
+  }
+
+  /** @internal */
+  protected override async *fetchPages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
     using attempts = new Attempts(this.#nodes, this.#what, signal);
     while (true) {
       let responses = 0;
@@ -99,7 +148,11 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
           const items = this.#newItems(response);
           attempts.answered();
           if (responses > 1 || items.length > 0) attempts.progressed();
-          yield* this.#pagesOf(items, response.position, attempts.signal);
+          const page = emptyPageOf(response);
+          page.caughtUp &&= !this.#caughtUp; // each call says it again
+          this.#caughtUp ||= page.caughtUp;
+          if (!this.placed) this.#position = page.position;
+          yield* this.#partsOf(page, items, attempts.signal);
         }
         return;
       } catch (thrown) {
@@ -109,15 +162,18 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     }
   }
 
-  async *#pagesOf(items: Item[], end: string, signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
+  async *#partsOf(page: PrefixPage, items: Item[], signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
     for (const part of splitAtValues(items, ({ entry }) => entry.valueBytes > 0n)) {
       const last = part.at(-1) as Item;
-      if (last.entry.valueBytes > 0n && !(await this.#loadValue(last, signal))) continue;
-      this.#pageEnd = last === items.at(-1) ? end : this.#position;
-      yield part.map(({ log, logId, entry }) => Object.assign(decodeEntry(entry), { log, logId }));
+      const isGone = last.entry.valueBytes > 0n && !(await this.#loadValue(last, page, signal));
+      if (last === items.at(-1)) this.#ending = page;
+      yield isGone ? [] : part.map(({ log, logId, entry }) => Object.assign(decodeEntry(entry), { log, logId }));
     }
-    this.#position = end;
-    if (items.length === 0) yield [];
+    if (items.length === 0) {
+      this.#ending = page;
+      yield [];
+    }
+    this.#passPage();
   }
 
   #newItems(response: ReadPrefixResponse): Item[] {
@@ -129,20 +185,28 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
         items.push({ log, logId, entry });
         lastLsn = entry.lsn;
       }
+      this.#lastLsns.delete(logId); // moves it to the end
       this.#lastLsns.set(logId, lastLsn);
+    }
+    for (const oldest of this.#lastLsns.keys()) {
+      if (this.#lastLsns.size <= lastLsnsMax) break;
+      this.#lastLsns.delete(oldest);
     }
     return items;
   }
 
-  /** Reports whether the value still exists. The read of a prefix passes over all that is trimmed or deleted. */
-  async #loadValue(item: Item, signal: AbortSignal): Promise<boolean> {
+  /** Reports whether the value still exists. If not, it adds a notice to the page. */
+  async #loadValue(item: Item, page: PrefixPage, signal: AbortSignal): Promise<boolean> {
     const source = { name: item.log, logId: item.logId, incarnation: 0n, maxValueBytes: this.#maxValueBytes };
     try {
       item.entry = { ...item.entry, data: await readValue(this.#nodes, source, item.entry, signal) };
       return true;
     } catch (error) {
-      if (isRefusal(error, "TRIMMED", "DELETED")) return false;
-      throw error;
+      if (!isRefusal(error, "TRIMMED", "DELETED")) throw error;
+      const { log, logId, entry } = item;
+      if (error.reason === "TRIMMED") page.trimmed.push({ log, logId, fromLsn: entry.lsn, toLsn: entry.lsn + 1n });
+      else if (page.deletedLogs.at(-1)?.logId !== logId) page.deletedLogs.push({ log, logId });
+      return false;
     }
   }
 }

@@ -103,7 +103,7 @@ export class Reader extends PageIterator<Entry> {
   }
 
   /** @internal */
-  protected override async *pages(signal: AbortSignal): AsyncGenerator<Entry[], void> {
+  protected override async *fetchPages(signal: AbortSignal): AsyncGenerator<Entry[], void> {
     if (this.#cursor !== undefined) {
       const { opening, position } = await this.#cursors.open(this.#cursor, this.#position ?? this.#start, signal);
       this.#opening = opening;

@@ -92,8 +92,9 @@ function fromEntry({ time, data, key, headers, ...others }: wpd.Entry) {
 function fromError(thrown: unknown) {
   const error = thrown as Error & Partial<wpd.TailMismatchError & wpd.TrimmedError>;
   const isArgumentError = thrown instanceof TypeError || thrown instanceof RangeError;
-  const { message, reason, tail, firstLsn } = error;
-  return { type: isArgumentError ? "ArgumentError" : error.name, refused: thrown instanceof wpd.RefusedError, message, reason, tail, firstLsn };
+  const { message, reason, tail, firstLsn, resume } = error;
+  const type = isArgumentError ? "ArgumentError" : error.name;
+  return { type, refused: thrown instanceof wpd.RefusedError, message, reason, tail, firstLsn, resume };
 }
 
 function startOf({ from, position }: Request): wpd.ReadOptions["from"] {
@@ -144,8 +145,8 @@ const operations: Record<string, (request: Request) => unknown> = {
     return { results: await clientOf(request).appendAtomic(parts) };
   },
   readPrefix(request) {
-    const { prefix, from, position, follow, maxValueBytes } = request;
-    keep(request, clientOf(request).readPrefix(prefix, { from: (position as string | undefined) ?? from, follow, maxValueBytes }));
+    const { prefix, from, position, follow, strict, maxValueBytes } = request;
+    keep(request, clientOf(request).readPrefix(prefix, { from: (position as string | undefined) ?? from, follow, strict, maxValueBytes }));
   },
   info: async (request) => ({ info: fromInfo(await logOf(request).info()) }),
   tail: async (request) => ({ tail: await logOf(request).tail() }),
@@ -202,6 +203,10 @@ const operations: Record<string, (request: Request) => unknown> = {
     } catch (error) {
       return { entries, done: false, position: positionOf(reader), error: fromError(error) };
     }
+  },
+  async nextPage(request) {
+    const { done, value } = await (objects.get(request.on) as wpd.PrefixReader).pages().next();
+    return done ? { done } : { ...value, entries: value.entries.map(fromEntry) };
   },
   close(request) {
     openClients.delete(clientOf(request));

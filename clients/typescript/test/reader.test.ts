@@ -215,3 +215,47 @@ test("the read of a prefix reports a loss after the entries before it", async (t
   await assert.rejects(collect(client.readPrefix(""), lsns), { name: "DataLossError", resume: "p3", message: /in log a/ });
   assert.deepEqual(lsns, [1n]);
 });
+
+test("a page of a prefix has all its entries, its position and its notices", async (t) => {
+  const notices = { deletedLogs: [{ log: "b", logId: 2n }], mayHaveMissed: true, mayRepeat: ["a"] };
+  const entries = [{ lsn: 1n }, { lsn: 3n, valueBytes: 1n }, { lsn: 4n }, { lsn: 6n, valueBytes: 1n }];
+  const { client } = await startFake(t, {
+    readPrefix(call: PrefixRead) {
+      call.write({ position: "p1", caughtUp: true, logs: [{ log: "a", logId: 1n, entries }], ...notices });
+      call.end();
+    },
+    readValue(call: grpc.ServerWritableStream<{ lsn: bigint }, unknown>) {
+      if (call.request.lsn === 3n) call.write({ data: Buffer.from("v") }, () => call.end());
+      else call.emit("error", nodeError(grpc.status.OUT_OF_RANGE, { reason: ErrorReason.ERROR_REASON_TRIMMED }));
+    },
+  });
+  const pages = [];
+  for await (const page of client.readPrefix("").pages()) pages.push({ ...page, entries: page.entries.map(({ lsn }) => lsn) });
+  const trimmed = [{ log: "a", logId: 1n, fromLsn: 6n, toLsn: 7n }];
+  assert.deepEqual(pages, [{ entries: [1n, 3n, 4n], position: "p1", caughtUp: true, trimmed, missedDeletions: [], ...notices }]);
+
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  const reader = client.readPrefix("");
+  assert.deepEqual(await collect(reader), [1n, 3n, 4n]);
+  assert.equal(reader.position, "p1");
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /deleted with unread entries: b; .* trimmed in: a; .* too old/);
+});
+
+for (const [name, code, reason] of [
+  ["TrimmedError", grpc.status.OUT_OF_RANGE, ErrorReason.ERROR_REASON_TRIMMED],
+  ["DataLossError", grpc.status.DATA_LOSS, ErrorReason.ERROR_REASON_DATA_LOSS],
+] as const) {
+  test(`the reader of a prefix goes on after a ${name}`, async (t) => {
+    const { client } = await startFake(t, {
+      readPrefix(call: PrefixRead) {
+        if (call.request.from === "p2") call.write(prefixPage("p3", 9n), () => call.end());
+        else call.emit("error", nodeError(code, { reason, resume: "p2" }));
+      },
+    });
+    const reader = client.readPrefix("", { from: "p1" });
+    await assert.rejects(collect(reader), { name, resume: "p2" });
+    assert.equal(reader.position, "p2");
+    assert.deepEqual(await collect(reader), [9n]);
+  });
+}

@@ -18,7 +18,7 @@ from ._errors import (
     UnknownOutcomeError,
     WpdError,
 )
-from ._values import TLS, AppendResult, Cursor, Entry, LogInfo, NewEntry, Position, PrefixEntry
+from ._values import TLS, AppendResult, Cursor, DeletedLog, Entry, LogInfo, NewEntry, Position, PrefixEntry, PrefixPage, PrefixTrim
 
 __all__ = [
     "TLS",
@@ -28,6 +28,7 @@ __all__ = [
     "Cursor",
     "DataLossError",
     "DeletedError",
+    "DeletedLog",
     "Entry",
     "ExistsError",
     "FencedError",
@@ -37,7 +38,9 @@ __all__ = [
     "NotFoundError",
     "Position",
     "PrefixEntry",
+    "PrefixPage",
     "PrefixReader",
+    "PrefixTrim",
     "Reader",
     "Receipt",
     "RefusedError",

@@ -13,7 +13,7 @@ from ._queue import Batch
 from ._reader import Item, Place
 from ._runtime import Blocking, iterate, run
 from ._snapshot import Source
-from ._values import TLS, AppendResult, Cursor, Entry, Headers, LogInfo, NewEntry, Position, PrefixEntry
+from ._values import TLS, AppendResult, Cursor, Entry, Headers, LogInfo, NewEntry, Position, PrefixEntry, PrefixPage
 
 Self = TypeVar("Self", bound="_Closable")
 Class = TypeVar("Class", bound=type)
@@ -137,7 +137,14 @@ class Reader(_BaseReader[Entry, Position]):
 
 @_documented_by(_prefix.PrefixReader)
 class PrefixReader(_BaseReader[PrefixEntry, str]):
-    pass
+    _core: _prefix.PrefixReader
+
+    def pages(self) -> Iterator[PrefixPage]:
+        try:
+            while page := run(self._core._next_page()):
+                yield page
+        finally:
+            self._core._leave()
 
 
 @_documented_by(_snapshot.Snapshot)

@@ -132,7 +132,7 @@ class Client:
     ) -> PrefixReader:
         """Returns the entries of all logs whose names begin with prefix. start is "earliest", "tail", or a reader's position.
 
-        linearizable=False ends before open transactions, and strict=False accepts missed deletions, as in Log.read.
+        linearizable=False ends before open transactions. strict=False goes on after trimmed entries and missed deletions.
         """
         if not re.fullmatch(r"[A-Za-z0-9_-]+", check.instance("start", start, str)):
             raise ValueError(f'start must be "earliest", "tail" or the position of a prefix reader, not {start!r}')

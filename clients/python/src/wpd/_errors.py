@@ -58,6 +58,8 @@ class TrimmedError(RefusedError):
     """The position is trimmed. The log begins at first_lsn."""
 
     first_lsn: int = 0
+    resume: str = ""
+    """For a read of a prefix, the position after the trimmed entries."""
 
 
 _REFUSALS: dict[str, type[RefusedError]] = {
@@ -125,11 +127,14 @@ class Failure(Exception):
             loss.to_lsn = self.detail.to
             loss.resume = self.detail.resume
             return loss
+        if self.reason == "TRIMMED" and self.detail.resume:
+            message += "; strict=False goes on after all trimmed entries"
         error = refusal(self.reason, message)
         if isinstance(error, TailMismatchError):
             error.tail = self.detail.tail
         if isinstance(error, TrimmedError):
             error.first_lsn = self.detail.first
+            error.resume = self.detail.resume
         return error
 
 

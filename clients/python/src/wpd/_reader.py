@@ -100,17 +100,20 @@ class BaseReader(ABC, Generic[Item, Place]):
         await self._await_start()
         while not self._ready and not self._ended:
             if not self._held:
-                try:
-                    await self._receive()
-                except BaseException:  # Ctrl-C may have dropped a response, so the read must resume from its position
-                    self._download.hang_up()
-                    raise
+                await self._or_hang_up(self._receive())
                 continue
             if self._held[0]._message.value_bytes:
                 await self._release_value()
             while self._held and not self._held[0]._message.value_bytes:
                 self._ready.append(self._held.popleft())
         return not self._ended
+
+    async def _or_hang_up(self, receiving: Awaitable[None]) -> None:
+        try:
+            await receiving
+        except BaseException:  # Ctrl-C may have dropped a response, so the read must resume from its position
+            self._download.hang_up()
+            raise
 
     async def _release_value(self) -> None:
         """Reads the large value that is held first, and makes it ready."""

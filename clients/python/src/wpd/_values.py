@@ -166,6 +166,45 @@ class PrefixEntry(Entry):
         return f"PrefixEntry(log={self.log!r}, {super().__repr__().removeprefix('Entry(')}"
 
 
+@dataclass(frozen=True)
+class DeletedLog:
+    """A log that no longer exists. Another log may have its name by now."""
+
+    log: str
+    log_id: int
+
+
+@dataclass(frozen=True)
+class PrefixTrim:
+    """The entries from from_lsn to before to_lsn were trimmed before the reader got them. from_lsn is 0 if it is unknown."""
+
+    log: str
+    log_id: int
+    from_lsn: int
+    to_lsn: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class PrefixPage:
+    """A part of the read of a prefix. Apply it and store its position in one transaction. It may have no entries."""
+
+    entries: list[PrefixEntry]
+    position: str
+    """A read from here returns exactly the entries after this page, except as its may_repeat says."""
+    caught_up: bool
+    """Set in one page. The reader then has all entries that were acknowledged when it began."""
+    deleted_logs: list[DeletedLog]
+    """The logs that were deleted, or have expired, with entries that the reader has not had."""
+    trimmed: list[PrefixTrim]
+    """The unread entries that were trimmed, where that does not cause a TrimmedError."""
+    may_have_missed: bool
+    """The position is too old for the node to tell whether unread entries were deleted or trimmed."""
+    may_repeat: list[str]
+    """The names of the logs whose entries in this page an earlier reader may have had."""
+    missed_deletions: list[str]
+    """With strict=False, the names of the logs in which compaction may have removed tombstones ahead of the reader."""
+
+
 def log_info(log: pb.Log, linearizable: bool) -> LogInfo:
     if linearizable and log.tail_unconfirmed:  # a node of 0.8.0 does not fail the call
         raise UnavailableError(f"the writer node of log {log.name!r} has not confirmed its tail; linearizable=False accepts an older one")

@@ -866,16 +866,44 @@ class ReadPrefixRequest(_message.Message):
     def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ..., allow_stale: _Optional[bool] = ...) -> None: ...
 
 class ReadPrefixResponse(_message.Message):
-    __slots__ = ("logs", "position", "caught_up", "missed_deletions")
+    __slots__ = ("logs", "position", "caught_up", "missed_deletions", "deleted_logs", "trimmed", "may_have_missed", "may_repeat")
     LOGS_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     MISSED_DELETIONS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_LOGS_FIELD_NUMBER: _ClassVar[int]
+    TRIMMED_FIELD_NUMBER: _ClassVar[int]
+    MAY_HAVE_MISSED_FIELD_NUMBER: _ClassVar[int]
+    MAY_REPEAT_FIELD_NUMBER: _ClassVar[int]
     logs: _containers.RepeatedCompositeFieldContainer[PrefixEntries]
     position: str
     caught_up: bool
     missed_deletions: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, logs: _Optional[_Iterable[_Union[PrefixEntries, _Mapping]]] = ..., position: _Optional[str] = ..., caught_up: _Optional[bool] = ..., missed_deletions: _Optional[_Iterable[str]] = ...) -> None: ...
+    deleted_logs: _containers.RepeatedCompositeFieldContainer[PrefixDeletedLog]
+    trimmed: _containers.RepeatedCompositeFieldContainer[PrefixTrim]
+    may_have_missed: bool
+    may_repeat: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, logs: _Optional[_Iterable[_Union[PrefixEntries, _Mapping]]] = ..., position: _Optional[str] = ..., caught_up: _Optional[bool] = ..., missed_deletions: _Optional[_Iterable[str]] = ..., deleted_logs: _Optional[_Iterable[_Union[PrefixDeletedLog, _Mapping]]] = ..., trimmed: _Optional[_Iterable[_Union[PrefixTrim, _Mapping]]] = ..., may_have_missed: _Optional[bool] = ..., may_repeat: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class PrefixDeletedLog(_message.Message):
+    __slots__ = ("log", "log_id")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ...) -> None: ...
+
+class PrefixTrim(_message.Message):
+    __slots__ = ("log", "log_id", "from_lsn", "to_lsn")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_LSN_FIELD_NUMBER: _ClassVar[int]
+    TO_LSN_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    from_lsn: int
+    to_lsn: int
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ...) -> None: ...
 
 class PrefixEntries(_message.Message):
     __slots__ = ("log", "log_id", "entries")

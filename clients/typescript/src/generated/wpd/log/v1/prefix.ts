@@ -22,6 +22,22 @@ export interface ReadPrefixResponse {
   position: string;
   caughtUp: boolean;
   missedDeletions: string[];
+  deletedLogs: PrefixDeletedLog[];
+  trimmed: PrefixTrim[];
+  mayHaveMissed: boolean;
+  mayRepeat: string[];
+}
+
+export interface PrefixDeletedLog {
+  log: string;
+  logId: bigint;
+}
+
+export interface PrefixTrim {
+  log: string;
+  logId: bigint;
+  fromLsn: bigint;
+  toLsn: bigint;
 }
 
 export interface PrefixEntries {
@@ -134,7 +150,16 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
 };
 
 function createBaseReadPrefixResponse(): ReadPrefixResponse {
-  return { logs: [], position: "", caughtUp: false, missedDeletions: [] };
+  return {
+    logs: [],
+    position: "",
+    caughtUp: false,
+    missedDeletions: [],
+    deletedLogs: [],
+    trimmed: [],
+    mayHaveMissed: false,
+    mayRepeat: [],
+  };
 }
 
 export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
@@ -150,6 +175,18 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
     }
     for (const v of message.missedDeletions) {
       writer.uint32(34).string(v!);
+    }
+    for (const v of message.deletedLogs) {
+      PrefixDeletedLog.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.trimmed) {
+      PrefixTrim.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.mayHaveMissed !== false) {
+      writer.uint32(56).bool(message.mayHaveMissed);
+    }
+    for (const v of message.mayRepeat) {
+      writer.uint32(66).string(v!);
     }
     return writer;
   },
@@ -199,6 +236,38 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
             message.missedDeletions.push(reader.string());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.deletedLogs.push(PrefixDeletedLog.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.trimmed.push(PrefixTrim.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.mayHaveMissed = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.mayRepeat.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -220,6 +289,180 @@ export const ReadPrefixResponse: MessageFns<ReadPrefixResponse> = {
     message.position = object.position ?? "";
     message.caughtUp = object.caughtUp ?? false;
     message.missedDeletions = object.missedDeletions?.map((e) => e) || [];
+    message.deletedLogs = object.deletedLogs?.map((e) => PrefixDeletedLog.fromPartial(e)) || [];
+    message.trimmed = object.trimmed?.map((e) => PrefixTrim.fromPartial(e)) || [];
+    message.mayHaveMissed = object.mayHaveMissed ?? false;
+    message.mayRepeat = object.mayRepeat?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBasePrefixDeletedLog(): PrefixDeletedLog {
+  return { log: "", logId: 0n };
+}
+
+export const PrefixDeletedLog: MessageFns<PrefixDeletedLog> = {
+  encode(message: PrefixDeletedLog, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.log !== "") {
+      writer.uint32(10).string(message.log);
+    }
+    if (message.logId !== 0n) {
+      if (BigInt.asUintN(64, message.logId) !== message.logId) {
+        throw new globalThis.Error("value provided for field message.logId of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.logId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrefixDeletedLog {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrefixDeletedLog();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.log = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.logId = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrefixDeletedLog>): PrefixDeletedLog {
+    return PrefixDeletedLog.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrefixDeletedLog>): PrefixDeletedLog {
+    const message = createBasePrefixDeletedLog();
+    message.log = object.log ?? "";
+    message.logId = (object.logId !== undefined && object.logId !== null) ? BigInt(object.logId) : 0n;
+    return message;
+  },
+};
+
+function createBasePrefixTrim(): PrefixTrim {
+  return { log: "", logId: 0n, fromLsn: 0n, toLsn: 0n };
+}
+
+export const PrefixTrim: MessageFns<PrefixTrim> = {
+  encode(message: PrefixTrim, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.log !== "") {
+      writer.uint32(10).string(message.log);
+    }
+    if (message.logId !== 0n) {
+      if (BigInt.asUintN(64, message.logId) !== message.logId) {
+        throw new globalThis.Error("value provided for field message.logId of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.logId);
+    }
+    if (message.fromLsn !== 0n) {
+      if (BigInt.asUintN(64, message.fromLsn) !== message.fromLsn) {
+        throw new globalThis.Error("value provided for field message.fromLsn of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.fromLsn);
+    }
+    if (message.toLsn !== 0n) {
+      if (BigInt.asUintN(64, message.toLsn) !== message.toLsn) {
+        throw new globalThis.Error("value provided for field message.toLsn of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.toLsn);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrefixTrim {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrefixTrim();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.log = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.logId = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.fromLsn = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.toLsn = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrefixTrim>): PrefixTrim {
+    return PrefixTrim.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrefixTrim>): PrefixTrim {
+    const message = createBasePrefixTrim();
+    message.log = object.log ?? "";
+    message.logId = (object.logId !== undefined && object.logId !== null) ? BigInt(object.logId) : 0n;
+    message.fromLsn = (object.fromLsn !== undefined && object.fromLsn !== null) ? BigInt(object.fromLsn) : 0n;
+    message.toLsn = (object.toLsn !== undefined && object.toLsn !== null) ? BigInt(object.toLsn) : 0n;
     return message;
   },
 };
