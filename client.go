@@ -250,11 +250,11 @@ func (c *Client) openExisting(ctx context.Context, name string, config LogConfig
 		return nil, err
 	}
 	if config.Encrypt {
-		info, err := log.KnownInfo(ctx)
+		existing, err := log.Config(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if !info.Config.Encrypt {
+		if !existing.Encrypt {
 			return nil, fmt.Errorf("%w: log %q exists and is not encrypted; only a new log can be, so choose another name", ErrInvalid, name)
 		}
 		return log, nil

@@ -48,7 +48,20 @@ func (l *Log) KnownInfo(ctx context.Context) (LogInfo, error) {
 	if err := l.client.check(); err != nil {
 		return LogInfo{}, err
 	}
-	return l.client.service.Info(ctx, l.id)
+	return l.client.service.Info(ctx, l.id, api.WithSizes)
+}
+
+// Config returns the log's configuration. Unlike Info, it takes no longer for a large log. Errors: ErrDeleted, ErrUnavailable.
+func (l *Log) Config(ctx context.Context) (LogConfig, error) {
+	info, err := l.infoWithoutSizes(ctx)
+	return info.Config, err
+}
+
+func (l *Log) infoWithoutSizes(ctx context.Context) (LogInfo, error) {
+	if err := l.client.check(); err != nil {
+		return LogInfo{}, err
+	}
+	return l.client.service.Info(ctx, l.id, api.WithoutSizes)
 }
 
 // Configure changes the configuration. It calls change to edit the current one, and calls it again
@@ -56,7 +69,7 @@ func (l *Log) KnownInfo(ctx context.Context) (LogInfo, error) {
 // it was opened with. Errors: ErrInvalid, ErrDeleted.
 func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 	for {
-		info, err := l.KnownInfo(ctx)
+		info, err := l.infoWithoutSizes(ctx)
 		if err != nil {
 			return err
 		}

@@ -190,7 +190,7 @@ func (m *model) Lookup(_ context.Context, name string) (logservice.Found, error)
 	return logservice.Found{}, api.ErrNotFound
 }
 
-func (m *model) Info(_ context.Context, id fragment.LogID) (api.LogInfo, error) {
+func (m *model) Info(_ context.Context, id fragment.LogID, _ api.Detail) (api.LogInfo, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l, err := m.logLocked(id)

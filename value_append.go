@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/largevalue"
 	"github.com/wpd-io/wpd/wal/retries"
 )
@@ -229,7 +230,7 @@ func (w *Writer) checkChunks(ctx context.Context, value largevalue.Value, o appe
 // append, it waits for a service that is unavailable.
 func (w *Writer) infoForValue(ctx context.Context) (info LogInfo, _ error) {
 	err := w.whileUnavailable(ctx, func() (err error) {
-		info, err = w.service.Info(ctx, w.log) // Log.Info would refuse while Client.Close waits for the value
+		info, err = w.service.Info(ctx, w.log, api.WithoutSizes) // Log.Info would refuse while Client.Close waits for the value
 		return err
 	})
 	if err != nil {

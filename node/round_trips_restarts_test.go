@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 var restarts = flag.Int("restarts", 0, "of TestRoundTripsAfterRestarts; 0: 40, or 400 at full size")
@@ -42,6 +43,22 @@ var firstCalls = []struct {
 			}
 		}
 		return nil
+	}},
+	{"config", "a", func(s *distantSite, log *wpd.Log) error {
+		before := node.StoreRequests(s.node)
+		_, err := log.Config(s.t.Context())
+		assert.LessOrEqual(s.t, node.StoreRequests(s.node)-before, uint64(5))
+		return err
+	}},
+	{"HTTP's HEAD", "a", func(s *distantSite, log *wpd.Log) error {
+		return errOf(node.Logs(s.node).Streams().Do(s.t.Context(), streams.Request{Log: log.ID()}))
+	}},
+	{"Kafka's offset by time", "a", func(s *distantSite, log *wpd.Log) error {
+		tail, err := log.Tail(s.t.Context())
+		if err == nil {
+			_, _, err = node.Logs(s.node).RowsByRecordTime(s.t.Context(), log.ID(), 1, tail, time.Now().UnixMilli())
+		}
+		return err
 	}},
 	{"configure", "a", func(s *distantSite, log *wpd.Log) error {
 		return log.Configure(s.t.Context(), func(c *wpd.LogConfig) { c.EntryBytesMax = 4096 })
@@ -74,7 +91,7 @@ var firstCalls = []struct {
 		return errOf(log.Fork(s.t.Context(), "other-fork", wpd.ForkOptions{}))
 	}},
 	{"append", "b", func(s *distantSite, log *wpd.Log) error {
-		if _, err := log.KnownInfo(s.t.Context()); err != nil { // as wpd append does
+		if _, err := log.Config(s.t.Context()); err != nil { // as wpd append does
 			return err
 		}
 		w := openWriter(s.t, log)

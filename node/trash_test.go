@@ -141,7 +141,7 @@ func TestUndoOfACleanedLogAndItsFork(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []wpd.LSN{12}, restored.Tails)
 		l.hasTable()
-		_, err = node.Router(c.node).Info(t.Context(), bound.ID())
+		_, err = node.Router(c.node).Info(t.Context(), bound.ID(), api.WithSizes)
 		require.ErrorIs(t, err, api.ErrDeleted)
 	})
 }

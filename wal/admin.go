@@ -95,25 +95,25 @@ func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 }
 
 // Info implements logservice.Catalog.
-func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
+func (s *Service) Info(ctx context.Context, id fragment.LogID, detail api.Detail) (api.LogInfo, error) {
 	s.meta.CatchUp(ctx)
-	return s.info(ctx, id)
+	return infoAsOf(ctx, s, id, time.Now(), detail)
 }
 
 // info describes a log from this node's metadata. It reads every index that holds a part of the log.
 func (s *Service) info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	return infoAsOf(ctx, s, id, time.Now())
+	return infoAsOf(ctx, s, id, time.Now(), api.WithSizes)
 }
 
 // infoAsOf is info for a call that began earlier.
-func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Time) (info api.LogInfo, err error) {
+func infoAsOf(ctx context.Context, s *Service, id fragment.LogID, called time.Time, detail api.Detail) (info api.LogInfo, err error) {
 	err = s.meta.RetryStale(ctx, func() error {
 		l, err := s.logs.acquire(ctx, id)
 		if err != nil {
 			return err
 		}
 		defer l.release()
-		info, err = s.reads.Describe(ctx, l.read, called, infoOf)
+		info, err = s.reads.Describe(ctx, l.read, called, detail, infoOf)
 		return err
 	})
 	if err == nil {

@@ -30,7 +30,7 @@ func (g *group) of(name string, id fragment.LogID) *fsm.Chain {
 // configure switches whether a log has a chain of its own.
 func (g *group) configure(m *member, id fragment.LogID, dedicated bool) {
 	g.Helper()
-	info, err := m.Info(g.Context(), id)
+	info, err := m.Info(g.Context(), id, api.WithSizes)
 	require.NoError(g, err)
 	info.Config.Dedicated = dedicated
 	_, err = m.Configure(g.Context(), id, info.ConfigVersion, info.Config)
@@ -47,7 +47,7 @@ func TestDedicated(t *testing.T) {
 		o, p := a.producer(hot, "p"), a.producer(cold, "p")
 		a.send(cold, batch(p, 1, "cold")).at(1)
 		c := g.of("a", hot)
-		info, err := a.Info(g.Context(), hot)
+		info, err := a.Info(g.Context(), hot, api.WithSizes)
 		require.NoError(g, err)
 		require.Equal(g, c.Epoch, info.Epoch)
 		require.True(g, info.Config.Dedicated)
@@ -111,7 +111,7 @@ func TestSwitchDedicated(t *testing.T) {
 		epochs := map[fragment.Epoch]bool{}
 		for i := range 6 {
 			time.Sleep(300 * time.Millisecond)
-			info, err := a.Info(g.Context(), id)
+			info, err := a.Info(g.Context(), id, api.WithSizes)
 			require.NoError(g, err)
 			require.Equal(g, i%2 == 1, info.Epoch != a.Epoch(), "switch %d", i)
 			epochs[info.Epoch] = true
@@ -151,13 +151,13 @@ func TestChainsMax(t *testing.T) {
 		g.configure(a, ids[3], true)
 		time.Sleep(time.Minute)
 		a.send(ids[3], batch(o, 1, "stays")).at(1)
-		info, err := a.Info(g.Context(), ids[3])
+		info, err := a.Info(g.Context(), ids[3], api.WithSizes)
 		require.NoError(g, err)
 		require.Equal(g, a.Epoch(), info.Epoch)
 
 		require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: ids[0]}))
 		time.Sleep(2 * time.Minute)
-		info, err = a.Info(g.Context(), ids[3])
+		info, err = a.Info(g.Context(), ids[3], api.WithSizes)
 		require.NoError(g, err)
 		require.NotEqual(g, a.Epoch(), info.Epoch, "there is room now")
 		a.send(ids[3], batch(o, 2, "moved")).at(2)

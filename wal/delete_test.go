@@ -175,11 +175,11 @@ func TestHeardOfConfiguration(t *testing.T) {
 		o := a.producer(id, "p")
 		large := string(make([]byte, 5<<20))
 		require.NotNil(g, failsAs[*api.LimitError](a.send(id, batch(o, 1, large))))
-		info, err := b.Info(g.Context(), id)
+		info, err := b.Info(g.Context(), id, api.WithSizes)
 		require.NoError(g, err)
 		g.meta.must(g, fsm.NewConfigureLog(id, info.ConfigVersion, fsm.LogConfig{EntryBytesMax: 8 << 20}))
 		a.send(id, batch(o, 1, large)).at(1) // at once: before it refuses, it asks
-		require.Equal(g, info.ConfigVersion+1, func() uint64 { i, _ := a.Info(g.Context(), id); return i.ConfigVersion }())
+		require.Equal(g, info.ConfigVersion+1, func() uint64 { i, _ := a.Info(g.Context(), id, api.WithSizes); return i.ConfigVersion }())
 	}, "a", "b")
 }
 

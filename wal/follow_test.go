@@ -125,10 +125,10 @@ func TestReadsAnywhere(t *testing.T) {
 		require.NoError(g, err)
 		require.EqualValues(g, 21, tail)
 		require.Less(g, age, 10*time.Second)
-		there, err := a.Info(ctx, id)
+		there, err := a.Info(ctx, id, api.WithSizes)
 		require.NoError(g, err)
 		for _, m := range []*member{b, c} {
-			here, err := m.Info(ctx, id)
+			here, err := m.Info(ctx, id, api.WithSizes)
 			require.NoError(g, err)
 			require.Equal(g, there, here)
 			require.Equal(g, "a", here.Writer)

@@ -148,7 +148,7 @@ func byPlaceInIndexes(a, b *fsm.Log) int {
 // listedInfo is infoAsOf, but leaves an idle log out of the table of logs. A listing would otherwise put all of them in.
 func listedInfo(ctx context.Context, s *Service, id fragment.LogID, called time.Time) (info api.LogInfo, err error) {
 	if s.tasks.Err() != nil || s.logs.known(id) != nil {
-		return infoAsOf(ctx, s, id, called)
+		return infoAsOf(ctx, s, id, called, api.WithSizes)
 	}
 	var idle bool
 	err = s.meta.RetryStale(ctx, func() (err error) {
@@ -159,7 +159,7 @@ func listedInfo(ctx context.Context, s *Service, id fragment.LogID, called time.
 		return api.LogInfo{}, err
 	}
 	if !idle {
-		return infoAsOf(ctx, s, id, called)
+		return infoAsOf(ctx, s, id, called, api.WithSizes)
 	}
 	s.meta.View(func(m *fsm.State) { info.AcceptedLosses = visibility.DescribeLosses(m, id) })
 	return info, nil

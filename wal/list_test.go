@@ -63,7 +63,7 @@ func TestListingOfIdleLogsReadsIndexesOnce(t *testing.T) {
 		require.NoError(g, err)
 		require.Len(g, listed, logs)
 		for _, have := range listed {
-			want, err := c.Info(g.Context(), have.ID)
+			want, err := c.Info(g.Context(), have.ID, api.WithSizes)
 			require.NoError(g, err)
 			require.Equal(g, want, have)
 			require.Equal(g, have.ID == closed.id, have.Closed)

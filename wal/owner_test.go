@@ -29,7 +29,7 @@ func TestElsewhere(t *testing.T) {
 		elsewhere(g, b.Delete(g.Context(), logservice.Delete{Log: id}), "a")
 		require.NoError(g, b.Release(g.Context(), id), "it does not write the log")
 
-		info, err := a.Info(g.Context(), id)
+		info, err := a.Info(g.Context(), id, api.WithSizes)
 		require.NoError(g, err)
 		require.Equal(g, "a", info.Writer)
 		require.Equal(g, a.Epoch(), info.Epoch)

@@ -25,7 +25,7 @@ func TestTrimmedBeforeHeardOf(t *testing.T) {
 		w.puts(10)
 		require.NoError(g, a.Trim(ctx, logservice.Trim{Log: id, Before: 12}))
 
-		info, err := b.Info(ctx, id)
+		info, err := b.Info(ctx, id, api.WithSizes)
 		require.NoError(g, err)
 		require.EqualValues(g, 12, info.First)
 		require.EqualValues(g, 12, info.Tail, "of the 15 entries, it has heard of 5")

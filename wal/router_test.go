@@ -214,8 +214,8 @@ func (r *router) Lookup(ctx context.Context, name string) (logservice.Found, err
 	return logservice.Found{ID: id}, err
 }
 
-func (r *router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	return ask(ctx, r, log, func(m *member) (api.LogInfo, error) { return m.Info(ctx, log) })
+func (r *router) Info(ctx context.Context, log fragment.LogID, detail api.Detail) (api.LogInfo, error) {
+	return ask(ctx, r, log, func(m *member) (api.LogInfo, error) { return m.Info(ctx, log, detail) })
 }
 
 func (r *router) List(ctx context.Context, q logservice.Listing) ([]api.LogInfo, error) {

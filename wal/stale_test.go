@@ -57,7 +57,7 @@ func TestSlowReaderAcrossCollection(t *testing.T) {
 						require.ErrorIs(g, err, segment.ErrStale)
 						require.ErrorIs(g, err, api.ErrUnavailable)
 						got = append(got, more...)
-						_, err = m.Info(g.Context(), id)
+						_, err = m.Info(g.Context(), id, api.WithSizes)
 						require.ErrorIs(g, err, segment.ErrStale, "a deleted index is not rebuilt")
 						_, err = m.Read(g.Context(), api.ReadRequest{Log: id, From: api.FromTime, Time: 1})
 						require.ErrorIs(g, err, api.ErrUnavailable)

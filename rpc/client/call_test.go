@@ -200,7 +200,7 @@ func TestCallNonsense(t *testing.T) {
 	}).serve(t)
 	s := f.client(t)
 	for i = range logs {
-		_, err := s.Info(t.Context(), 1)
+		_, err := s.Info(t.Context(), 1, api.WithSizes)
 		require.ErrorContains(t, err, "nonsense", "%d", i)
 		if logs[i].GetId() == 0 {
 			_, err = s.Lookup(t.Context(), "a")

@@ -63,8 +63,8 @@ func (s *Service) learn(id fragment.LogID, m *logv1.Log) {
 }
 
 // Info implements logservice.Catalog.
-func (s *Service) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: uint64(log)}, AllowStale: true}
+func (s *Service) Info(ctx context.Context, log fragment.LogID, detail api.Detail) (api.LogInfo, error) {
+	q := &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: uint64(log)}, AllowStale: true, IdOnly: detail == api.WithoutSizes}
 	a, err := askLog(ctx, s.pool, idempotent, q, logv1.LogServiceClient.GetLog)
 	return s.logOf(a.GetLog(), err)
 }

@@ -28,7 +28,7 @@ func TestRoutes(t *testing.T) {
 			_, err := s.OpenProducer(w.t.Context(), api.OpenRequest{Log: 7})
 			return err
 		},
-		"info":   func(w *town, s *client.Service) error { _, err := s.Info(w.t.Context(), 7); return err },
+		"info":   func(w *town, s *client.Service) error { _, err := s.Info(w.t.Context(), 7, api.WithSizes); return err },
 		"lookup": func(w *town, s *client.Service) error { _, err := s.Lookup(w.t.Context(), "log"); return err },
 		"hint": func(w *town, s *client.Service) error {
 			w.nodes[0].hints = true

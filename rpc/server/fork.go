@@ -27,7 +27,7 @@ func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*lo
 	if m := r.GetConfig(); m != nil {
 		q.Config = new(rpc.ConfigFrom(m))
 		if inherited := logsettings.Inherited(m); len(inherited) > 0 { // the client does not know these settings
-			source, err := s.logs.Info(ctx, q.Source)
+			source, err := s.logs.Info(ctx, q.Source, api.WithoutSizes)
 			if err != nil {
 				return nil, err
 			}

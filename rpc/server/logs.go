@@ -111,8 +111,11 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 
 // describe returns the description that r asks for.
 func (l *logService) describe(ctx context.Context, log fragment.LogID, r *logv1.GetLogRequest) (api.LogInfo, error) {
-	if r.GetAllowStale() || r.GetIdOnly() {
-		return l.logs().Info(ctx, log)
+	if r.GetIdOnly() {
+		return l.logs().Info(ctx, log, api.WithoutSizes)
+	}
+	if r.GetAllowStale() {
+		return l.logs().Info(ctx, log, api.WithSizes)
 	}
 	info, err := logservice.Describe(ctx, l.logs(), log)
 	if err != nil {

@@ -21,7 +21,7 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 	if len(absent) == 0 {
 		return config, nil
 	}
-	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
+	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()), api.WithoutSizes)
 	if err != nil {
 		return api.LogConfig{}, err
 	}

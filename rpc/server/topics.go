@@ -145,7 +145,7 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 	g.SetLimit(partitionsAtOnce)
 	for i, p := range t.Partitions {
 		g.Go(func() error {
-			info, err := s.logs.Info(ctx, p.Log)
+			info, err := s.logs.Info(ctx, p.Log, api.WithSizes)
 			m := &logv1.Partition{Log: p.Name, LogId: uint64(p.Log), FirstLsn: uint64(info.First), TailLsn: uint64(info.Tail), Bytes: info.Bytes, Writer: info.Writer}
 			m.Cleaning, m.ForkLsn = rpc.LogTo(info).GetCleaning(), uint64(info.Fork.At)
 			m.TailUnconfirmed = info.TailUnconfirmed

@@ -43,6 +43,17 @@ type LogConfig struct {
 	ProducerExpiry time.Duration
 }
 
+// Detail says how much of a LogInfo a call needs.
+type Detail int
+
+const (
+	// WithSizes reads every index that holds a part of the log.
+	WithSizes Detail = iota
+	// WithoutSizes may leave out Bytes, TrimmedBytes, LastAppend, Fork.SharedBytes and Cleaning.UncleanedBytes. It reads
+	// at most the index that says where the log ends.
+	WithoutSizes
+)
+
 // LogInfo describes a log.
 type LogInfo struct {
 	Name          string

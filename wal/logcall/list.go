@@ -46,7 +46,7 @@ func listScope(ctx context.Context, logs logservice.Logs, scope auth.Scope, r lo
 	var info api.LogInfo
 	found, err := logs.Lookup(ctx, scope.Name)
 	if err == nil && r.AllowStale {
-		info, err = logs.Info(ctx, found.ID)
+		info, err = logs.Info(ctx, found.ID, api.WithSizes)
 	} else if err == nil {
 		info, err = logservice.Describe(ctx, logs, found.ID)
 	}

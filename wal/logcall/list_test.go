@@ -43,7 +43,7 @@ func (c catalog) Lookup(_ context.Context, name string) (logservice.Found, error
 	return logservice.Found{ID: fragment.LogID(i)}, nil
 }
 
-func (c catalog) Info(_ context.Context, log fragment.LogID) (api.LogInfo, error) {
+func (c catalog) Info(_ context.Context, log fragment.LogID, _ api.Detail) (api.LogInfo, error) {
 	return api.LogInfo{Name: c.names[log]}, nil
 }
 

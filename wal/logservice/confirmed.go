@@ -25,7 +25,7 @@ func Describe(ctx context.Context, s Logs, log fragment.LogID) (api.LogInfo, err
 	if errors.Is(unconfirmed, api.ErrClosed) || errors.Is(unconfirmed, context.Canceled) { // as at a superseded node
 		return api.LogInfo{}, unconfirmed
 	}
-	info, err := s.Info(ctx, log)
+	info, err := s.Info(ctx, log, api.WithSizes)
 	if err != nil {
 		return api.LogInfo{}, err
 	}

@@ -17,7 +17,7 @@ type laggingNode struct {
 	writerErr error
 }
 
-func (laggingNode) Info(context.Context, fragment.LogID) (api.LogInfo, error) {
+func (laggingNode) Info(context.Context, fragment.LogID, api.Detail) (api.LogInfo, error) {
 	return api.LogInfo{Name: "orders", Tail: 5}, nil
 }
 

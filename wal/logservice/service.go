@@ -87,7 +87,7 @@ type Catalog interface {
 	Lookup(ctx context.Context, name string) (Found, error)
 	// Info describes a log, including all changes made before the call. If no leader answers soon, it returns what the node
 	// knows. Errors: ErrDeleted; ErrUnavailable if the log's size cannot be read from the store.
-	Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error)
+	Info(ctx context.Context, log fragment.LogID, detail api.Detail) (api.LogInfo, error)
 	// List returns a page of logs, by name.
 	List(ctx context.Context, r Listing) ([]api.LogInfo, error)
 	// ListWritten answers another node's List. A row needs only Name, ID, First, Tail and Epoch.

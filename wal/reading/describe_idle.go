@@ -23,7 +23,7 @@ func (s *Service) DescribeIdle(ctx context.Context, id fragment.LogID, infoOf fu
 	l := NewLog(st.Log, nil)
 	l.PublishUploaded(state.End)
 	l.PublishState(state)
-	info, err := s.describeAt(ctx, l, st, infoOf)
+	info, err := s.describeAt(ctx, l, st, api.WithSizes, infoOf)
 	return info, true, err
 }
 

@@ -16,7 +16,7 @@ import (
 
 // Describe completes the description that infoOf makes of a log's metadata: its writer, tail, extents
 // and sizes. The tail's age is counted from called. Errors: metadata.ErrStale, among others.
-func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
+func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, detail api.Detail, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
 	if err := s.Load(ctx, l); err != nil {
 		return api.LogInfo{}, err
 	}
@@ -32,11 +32,11 @@ func (s *Service) Describe(ctx context.Context, l *Log, called time.Time, infoOf
 			return api.LogInfo{}, err
 		}
 	}
-	return s.describeAt(ctx, l, st, infoOf)
+	return s.describeAt(ctx, l, st, detail, infoOf)
 }
 
 // describeAt is Describe for a log whose tail is loaded.
-func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
+func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, detail api.Detail, infoOf func(*fsm.Log) api.LogInfo) (_ api.LogInfo, err error) {
 	m, info := st.Log.Unpacked(), infoOf(st.Log)
 	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
@@ -58,9 +58,11 @@ func (s *Service) describeAt(ctx context.Context, l *Log, st chains.Location, in
 			info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
 		}
 	}
-	size, err := s.sizeOf(ctx, l, m, &info)
-	if err != nil {
-		return api.LogInfo{}, err
+	var size size
+	if detail == api.WithSizes {
+		if size, err = s.sizeOf(ctx, l, m, &info); err != nil {
+			return api.LogInfo{}, err
+		}
 	}
 	info.Bytes += size.own
 	info.TrimmedBytes += size.trimmed

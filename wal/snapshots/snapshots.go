@@ -32,7 +32,7 @@ type Service struct {
 	// AwaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError, api.ErrNotFound.
 	AwaitUploaded func(ctx context.Context, log fragment.LogID, before fragment.LSN) error
 	// Info is that of logservice.Logs.
-	Info func(ctx context.Context, log fragment.LogID) (api.LogInfo, error)
+	Info func(ctx context.Context, log fragment.LogID, detail api.Detail) (api.LogInfo, error)
 	// ValueStart returns where the large value begins that a trim before lsn would cut, or else lsn.
 	ValueStart func(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
 	// Unfinished is kept from call to call.
@@ -246,7 +246,7 @@ func (s Service) Expire(ctx context.Context) error {
 	})
 	var errs []error
 	for _, data := range old {
-		info, err := s.Info(ctx, data.ID)
+		info, err := s.Info(ctx, data.ID, api.WithSizes)
 		if err == nil && info.LastAppend.Before(cutoff) {
 			owner, _ := fsm.SnapshotOwner(data.Name)
 			s.Meta.Logger.Info("deleting an abandoned snapshot", "log_id", owner, "snapshot", data.ID, "bytes", info.Bytes)

@@ -53,25 +53,25 @@ func appendToLog(ctx context.Context, log *wpd.Log, in io.Reader, disconnect fun
 // openWriter opens a writer, and finds out where to go on. It
 // returns how many bytes of the input fit into an entry.
 func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, err error) {
-	info, err := log.KnownInfo(ctx)
+	config, err := log.Config(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if limit, err = dataLimit(info.Config, a.Headers); err != nil {
+	if limit, err = dataLimit(config, a.Headers); err != nil {
 		return 0, err
 	}
 	_, keyInHeaders := (wpd.Entry{Headers: a.Headers}).Key()
 	mayHaveKeys := keyInHeaders || a.Keys.Given() || a.Format == "json"
-	if info.Config.Compaction.Enabled && !mayHaveKeys {
+	if config.Compaction.Enabled && !mayHaveKeys {
 		fmt.Fprintf(a.Streams.Err, "warning: log %s is compacted by key, and cleaning never removes entries without one; see --key and --key-separator\n", a.Name)
-	} else if a.Keys.Tombstone && !info.Config.Compaction.Enabled {
+	} else if a.Keys.Tombstone && !config.Compaction.Enabled {
 		fmt.Fprintf(a.Streams.Err, "warning: log %s is not compacted by key, so the values before a tombstone stay readable\n", a.Name)
 	}
 	a.writer, err = a.writerOf(ctx, log)
 	if err != nil {
 		return 0, err
 	}
-	a.batchBytesMax = fragment.Limits{EntryBytesMax: int(info.Config.EntryBytesMax)}.BatchBytesMax()
+	a.batchBytesMax = fragment.Limits{EntryBytesMax: int(config.EntryBytesMax)}.BatchBytesMax()
 	stored := a.writer.Stored()
 	if a.Resume {
 		a.last, err = findLastStored(ctx, log, a.Producer, stored)

@@ -277,7 +277,7 @@ func TestInternalLogsAreHidden(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(time.Second)
 		const name, id = "$cursors/01", 2
-		_, err = p.Node(0).Node().Logs().Info(p.ctx, id)
+		_, err = p.Node(0).Node().Logs().Info(p.ctx, id, api.WithSizes)
 		require.NoError(t, err, "the shard exists")
 
 		for info, err := range p.Client().Logs(p.world.ctx, "") {

@@ -84,6 +84,9 @@ var methodCalls = []logCall{
 	{name: "Log.KnownInfo", by: byID, method: func(c goCall) error {
 		return errOf(c.log.KnownInfo(c.ctx))
 	}},
+	{name: "Log.Config", by: byID, method: func(c goCall) error {
+		return errOf(c.log.Config(c.ctx))
+	}},
 	{name: "Log.Configure", by: byID, method: func(c goCall) error {
 		return c.log.Configure(c.ctx, func(*wpd.LogConfig) {})
 	}},

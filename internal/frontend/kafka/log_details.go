@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/topics"
 )
 
@@ -96,7 +97,7 @@ func (h *adminHandler) addLogStates(ctx context.Context, r *request, resp *kmsg.
 }
 
 func (h *adminHandler) examineLog(ctx context.Context, log fragment.LogID, s *logState) error {
-	info, err := h.logs.Info(ctx, log)
+	info, err := h.logs.Info(ctx, log, api.WithoutSizes)
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (h *adminHandler) sizes(ctx context.Context, r *request, asked []kmsg.Descr
 		}
 		for i := range led {
 			g.Go(func() error {
-				info, err := h.logs.Info(ctx, t.Partitions[led[i].Partition].Log)
+				info, err := h.logs.Info(ctx, t.Partitions[led[i].Partition].Log, api.WithSizes)
 				if errors.Is(err, api.ErrNotFound) {
 					return nil // deleted meanwhile, so it has no bytes
 				}

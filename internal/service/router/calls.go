@@ -43,14 +43,16 @@ func (s *Router) Lookup(ctx context.Context, name string) (logservice.Found, err
 }
 
 // Info implements logservice.Catalog.
-func (s *Router) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
+func (s *Router) Info(ctx context.Context, log fragment.LogID, detail api.Detail) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) {
 		_, addr := s.journalWriter(log)
-		info, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (api.LogInfo, error) { return writer.Info(ctx, log) })
+		info, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (api.LogInfo, error) {
+			return writer.Info(ctx, log, detail)
+		})
 		if done {
 			return info, err
 		}
-		if info, err = l.Info(ctx, log); err == nil {
+		if info, err = l.Info(ctx, log, detail); err == nil {
 			s.addWritersTail(ctx, &info)
 		}
 		return info, err

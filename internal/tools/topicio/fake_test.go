@@ -77,7 +77,7 @@ func (s *fakeService) Lookup(_ context.Context, name string) (logservice.Found, 
 	return logservice.Found{}, api.ErrNotFound
 }
 
-func (s *fakeService) Info(_ context.Context, id fragment.LogID) (api.LogInfo, error) {
+func (s *fakeService) Info(_ context.Context, id fragment.LogID, _ api.Detail) (api.LogInfo, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.logs[id-1]

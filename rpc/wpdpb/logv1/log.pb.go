@@ -1473,7 +1473,7 @@ type GetLogRequest struct {
 	//	*GetLogRequest_Id
 	Log isGetLogRequest_Log `protobuf_oneof:"log"`
 	// Of a log asked for by name, tell only name, id, writer_addr, importing and a journal log's durability. All else may
-	// take requests to the object store.
+	// take requests to the object store. Of a log asked for by id, leave out the sizes and the time of the last append.
 	IdOnly bool `protobuf:"varint,3,opt,name=id_only,json=idOnly,proto3" json:"id_only,omitempty"`
 	// Answer with what the node knows. Otherwise it confirms the tail first, as GetTail does by default.
 	AllowStale    bool `protobuf:"varint,4,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/importing"
 )
 
@@ -159,7 +160,7 @@ func TestListingAgreesWithInfo(t *testing.T) {
 			}
 			require.Len(t, listed, 24)
 			for _, info := range listed {
-				want, err := c.Node(i).Node().Logs().Info(ctx, info.ID)
+				want, err := c.Node(i).Node().Logs().Info(ctx, info.ID, api.WithSizes)
 				require.NoError(t, err)
 				require.Equal(t, want, info)
 			}
