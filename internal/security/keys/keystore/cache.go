@@ -32,6 +32,8 @@ const (
 
 	// auditEvery is how often a node asks the key store for erasures that its metadata do not show.
 	auditEvery = 30 * time.Second
+	// auditSkipsMax bounds how many audits in a row the owner of a large key store leaves out.
+	auditSkipsMax = int(time.Hour/auditEvery) - 1
 
 	prefetchEvery = time.Second
 	// missingRetry keeps the prefetch from asking for lost keys all the time. A use asks at once.
@@ -80,6 +82,8 @@ type Cache struct {
 	missing map[keys.ID]time.Time // keys that logs use and the store lacks, and when it said so
 	lacking int                   // keys that logs use, and that the last prefetch could not load
 	drops   uint64                // counts dropped keys
+	// destroyed has the keys that this node has erased lately, or has tried to, and when. See Sweep.
+	destroyed map[keys.ID]time.Time
 }
 
 type cached struct {
@@ -92,7 +96,8 @@ type cached struct {
 func NewCache(store *Store, log *slog.Logger) *Cache {
 	return &Cache{
 		store: store, log: log, keep: keptMax, cached: make(map[keys.ID]*cached), missing: make(map[keys.ID]time.Time),
-		private: sync.OnceValue(func() hpke.PrivateKey { return must(deliveryKEM.GenerateKey()) }),
+		destroyed: make(map[keys.ID]time.Time),
+		private:   sync.OnceValue(func() hpke.PrivateKey { return must(deliveryKEM.GenerateKey()) }),
 	}
 }
 
@@ -225,6 +230,7 @@ func (c *Cache) Destroy(ctx context.Context, id keys.ID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dropLocked(id)
+	c.destroyed[id] = time.Now()
 	return err
 }
 
@@ -248,11 +254,7 @@ func (c *Cache) Run(ctx context.Context, m Metadata) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { c.keepLoaded(ctx, m) })
-	wg.Go(func() {
-		for retry.Sleep(ctx, auditEvery) == nil {
-			c.audit(ctx, m)
-		}
-	})
+	wg.Go(func() { c.keepAuditing(ctx, m) })
 	for retry.Sleep(ctx, checkEvery) == nil {
 		if held, _ := c.Counts(); held > 0 {
 			c.evict()
@@ -278,20 +280,41 @@ func (c *Cache) evict() {
 	}
 }
 
-// audit drops the keys that were erased although logs use them. An outage of the key store drops none.
-func (c *Cache) audit(ctx context.Context, m Metadata) {
+// keepAuditing spends about one page of a listing in auditEvery while the cluster owns the key store, because the
+// metadata then show the erasures.
+func (c *Cache) keepAuditing(ctx context.Context, m Metadata) {
+	skips := 0
+	for retry.Sleep(ctx, auditEvery) == nil {
+		if skips > 0 && c.isOwner(ctx) {
+			skips--
+			continue
+		}
+		cost := c.audit(ctx, m)
+		skips = min(cost/pageNames-1, auditSkipsMax)
+	}
+}
+
+func (c *Cache) isOwner(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	claim, _ := c.Claim() // the cache is unlocked
+	return claim != nil && claim.Check(ctx) == nil
+}
+
+// audit drops the keys that were erased although logs use them. An outage of the key store drops none. cost is that of findIDs.
+func (c *Cache) audit(ctx context.Context, m Metadata) (cost int) {
 	ctx, cancel := context.WithTimeout(ctx, auditEvery)
 	defer cancel()
 	if claim, _ := c.Claim(); claim != nil && claim.Refusal() != nil && claim.Check(ctx) == nil {
 		c.log.Info("this cluster owns the key store now")
 	}
 	if held, lacking := c.Counts(); held+lacking == 0 {
-		return
+		return 0
 	}
-	erased, err := c.unlocked().ids(ctx, erasedPrefix)
+	erased, cost, err := c.unlocked().findIDs(ctx, erasedPrefix, c.audited())
 	if err != nil {
 		c.log.Debug("cannot look for erased keys", "err", err)
-		return
+		return cost
 	}
 	used := m.Used(slices.Collect(maps.Keys(erased)))
 	maps.DeleteFunc(erased, func(id keys.ID, _ bool) bool { return !used[id] })
@@ -301,6 +324,14 @@ func (c *Cache) audit(ctx context.Context, m Metadata) {
 	for id := range erased {
 		c.dropLocked(id)
 	}
+	return cost
+}
+
+// audited returns the keys that are held, and those that the last audit has found erased.
+func (c *Cache) audited() []keys.ID {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return slices.AppendSeq(slices.Collect(maps.Keys(c.cached)), maps.Keys(c.erased))
 }
 
 // check confirms the cached keys, and drops the others.
@@ -341,12 +372,13 @@ func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed
 	}
 	bounded, cancel = context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	erased, err := c.unlocked().ids(bounded, erasedPrefix)
+	held := c.held()
+	erased, _, err := c.unlocked().findIDs(bounded, erasedPrefix, held)
 	if err == nil {
 		err = c.unlocked().checkPresent(bounded)
 	}
 	needed = make(map[keys.ID]bool)
-	for _, id := range c.held() {
+	for _, id := range held {
 		needed[id] = !erased[id]
 	}
 	return asOf, needed, err

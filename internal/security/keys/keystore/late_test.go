@@ -37,7 +37,8 @@ func TestLateCreateBringsNoErasedKeyBack(t *testing.T) {
 
 		_, err := s.Get(ctx, erased.ID())
 		requireOnly(t, err, keys.ErrErased)
-		require.NoError(t, NewCache(s, slog.New(slog.DiscardHandler)).sweep(ctx))
+		_, sweepErr := NewCache(s, slog.New(slog.DiscardHandler)).sweep(ctx, true)
+		require.NoError(t, sweepErr)
 		require.Equal(t, []string{keysPrefix + kept.ID().String()}, p.Keys(keysPrefix))
 	})
 }
@@ -61,7 +62,8 @@ func TestLateCreateBringsNoMasterKeyBack(t *testing.T) {
 			requireOnly(t, at.opens(t, master(2)), keys.ErrWrongMaster)
 		}
 		must(s.Backup(ctx, copied.bucket))
-		require.NoError(t, NewCache(s, slog.New(slog.DiscardHandler)).sweep(ctx))
+		_, sweepErr := NewCache(s, slog.New(slog.DiscardHandler)).sweep(ctx, true)
+		require.NoError(t, sweepErr)
 		for _, at := range []*place{p, copied} {
 			require.Len(t, at.Keys(masterPrefix), 2)
 			require.NoError(t, at.opens(t, master(3)))

@@ -93,20 +93,6 @@ func (o objects) delete(ctx context.Context, key string) error {
 	return o.failure(ctx, o.bucket.Delete(bounded, key))
 }
 
-// ids returns the key ids below a prefix. Other names are not wpd's, such as a file manager's files.
-func (o objects) ids(ctx context.Context, prefix string) (map[keys.ID]bool, error) {
-	ids := make(map[keys.ID]bool)
-	for key, err := range o.bucket.List(ctx, prefix, "") {
-		if err != nil {
-			return nil, o.failure(ctx, err)
-		}
-		if id, err := keys.ParseID(strings.TrimPrefix(key, prefix)); err == nil && key == prefix+id.String() {
-			ids[id] = true
-		}
-	}
-	return ids, nil
-}
-
 // numbered lists the generations below a prefix, oldest first.
 func (o objects) numbered(ctx context.Context, prefix string) (all []uint64, _ error) {
 	bounded, cancel := operationContext(ctx)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/wpd-io/wpd/blobstore"
@@ -72,7 +73,7 @@ func (s *Start) CheckComplete(ctx context.Context, used map[keys.ID]bool) error 
 		if len(lacking) == 0 {
 			return nil
 		}
-		listed, err := s.place.ids(ctx, prefix)
+		listed, _, err := s.place.findIDs(ctx, prefix, slices.Collect(maps.Keys(lacking)))
 		if err != nil {
 			return err
 		}
