@@ -62,8 +62,8 @@ func (c *chat) streamsLeft() uint64 {
 
 // frontEnd returns the HTTP API of a node. A node's own listener needs a real socket, which would stop a bubble's clock.
 // So this one is put on the node's router, as the node does it, but checks no tokens.
-func (c *chat) frontEnd(ctx context.Context, i int) (*httpapi.Server, error) {
-	service := c.cluster.Node(i).Node().Client().Service()
+func (w *world) frontEnd(ctx context.Context, i int) (*httpapi.Server, error) {
+	service := w.cluster.Node(i).Node().Client().Service()
 	routed, ok := service.(interface{ Streams() *router.Streams })
 	if !ok {
 		return nil, fmt.Errorf("the service of a node's client is a %T, which has no streams", service)
@@ -160,8 +160,11 @@ func (c *conversation) follow(ctx context.Context) error {
 }
 
 func (c *conversation) request(ctx context.Context, method, query string, body []byte) *http.Request {
-	target := fmt.Sprintf("http://localhost/v1/stream/chat/%d%s", c.number, query)
-	r := httptest.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	return streamRequest(ctx, method, fmt.Sprint("chat/", c.number), query, body)
+}
+
+func streamRequest(ctx context.Context, method, stream, query string, body []byte) *http.Request {
+	r := httptest.NewRequestWithContext(ctx, method, "http://localhost/v1/stream/"+stream+query, bytes.NewReader(body))
 	r.Header.Set("Content-Type", "application/octet-stream")
 	return r
 }

@@ -13,6 +13,8 @@
 //   - chat creates ten HTTP streams a second, each with three appends, a follower and a time to live of a minute.
 //   - budget is chat with a request budget of $50.
 //   - bulk imports and replays 1 GB.
+//   - churn creates, uses and removes logs: plain, encrypted, erased and forked ones, HTTP streams and topics. It compares
+//     what the nodes request within -age, and what they hold, after -logs logs and after three times as many.
 //
 // TestShort runs each program briefly, and bounds its counts. TestLong runs only with -age, and prints a report:
 //

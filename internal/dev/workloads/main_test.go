@@ -67,6 +67,7 @@ var programs = []struct {
 	{"chat", runChatWithoutBudget},
 	{"budget", runChatWithBudget},
 	{"bulk", runBulk},
+	{"churn", runChurn},
 }
 
 func TestLong(t *testing.T) {

@@ -21,10 +21,11 @@ const (
 	toJournals                  // to the journal buckets
 	backupSource                // by a backup, to the main bucket
 	backupTarget
+	toKeyStore
 	accounts
 )
 
-var accountNames = [accounts]string{"nodes", "timed reads", "journal buckets", "backup source", "backup target"}
+var accountNames = [accounts]string{"nodes", "timed reads", "journal buckets", "backup source", "backup target", "key store"}
 
 // A kind is a kind of object.
 type kind int

@@ -62,6 +62,16 @@ var shortRuns = []struct {
 		"replay: bytes fetched ÷ appended":     1.6, // a hedge may fetch one of six fragments twice
 		"copied by compaction with gc run, MB": 4,   // the first or the last fragment may be small
 	}},
+	// For each log that is gone. In so short a run, the chain still has its state, and the metadata its name.
+	{"churn", runChurn, options{setup: embedded, age: time.Minute, logs: 180}, figures{
+		"idle: requests":  0.1,
+		"busy: requests":  0.1,
+		"goroutines":      0.05,
+		"heap: bytes":     2500,
+		"metadata: bytes": 60,
+		"bucket: objects": 0.1,
+		"bucket: bytes":   800,
+	}},
 }
 
 func TestShort(t *testing.T) {

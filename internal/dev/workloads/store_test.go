@@ -117,6 +117,17 @@ func (m *memory) size() (objects int, bytes, heap int64) {
 	return m.objects.Len(), m.bytes, m.heap
 }
 
+// all returns the objects in the order of their keys.
+func (m *memory) all() (all []object) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.objects.Ascend(func(o object) bool {
+		all = append(all, o)
+		return true
+	})
+	return all
+}
+
 // sizeOf returns 0 for a missing object.
 func (m *memory) sizeOf(key string) int64 {
 	m.mu.Lock()

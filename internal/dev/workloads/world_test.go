@@ -29,6 +29,8 @@ type needs struct {
 	journals      bool // a stateless node gets three journal buckets
 	kafka         bool
 	requestBudget int
+	encryption    bool
+	smallCache    bool // so that the heap shows what else the node keeps
 }
 
 // A world is one deployment, with its stores and what was measured on it. Its methods are for the test's goroutine,
@@ -48,6 +50,7 @@ type world struct {
 	bucket       blobstore.Raw
 	journalZones []blobstore.Raw
 	backupBucket blobstore.Raw
+	keyStore     blobstore.Raw // nil unless the program needs encryption
 	kills        int
 
 	mu        sync.Mutex
@@ -72,6 +75,9 @@ func newWorld(t *testing.T, o options, n needs) *world {
 
 	w.bucket = w.newStore(slowedS3(o.latency))
 	w.backupBucket = w.newStore(slowedS3(o.latency))
+	if n.encryption {
+		w.keyStore = w.newStore(slowedS3(o.latency))
+	}
 	if n.journals && o.setup != cluster {
 		for zone := range 3 {
 			w.journalZones = append(w.journalZones, w.newStore(cloudmodel.Zonal(zone == 0)))
@@ -137,6 +143,12 @@ func (w *world) configure(c *node.Config) {
 	c.Store = w.open(w.bucket, byNodes, p)
 	for _, zone := range w.journalZones {
 		c.JournalStores = append(c.JournalStores, w.open(zone, toJournals, p))
+	}
+	if w.encryption {
+		c.Encryption = node.EncryptionConfig{Store: w.open(w.keyStore, toKeyStore, p), MasterKey: make([]byte, 32)}
+	}
+	if w.smallCache {
+		c.Log.CacheBytes = 64 << 10
 	}
 	if w.setup != cluster {
 		c.Stateless = true
