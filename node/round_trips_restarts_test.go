@@ -104,15 +104,24 @@ var firstCalls = []struct {
 func TestRoundTripsAfterRestarts(t *testing.T) {
 	t.Parallel()
 	chains := cmp.Or(*restarts, testenv.Pick(40, 400))
-	most := 10
+	most, mostWithCuts := 10, 30
 	if chains > 40 {
-		most = 20
+		most, mostWithCuts = 20, 80
 	}
+	t.Run("one index each", func(t *testing.T) {
+		checkFirstCalls(t, siteShape{entries: 2 * chains * len(siteLogs), chains: chains}, most)
+	})
+	// A search among the extents then searches among the cuts of each that it visits.
+	t.Run("with cuts", func(t *testing.T) {
+		checkFirstCalls(t, siteShape{entries: 4 * chains * len(siteLogs), chains: chains, cutFragments: 3}, mostWithCuts)
+	})
+}
+
+func checkFirstCalls(t *testing.T, shape siteShape, most int) {
 	const delay = time.Second // as in roundTrips
 	fixed := cloudmodel.Latency{P50: delay, P95: delay, P99: delay, P999: delay}
 	profile := cloudmodel.Profile{Create: fixed, Read: fixed, List: fixed, Delete: fixed}
 	bubble.Test(t, func(t *testing.T) {
-		shape := siteShape{entries: 2 * chains * len(siteLogs), chains: chains}
 		s := newDistantSite(t, shape, func(raw blobstore.Raw) blobstore.Raw { return cloudmodel.New(raw, profile, 1) })
 		s.fill()
 		source, err := s.node.Client().Log(t.Context(), "c")
@@ -125,7 +134,7 @@ func TestRoundTripsAfterRestarts(t *testing.T) {
 			log, err := s.node.Client().Log(t.Context(), c.log)
 			require.NoError(t, err)
 			trips := int(timeOf(func() { require.NoError(t, c.call(s, log), c.name) }) / delay)
-			t.Logf("%s: %d round trips after %d restarts", c.name, trips, chains)
+			t.Logf("%s: %d round trips after %d restarts", c.name, trips, shape.chains)
 			assert.LessOrEqual(t, trips, most, c.name)
 		}
 	})

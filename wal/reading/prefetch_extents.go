@@ -16,13 +16,12 @@ type extentsAhead []fragment.LSN
 // extentsToLoad returns how many extents after at should have their indexes loaded, once rows are looked up there. If they are
 // like this one, they hold twice the slices that the reader prefetches. So the indexes are there when the prefetch gets to them.
 func extentsToLoad(at place, rows []fragment.Row, depth int) int {
-	switch {
-	case depth == 0, at.to == 0, rows[len(rows)-1].End() < at.to:
+	if depth == 0 || at.to == 0 || rows[len(rows)-1].End() < at.to {
 		return 0
-	case rows[0].First > at.attachment.First: // the extent's length is not known
-		return 1
 	}
-	return max(1, 2*depth/len(rows))
+	// The extent's earlier slices are probably like these.
+	slices := float64(len(rows)) * float64(at.to-at.attachment.First) / float64(at.to-rows[0].First)
+	return max(1, int(2*float64(depth)/max(slices, 1)))
 }
 
 // load makes sure that the indexes of n extents from an LSN on are asked for, as far as they begin before end.
@@ -47,7 +46,11 @@ func (a *extentsAhead) load(s *Service, l *Log, from, end fragment.LSN, n int) {
 		}
 		first := from
 		s.tasks.Go(func() {
-			_, _, _ = s.rows(s.tasks.Context(), l, first, 1) // a failure shows when the reader looks them up
+			_, rows, _ := s.rows(s.tasks.Context(), l, first, plannedMax) // a failure shows when the reader looks them up
+			goesOn := len(rows) > 0 && len(rows) < plannedMax && rows[len(rows)-1].End() < x.End
+			if goesOn { // in other indexes
+				s.loadExtent(x, rows[len(rows)-1].End())
+			}
 		})
 		from = x.End
 		*a = append(*a, from)
