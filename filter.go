@@ -133,6 +133,7 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	}
 	page, err := whileOpen(ctx, r.client, r.filter.stream.Next)
 	r.noteIncarnation()
+	r.shareHistory(page.Next)
 	if err == nil {
 		r.done = r.warner.checkDeletions(r.pos, page.Cleaned)
 		if r.done != nil {

@@ -77,6 +77,9 @@ func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*
 		if o.Incarnation != nil {
 			r.Level.Incarnation = *o.Incarnation
 		}
+		if o.History != nil {
+			r.History = *o.History
+		}
 	case api.FromTime:
 		r.Time = microsOf(p.time)
 	}
@@ -93,6 +96,7 @@ func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*
 	if r.Limit != 0 {
 		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
 			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
+			r.History = reader.historyAt(at)
 			return l.client.service.Read(ctx, r)
 		}
 	}
@@ -106,7 +110,8 @@ func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*
 // durable. Errors: io.EOF at the end (To, Until, Limit, or the durable tail without Follow);
 // *DataLossError, after which the next call continues after the lost entries; *TrimmedError (the
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
-// ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
+// ends before the reader's position); ErrInvalid (the bucket was put back to such a copy without a
+// recovery, and new entries have passed the position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
 // may be repeated. Without AllowIncomplete, also *OpenTransactionError, *UnconfirmedTailError,
 // *MissedDeletionsError and *ReplacedValuesError.
@@ -293,6 +298,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 	}
 	c, err := whileOpen(ctx, r.client, r.stream.Next)
 	r.noteIncarnation()
+	r.shareHistory(c.To)
 	switch {
 	case err == nil && r.restorer != nil && r.restorer.missesDeletions(r.pos, c.Cleaned):
 		c.Buffer.Free()
@@ -362,6 +368,28 @@ func (r *Reader) noteIncarnation() {
 func (r *Reader) shareIncarnation(at *uint64) {
 	r.shared = at
 	r.noteIncarnation()
+}
+
+// historyAt returns a mark that covers the entries before a position that the stream has reached.
+func (r *Reader) historyAt(next LSN) api.HistoryMark {
+	switch {
+	case r.remote != nil:
+		return r.remote.History()
+	case r.client.node != nil:
+		return r.client.node.HistoryAt(r.log, next)
+	}
+	return api.HistoryMark{}
+}
+
+// shareHistory keeps the mark of api.WithHistory up to date. next is 0 if the stream has not moved.
+func (r *Reader) shareHistory(next LSN) {
+	shared := r.warner.options.History
+	if shared == nil {
+		return
+	}
+	if mark := r.historyAt(next); mark.Chain != 0 {
+		*shared = mark
+	}
 }
 
 // noteLoss remembers err if it is the first loss.

@@ -219,6 +219,7 @@ func ReadTo(r api.ReadRequest) *logv1.ReadRequest {
 		Limit: r.Limit, Follow: r.Follow, Level: LevelTo(r.Level), Uncommitted: r.Uncommitted,
 		WholeLog: r.WholeLog, WholeTopic: r.WholeTopic, KafkaBatches: true, Sparse: true,
 	}
+	m.Level.History = r.History.String()
 	for _, f := range froms {
 		if f.a == r.From {
 			m.From = f.m
@@ -228,11 +229,15 @@ func ReadTo(r api.ReadRequest) *logv1.ReadRequest {
 	return m
 }
 
-// ReadFrom refuses, with ErrInvalid, a position that it does not know and
+// ReadFrom refuses, with ErrInvalid, a position that it does not know, a malformed history, and
 // times before 1970.
 func ReadFrom(m *logv1.ReadRequest) (api.ReadRequest, error) {
 	if m.GetTimeMicros() < 0 || m.GetUntilMicros() < 0 {
 		return api.ReadRequest{}, fmt.Errorf("%w: a time before 1970", api.ErrInvalid)
+	}
+	history, err := api.ParseHistory(m.GetLevel().GetHistory())
+	if err != nil {
+		return api.ReadRequest{}, err
 	}
 	for _, f := range froms {
 		if f.m == m.GetFrom() {
@@ -240,7 +245,7 @@ func ReadFrom(m *logv1.ReadRequest) (api.ReadRequest, error) {
 				Log: fragment.LogID(m.GetLogId()), From: f.a, Value: m.GetValue(), Time: fragment.Micros(m.GetTimeMicros()),
 				To: fragment.LSN(m.GetToLsn()), Until: fragment.Micros(m.GetUntilMicros()),
 				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelFrom(m.GetLevel(), m.GetFollow()),
-				Uncommitted: m.GetUncommitted(), WholeLog: m.GetWholeLog(), WholeTopic: m.GetWholeTopic(),
+				Uncommitted: m.GetUncommitted(), WholeLog: m.GetWholeLog(), WholeTopic: m.GetWholeTopic(), History: history,
 			}, nil
 		}
 	}

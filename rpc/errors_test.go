@@ -272,6 +272,7 @@ func TestConvert(t *testing.T) {
 	require.NotZero(t, LevelFrom(LevelTo(api.Level{MaxLag: 1})).MaxLag, "a tiny bound is a bound")
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
 		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, Uncommitted: true, WholeLog: true, WholeTopic: true}
+		read.History = api.HistoryMark{Next: 7, Chain: 8 << 24}
 		read.Memory = &api.ReadMemory{BorrowChunks: true}
 		if from != api.FromEarliest {
 			filled(t, read)
@@ -281,7 +282,7 @@ func TestConvert(t *testing.T) {
 		read.Memory = nil // it stays in its process
 		require.Equal(t, read, got)
 	}
-	for _, m := range []*logv1.ReadRequest{{From: 99}, {TimeMicros: -1}, {UntilMicros: -1}} {
+	for _, m := range []*logv1.ReadRequest{{From: 99}, {TimeMicros: -1}, {UntilMicros: -1}, {Level: &logv1.Level{History: "x"}}} {
 		_, err := ReadFrom(m)
 		require.ErrorIs(t, err, api.ErrInvalid)
 	}

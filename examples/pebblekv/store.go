@@ -82,7 +82,7 @@ func (s *store) follow(ctx context.Context, log *wpd.Log, caughtUp func(next wpd
 		if err != nil {
 			return err
 		}
-		if err := s.apply(entries, r.Position()); err != nil {
+		if err := s.apply(entries, r.Position(), r.Origin()); err != nil {
 			return err
 		}
 	}
@@ -115,8 +115,11 @@ func (s *store) resume(ctx context.Context, log *wpd.Log) (wpd.LSN, error) {
 }
 
 // apply executes entries in one batch, and then answers the requests that wait for them.
-func (s *store) apply(entries []wpd.Entry, next wpd.LSN) error {
+func (s *store) apply(entries []wpd.Entry, next wpd.LSN, origin string) error {
 	b := s.db.NewIndexedBatch()
+	if err := b.Set(originKey, []byte(origin), nil); err != nil {
+		return err
+	}
 	results := make(map[string]bool, len(entries))
 	for _, e := range entries {
 		var c command

@@ -35,6 +35,7 @@ type feed struct {
 	next   fragment.LSN // what must come next
 
 	incarnation uint64 // of the cluster
+	history     string // the mark of start
 	sick        bool   // the node said so at the start
 
 	items chan item       // closed at the end
@@ -43,9 +44,10 @@ type feed struct {
 
 // item is a chunk or an error. The error is a data loss or, in the last item, the reason why the stream ended.
 type item struct {
-	chunk api.Chunk
-	err   error
-	last  bool
+	chunk   api.Chunk
+	history string // the mark of the chunk's end
+	err     error
+	last    bool
 }
 
 // openFeed opens a feed at a node, as long as ctx allows.
@@ -97,6 +99,7 @@ func (f *feed) open(ctx context.Context) (err error) {
 	f.next = f.start
 	f.writer = start.Start.GetWriterAddr()
 	f.incarnation = start.Start.GetIncarnation()
+	f.history = start.Start.GetHistory()
 	f.sick = start.Start.GetSick()
 	if want := f.r.Value; f.start == 0 || f.r.From == api.FromLSN && uint64(f.start) != want {
 		return protocolErrorf("a read starts at LSN %d", f.start)
@@ -157,7 +160,7 @@ func (f *feed) receive() item {
 			c.Batches = nil
 			c.Buffer.Free()
 		}
-		return item{c, err, err != nil}
+		return item{chunk: c, history: kind.Chunk.GetHistory(), err: err, last: err != nil}
 	case *logv1.ReadResponse_Loss:
 		loss, ok := errors.AsType[*api.DataLossError](rpc.FromError(kind.Loss))
 		if !ok || loss.Log != f.r.Log || loss.From != f.next || loss.To <= loss.From {

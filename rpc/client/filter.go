@@ -72,6 +72,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	st.call = &filterCall{pagedCall: call, before: st.counts, warnings: st.warnings}
 	st.moved(fragment.LSN(first.GetNextLsn()))
 	st.r.Level.Incarnation = first.GetIncarnation()
+	noteHistory(&st.r.ReadRequest, first.GetHistory())
 	return nil
 }
 
@@ -104,6 +105,9 @@ func (st *filterStream) Position() fragment.LSN { return fragment.LSN(st.r.Value
 
 // Incarnation is that of stream.
 func (st *filterStream) Incarnation() uint64 { return st.r.Level.Incarnation }
+
+// History implements logservice.Remote.
+func (st *filterStream) History() api.HistoryMark { return st.r.History }
 
 // Next implements api.FilterStream.
 func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
@@ -166,6 +170,7 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 	st.outage = outage{}
 	st.counts, st.warnings = page.Counts, page.Warnings
 	st.moved(page.Next)
+	noteHistory(&st.r.ReadRequest, m.GetHistory())
 	if st.r.Limit != 0 {
 		st.r.Limit -= matched
 		st.ended = st.r.Limit == 0

@@ -50,6 +50,7 @@ func (st *stream) open(ctx context.Context, n *node) error {
 	st.feed = f
 	st.moved(f.start)
 	st.r.Level.Incarnation = f.incarnation
+	noteHistory(&st.r, f.history)
 	if f.writer != "" && st.r.Follow {
 		st.goToWriter(ctx, f)
 	}
@@ -94,6 +95,16 @@ func (st *stream) Position() fragment.LSN { return fragment.LSN(st.r.Value) }
 // Incarnation returns the cluster's incarnation in which Position was last known to be valid.
 func (st *stream) Incarnation() uint64 { return st.r.Level.Incarnation }
 
+// History implements logservice.Remote.
+func (st *stream) History() api.HistoryMark { return st.r.History }
+
+// noteHistory takes the mark of a response. Without one that it understands, the read resumes with the one before.
+func noteHistory(r *api.ReadRequest, text string) {
+	if mark, err := api.ParseHistory(text); err == nil && mark.Chain != 0 {
+		r.History = mark
+	}
+}
+
 // Next implements api.Stream.
 func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 	st.outage.renewDeadline()
@@ -132,6 +143,7 @@ func (st *stream) take(x item) (again bool, err error) {
 	case x.err == nil:
 		st.outage = outage{}
 		st.moved(x.chunk.To)
+		noteHistory(&st.r, x.history)
 		if st.r.Limit != 0 {
 			st.r.Limit -= x.chunk.Count() // the feed has checked that it is within the limit
 			st.ended = st.r.Limit == 0

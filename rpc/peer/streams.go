@@ -73,10 +73,12 @@ func (c *Client) Stream(ctx context.Context, to health.Callee, r streams.Request
 		}
 		return streams.Result{}, c.broken(ctx, to.Addr, true, err)
 	}
+	history, _ := api.ParseHistory(a.GetHistory()) // a node sends no malformed one, and the post is stored
 	return streams.Result{
 		Verdict: streams.Verdict(a.GetVerdict()), Tail: fragment.LSN(a.GetTailLsn()), Closed: a.GetClosed(),
 		Epoch: a.GetEpoch(), Next: a.GetNext(), Expires: fragment.Micros(a.GetExpiresMicros()), Unstable: fragment.LSN(a.GetUnstable()), Skips: a.GetSkips(),
 		Time: fragment.Micros(a.GetTimeMicros()), Durability: api.Durability(a.GetDurability()), Partitions: int(a.GetPartitions()),
+		History: history,
 	}, nil
 }
 
@@ -149,5 +151,6 @@ func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, pee
 	return call.SendAndClose(&peerv1.DoResponse{
 		Verdict: uint32(a.Verdict), TailLsn: uint64(a.Tail), Closed: a.Closed, Epoch: a.Epoch, Next: a.Next, ExpiresMicros: int64(a.Expires),
 		Unstable: uint64(a.Unstable), Skips: a.Skips, TimeMicros: int64(a.Time), Durability: uint32(a.Durability), Partitions: uint32(a.Partitions),
+		History: a.History.String(),
 	})
 }

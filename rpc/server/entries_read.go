@@ -38,6 +38,7 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 		return &logv1.ReadEntriesResponse{
 			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.Incarnation(),
 			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log), TombstonesFrom: check.tombstonesFrom(),
+			History: x.s.logs.HistoryAt(r.Log, p.Next).String(),
 		}
 	})
 }
@@ -69,6 +70,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 			},
 			Warnings: p.Warnings, Incarnation: x.s.logs.Incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
 			TombstonesFrom: check.tombstonesFrom(),
+			History:        x.s.logs.HistoryAt(r.Log, p.Next).String(),
 		}
 	})
 }

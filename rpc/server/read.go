@@ -101,6 +101,7 @@ func (x *reading) all() error {
 	start := &logv1.ReadStart{
 		Position:    uint64(x.at),
 		Incarnation: x.s.logs.Incarnation(),
+		History:     x.s.logs.HistoryAt(x.r.Log, x.at).String(),
 		WriterAddr:  logservice.ReadsAt(src),
 		Sick:        x.s.logs.Withdrawal().ReadFailure() != nil,
 	}
@@ -131,6 +132,7 @@ func (x *reading) chunk() error {
 		x.now.end()
 	}
 	x.mu.Unlock()
+	c.History = x.s.logs.HistoryAt(x.r.Log, fragment.LSN(c.GetToLsn())).String()
 	if err := x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Chunk{Chunk: c}}); err != nil {
 		return err
 	}

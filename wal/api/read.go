@@ -63,6 +63,9 @@ type ReadRequest struct {
 	// named no partition: a topic that has grown from one has the name of its partition 0. A follower fails when it
 	// notices the growth.
 	WholeTopic bool
+	// History is a mark that the caller got with its position. If the log has other entries before it, the error
+	// is ErrOtherHistory.
+	History HistoryMark
 	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
 	Memory *ReadMemory
 }

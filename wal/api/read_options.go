@@ -24,8 +24,9 @@ type ReaderOptions struct {
 	LargeValues bool
 	AsStored    bool // see AsStored
 
-	Deletions   *Deletions // see WithDeletions; may be nil
-	Incarnation *uint64    // see WithIncarnation; may be nil
+	Deletions   *Deletions   // see WithDeletions; may be nil
+	Incarnation *uint64      // see WithIncarnation; may be nil
+	History     *HistoryMark // see WithHistory; may be nil
 
 	BeforeFetch *func(fragment.LSN) // see BeforeFetch; may be nil
 }
@@ -47,6 +48,11 @@ func WithDeletions(d *Deletions) func(*ReaderOptions) {
 // So a restore from a backup between two readers is noticed.
 func WithIncarnation(at *uint64) func(*ReaderOptions) {
 	return func(o *ReaderOptions) { o.Incarnation = at }
+}
+
+// WithHistory is WithIncarnation for the mark of the reader's position. That may lie beyond the entries that were returned.
+func WithHistory(at *HistoryMark) func(*ReaderOptions) {
+	return func(o *ReaderOptions) { o.History = at }
 }
 
 // BeforeFetch is a wpd.ReadOption for a reader without a filter. Next calls f with the reader's position before it asks

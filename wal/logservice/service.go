@@ -50,6 +50,8 @@ type Router interface {
 type Node interface {
 	// Incarnation returns the cluster's, or 0 if it is not known. See api.Level.
 	Incarnation() uint64
+	// HistoryAt returns the mark of a position that a read at this node has reached. It does not wait.
+	HistoryAt(log fragment.LogID, next fragment.LSN) api.HistoryMark
 	// Refusal returns the error of all calls once a newer instance or a recovery has replaced the node, and nil before.
 	Refusal() error
 	// Explain adds that cause to the error of a call that it has interrupted.

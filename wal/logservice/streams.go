@@ -12,7 +12,19 @@ const TrailerTailUnconfirmed = "wpd-tail-unconfirmed"
 
 // Remote is a stream that comes over the network. Only such a stream knows its cluster's incarnation, because a client
 // in the node's process does not outlive a recovery.
-type Remote interface{ Incarnation() uint64 }
+type Remote interface {
+	Incarnation() uint64
+	// History returns the last mark that the node has sent, or else that of the request.
+	History() api.HistoryMark
+}
+
+// HistoryOf returns that of a Remote stream, and is zero for any other.
+func HistoryOf(stream api.Stream) api.HistoryMark {
+	if remote, ok := stream.(Remote); ok {
+		return remote.History()
+	}
+	return api.HistoryMark{}
+}
 
 // Routed is a stream of the router.
 type Routed interface {

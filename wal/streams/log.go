@@ -28,6 +28,8 @@ type Log struct {
 	Cluster     fragment.ClusterID
 	Incarnation uint64 // its id; see positions.History
 	Level       uint64 // the cluster's feature level
+	// HistoryAt is that of logservice.Node. nil: positions have no marks.
+	HistoryAt func(fragment.LogID, fragment.LSN) api.HistoryMark
 }
 
 // Creation describes a new log.

@@ -97,6 +97,8 @@ type Result struct {
 	// has them.
 	Time       fragment.Micros
 	Durability api.Durability
+	// History is the mark of Tail. Only the answer to another node has it.
+	History api.HistoryMark
 }
 
 // Decide applies the protocol's rules to a post. state may be nil. For a post that is to be

@@ -19,7 +19,8 @@ type Place struct {
 	N    uint64 // the LSN, or the number of entries
 	Time time.Time
 
-	TombstonesFrom wpd.LSN // see wpd.Resume
+	TombstonesFrom wpd.LSN         // see wpd.Resume
+	History        api.HistoryMark // of an LSN that a read has printed
 }
 
 const (
@@ -32,12 +33,24 @@ const (
 
 // ParsePlace reads the value of --from.
 func ParsePlace(s string, now time.Time) (Place, error) {
-	rest, tombstonesFrom := CutTombstonesFrom(s)
+	rest, history := cutHistory(s)
+	rest, tombstonesFrom := CutTombstonesFrom(rest)
 	start, err := syntax.ParseStart(rest, now)
 	if err != nil {
 		return Place{}, fmt.Errorf("--from is %q; %w", s, err)
 	}
-	return Place{start.From, start.N, start.Time, tombstonesFrom}, nil
+	return Place{start.From, start.N, start.Time, tombstonesFrom, history}, nil
+}
+
+// cutHistory splits an LSN such as 17h6a1b2c3 or 17t500h6a1b2c3, which an interrupted read has printed.
+// It returns any other text unchanged.
+func cutHistory(s string) (rest string, history api.HistoryMark) {
+	digits := s[:len(s)-len(strings.TrimLeft(s, "0123456789"))]
+	lsn, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil {
+		return s, history
+	}
+	return api.CutHistory(s, wpd.LSN(lsn))
 }
 
 // CutTombstonesFrom splits an LSN or offset such as 17t500, which an interrupted first read of a compacted log has printed.

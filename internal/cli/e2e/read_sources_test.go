@@ -113,6 +113,9 @@ func TestEveryReadFlagHasARow(t *testing.T) {
 	}
 }
 
+// historyInAdvice matches an LSN with its mark, which is random, and which a read of a bucket does not print.
+var historyInAdvice = regexp.MustCompile(`(--from \d+(t\d+)?)h\w+`)
+
 // TestReadFlagsWithEverySource compares the output and exit code of each row with a file in testdata/read. The sources
 // are the topic t and the log that is its partition 0, each at a node and in the bucket.
 func TestReadFlagsWithEverySource(t *testing.T) {
@@ -245,6 +248,7 @@ func (w *readWorld) describe(row string) string {
 				result += "    " + line
 			}
 		}
+		result = historyInAdvice.ReplaceAllString(result, "$1")
 		return varying.ReplaceAllString(strings.NewReplacer(names...).Replace(result), "*")
 	}
 	var text strings.Builder

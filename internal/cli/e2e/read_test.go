@@ -158,7 +158,7 @@ func TestTailFromNowOn(t *testing.T) {
 			code, rest := p.End()
 			require.Equal(t, exit.Interrupted, code, p.Said())
 			require.NotContains(t, rest, "old")
-			require.Regexp(t, `^read \d+ entr(y|ies); to go on: wpd read a --follow --from \d+\nwpd tail: interrupted\n$`, p.Said())
+			require.Regexp(t, `^read \d+ entr(y|ies); to go on: wpd read a --follow --from \d+h\w+\nwpd tail: interrupted\n$`, p.Said())
 			return
 		default:
 		}

@@ -130,6 +130,7 @@ var kinds = []kind{
 	{isDamaged(fragment.ClusterKey), DataLoss, "if the bucket is wpd's, " + tryClusterObject},
 	{isDamaged(fragment.IncarnationsPrefix()), DataLoss, tryCopyOr + "stop all nodes and run wpd cluster recover"},
 	{isLostEnd, DataLoss, tryLostEnd},
+	{api.IsOtherHistory, DataLoss, "--from earliest reads it anew; --from with a time before the copy was made reads all that may differ"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, TryVerify},
 	{errs.Has[*segment.LostError], DataLoss, TryVerify},

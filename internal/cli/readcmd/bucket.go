@@ -19,6 +19,9 @@ import (
 // ReadFromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
 // the log, or promise that the entries are recent.
 func ReadFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *RunOptions) error {
+	if err := l.CheckHistory(s.From.History); err != nil {
+		return err
+	}
 	out := newReadOutput(s)
 	out.subject = "log " + l.Ref()
 	out.takeValuesFromBucket(ctx, b, l)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/base/errs"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/retries"
 )
 
@@ -33,7 +34,9 @@ func readFromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *
 	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
 	s.catchUp(ctx, log)
 	l := &nodeLog{out: out, log: log, began: time.Now()}
-	if l.reader, err = log.Reader(ctx, s.From.Position(), s.readerOptions(out)...); err != nil {
+	out.history = s.From.History
+	opts := append(s.readerOptions(out), api.WithHistory(&out.history))
+	if l.reader, err = log.Reader(ctx, s.From.Position(), opts...); err != nil {
 		return err
 	}
 	defer l.reader.Close() //nolint:errcheck // nothing was written

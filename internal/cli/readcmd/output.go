@@ -33,10 +33,11 @@ type readOutput struct {
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
-	tracked    api.Deletions // by the reader
-	held       bool          // the reader has ended at an open transaction
-	incomplete error         // why a strict read fails at its end
-	lastNote   func()        // says what comes after the summary; may be nil
+	tracked    api.Deletions   // by the reader
+	history    api.HistoryMark // likewise; zero in a read with a cursor, or of a bucket
+	held       bool            // the reader has ended at an open transaction
+	incomplete error           // why a strict read fails at its end
+	lastNote   func()          // says what comes after the summary; may be nil
 
 	pipe     *cursorPipe // nil: no cursor waits for the reader of a pipe
 	values   largeValues
@@ -173,18 +174,21 @@ func (o *readOutput) conclude(err error, stopped func(error) error) error {
 func (o *readOutput) stoppedInLog(next wpd.LSN, err error) error {
 	said := o.done()
 	if o.values.failed != 0 {
+		o.history = api.HistoryMark{} // the advice names LSNs of the value, and not the reader's position
 		fmt.Fprintln(o.streams.Err, said)
 		return o.adviseOnValue(err, o.resume)
 	}
 	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
 	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
 	case beyond != nil && beyond.Restored:
+		o.history = api.HistoryMark{} // it is of the lost entries
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), o.resume(beyond.Tail)+" starts at the first new entry")
 	case ok:
+		o.history = api.HistoryMark{} // no entry before the new start is left
 		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")
 	case errors.Is(err, wpd.ErrNotFound):
 		err = exit.Advise(err, "wpd log list shows the logs that exist; a new log of the same name starts at LSN 1")
-	case beyond != nil, errs.Has[*wpd.MissedDeletionsError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
+	case beyond != nil, api.IsOtherHistory(err), errs.Has[*wpd.MissedDeletionsError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
 	default:
 		said += "; to go on: " + o.resume(next)
 	}
@@ -202,7 +206,7 @@ func (o *readOutput) done() string {
 
 // resume says how to read on at an LSN.
 func (o *readOutput) resume(at wpd.LSN) string {
-	from := fmt.Sprintf("--from %d%s", at, o.tracked.Ending(at))
+	from := fmt.Sprintf("--from %d%s%s", at, o.tracked.Ending(at), o.history.Ending(at))
 	if o.options.IsTail {
 		command := fmt.Sprintf("wpd read %s --follow %s", o.options.Name, from)
 		if o.options.Where != "" {

@@ -20,23 +20,25 @@ type stream struct {
 	t      *testing.T
 	url    string
 	client *http.Client
-	life   string // what its offsets end in
 }
 
 func newStream(t *testing.T) *stream {
 	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}})
 	require.NoError(t, err)
-	s := &stream{t, "http://" + n.HTTPAddr().String() + "/v1/stream/s", &http.Client{Transport: &http.Transport{}}, ""}
+	s := &stream{t, "http://" + n.HTTPAddr().String() + "/v1/stream/s", &http.Client{Transport: &http.Transport{}}}
 	t.Cleanup(func() {
 		s.client.CloseIdleConnections()
 		require.NoError(t, n.Close())
 	})
-	h, _ := s.want(201, "PUT", "", "")
-	s.life = strings.TrimPrefix(h.Get("Stream-Next-Offset"), httpapi.Offset(1))
+	s.want(201, "PUT", "", "")
 	return s
 }
 
-func (s *stream) offset(next fragment.LSN) string { return httpapi.Offset(next) + s.life }
+// offset returns that of a position in a stream with entries, which are all on one chain.
+func (s *stream) offset(next fragment.LSN) string {
+	h, _ := s.want(200, "HEAD", "", "")
+	return httpapi.Offset(next) + h.Get("Stream-Next-Offset")[len(httpapi.Offset(1)):]
+}
 
 func (s *stream) do(method, query, body string, headers ...string) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url+"?"+query, strings.NewReader(body))

@@ -60,7 +60,8 @@ func (e *entriesRead) checkOvertaken(ctx context.Context) error {
 // setLife gives Log-Life the ending of warner.offset, for a client that goes on at a plain LSN. That may follow any
 // line, so the ending is that of the first page, even if the read has left the cleaned part since.
 func (e *entriesRead) setLife(h http.Header) {
-	e.st.setLife(h)
+	// The reader may go on after any line. The mark covers all lines but those of a follower that are appended later.
+	h.Set("Log-Life", e.st.life().String()+e.st.historyAt(e.state.Tail).String())
 	if e.st.Level >= api.LevelFirstPass {
 		const lowestResume = 2
 		ending := cmp.Or(e.firstPage, &e.warner.deletions).Ending(lowestResume)

@@ -256,12 +256,13 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
 		from = position{next: math.MaxInt64, life: life{log: q.life.log}}
 	}
-	if _, err := e.s.locate(ctx, st, from); errors.Is(err, errOtherLife) {
-		return fmt.Errorf("%w, which here is from=earliest", err)
-	} else if err != nil {
+	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil}); err != nil {
 		return err
 	}
-	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil}); err != nil {
+	// The check comes after the tail, so that it sees every append that has passed the position.
+	if _, err := e.s.locate(ctx, st, from); errors.Is(err, errOtherLife) || errors.Is(err, errOtherHistory) {
+		return fmt.Errorf("%w, which here is from=earliest", err)
+	} else if err != nil {
 		return err
 	}
 	st = st.asOf(e.state)
@@ -498,7 +499,7 @@ func (e *entriesRead) fail(r *http.Request, out *linesWriter, err error) {
 		next = trimmed.First
 	}
 	var offset string // only where an LSN does not say enough
-	if e.warner.deletions.Ending(next) != "" {
+	if e.warner.deletions.Ending(next) != "" || e.st.historyAt(next).Chain != 0 {
 		offset = e.warner.offset(e.st, next)
 	}
 	_ = jsonlines.NewEncoder(&e.lines).Encode(struct { // strings and numbers always encode

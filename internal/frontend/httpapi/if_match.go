@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/logcall"
 	"github.com/wpd-io/wpd/wal/streams"
 )
@@ -82,6 +83,9 @@ func (st stream) endOfRead(tag string) (_ position, ok bool) {
 		digits, marked := strings.CutPrefix(field, "i")
 		if n, err := strconv.ParseUint(digits, 10, 64); marked && err == nil {
 			p.life.incarnation = n
+		}
+		if rest, history := api.CutHistory(field, p.next); rest == "" {
+			p.life.history = history
 		}
 	}
 	return p, err == nil && to > 0

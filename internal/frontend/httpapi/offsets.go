@@ -46,6 +46,8 @@ type position struct {
 type life struct {
 	log         string // see lifeOf; empty: any stream
 	incarnation uint64 // of the cluster; 0: any
+	// history is only in what a client has sent. It is no part of String, because it depends on the position.
+	history api.HistoryMark
 }
 
 func (l life) String() string {
@@ -67,7 +69,9 @@ func parsePosition(s string) (position, error) {
 		n, err := strconv.ParseUint(s[:offsetDigits]+s[offsetDigits+1:offsetBytes], 10, 63)
 		rest, has := strings.CutPrefix(s[offsetBytes:], "_")
 		rest, needed := cutNeededFrom(rest)
+		rest, history := api.CutHistory(rest, fragment.LSN(n+1))
 		life, ok := parseLife(rest)
+		life.history = history
 		validEnding := len(s) == offsetBytes || has && ok
 		if err == nil && validEnding {
 			return position{fragment.LSN(n + 1), life, needed}, nil
@@ -97,7 +101,14 @@ func (st stream) life() life { return life{log: st.lifeOf(st.ID), incarnation: s
 
 // offset returns the offset in front of an LSN. The life comes last, so that offsets sort by position.
 func (st stream) offset(next fragment.LSN) string {
-	return Offset(next) + "_" + st.life().String()
+	return Offset(next) + "_" + st.life().String() + st.historyAt(next).Ending(next)
+}
+
+func (st stream) historyAt(next fragment.LSN) api.HistoryMark {
+	if st.HistoryAt == nil {
+		return api.HistoryMark{}
+	}
+	return st.HistoryAt(st.ID, next)
 }
 
 // setPosition tells where a response ends.
@@ -126,22 +137,47 @@ func (s *Server) locate(ctx context.Context, st stream, p position) (fragment.LS
 	if !st.owns(p) {
 		return 0, errOtherLife
 	}
+	if err := s.checkIncarnation(ctx, st, p); err != nil {
+		return 0, err
+	}
+	return p.next, s.checkHistory(ctx, st, p)
+}
+
+func (s *Server) checkIncarnation(ctx context.Context, st stream, p position) error {
 	if p.life.incarnation == 0 || p.life.incarnation == st.Incarnation {
-		return p.next, nil
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err := s.cfg.Logs.CheckPosition(ctx, st.ID, p.next, p.life.incarnation)
 	if lost, ok := errors.AsType[*api.BeyondTailError](err); ok {
-		return 0, Errorf(http.StatusGone, "%v; the stream continues at offset %s", lost, st.offset(lost.Tail))
+		return Errorf(http.StatusGone, "%v; the stream continues at offset %s", lost, st.offset(lost.Tail))
 	}
 	if errors.Is(err, positions.ErrOtherCopy) {
-		return 0, Errorf(http.StatusGone, "the offset belongs to another copy of the cluster, for example another restore of its backup: read from offset -1")
+		return Errorf(http.StatusGone, "the offset belongs to another copy of the cluster, for example another restore of its backup: read from offset -1")
 	}
 	if errors.Is(err, positions.ErrTooOld) {
-		return 0, Errorf(http.StatusGone, "the offset is from before a recovery of the cluster, and can no longer be checked: read from offset -1")
+		return Errorf(http.StatusGone, "the offset is from before a recovery of the cluster, and can no longer be checked: read from offset -1")
 	}
-	return p.next, err
+	return err
+}
+
+var errOtherHistory = Errorf(http.StatusGone, "the offset belongs to another history of the stream: the bucket may have been put back to an older copy, "+
+	"and other entries may have the offsets before it; drop what you have built from the entries, and read from offset -1")
+
+func (s *Server) checkHistory(ctx context.Context, st stream, p position) error {
+	mark := p.life.history
+	mayLieAfterFork := mark.Next > p.next && p.life.log != st.lifeOf(st.ID)
+	if mark.Chain == 0 || mayLieAfterFork {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err := s.cfg.Logs.CheckHistory(ctx, st.ID, mark)
+	if errors.Is(err, api.ErrOtherHistory) {
+		return errOtherHistory
+	}
+	return err
 }
 
 // owns reports whether a position is one in this stream. A fork accepts its ancestors' offsets as

@@ -159,6 +159,9 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		if st.Incarnation > 1 { // a restore can give the same LSNs to other entries
 			q.filterTag += ":i" + strconv.FormatUint(st.Incarnation, 10)
 		}
+		if history := st.historyAt(c.to).Ending(c.to); history != "" { // and so can a copy of the bucket
+			q.filterTag += ":" + history
+		}
 		if c.cleaned != 0 { // each cleaning can leave fewer entries in the same LSNs
 			q.filterTag += fmt.Sprintf(":c%x", c.cleaned)
 		}

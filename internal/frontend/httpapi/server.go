@@ -56,6 +56,8 @@ type Logs interface {
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 	// CheckPosition checks a position from another incarnation; see api.Level.Incarnation.
 	CheckPosition(ctx context.Context, log fragment.LogID, next fragment.LSN, incarnation uint64) error
+	// CheckHistory returns api.ErrOtherHistory if the log has other entries than a mark vouches for.
+	CheckHistory(ctx context.Context, log fragment.LogID, mark api.HistoryMark) error
 }
 
 // Config configures a Server.

@@ -58,7 +58,9 @@ func lifeIn(query url.Values) (life, error) {
 		return life{}, badRequest("life is empty; want the Log-Life of an earlier response, or leave it out")
 	}
 	text, _ = cutNeededFrom(text)
+	text, history := api.CutHistory(text, 0)
 	l, ok := parseLife(text)
+	l.history = history
 	if !ok {
 		return life{}, errOtherLife
 	}

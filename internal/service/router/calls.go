@@ -102,7 +102,7 @@ func (s *Router) openRead(ctx context.Context, r api.ReadRequest) (api.Stream, e
 			}
 		}
 		r.Level.Incarnation = 0 // the stream's later positions are of this one
-		return s.read(ctx, l, r)
+		return s.readInHistory(ctx, l, r)
 	})
 }
 

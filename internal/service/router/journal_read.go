@@ -174,6 +174,7 @@ func (st *routedStream) openRemote(ctx context.Context) (done bool, err error) {
 		return done, err
 	}
 	st.drop()
+	s.noteWritersMark(ctx, log, logservice.HistoryOf(src))
 	left, leave := context.WithCancel(s.cfg.Closing)
 	st.src, st.addr, st.left, st.leave = src, addr, left, leave
 	go func() {
@@ -277,7 +278,9 @@ func (st *routedStream) next(ctx context.Context) (api.Chunk, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(st.left, cancel)()
-	return st.src.Next(ctx)
+	c, err := st.src.Next(ctx)
+	st.s.noteWritersMark(ctx, st.r.Log, logservice.HistoryOf(st.src))
+	return c, err
 }
 
 // Position implements api.Stream.

@@ -38,13 +38,17 @@ func (s *Router) checkPosition(ctx context.Context, log fragment.LogID, next fra
 	if err != nil {
 		return err
 	}
+	return positions.After(s.positionsCluster(), number).Check(ctx, log, next)
+}
+
+func (s *Router) positionsCluster() positions.Cluster {
 	confirm := func(ctx context.Context) error {
 		if err := s.meta.Confirm(ctx); err != nil {
 			return fmt.Errorf("%w: ask the leader: %w", api.ErrUnavailable, err)
 		}
 		return nil
 	}
-	return positions.After(positions.Cluster{View: s.meta.View, Confirm: confirm, Tail: s.Tail}, number).Check(ctx, log, next)
+	return positions.Cluster{View: s.meta.View, Confirm: confirm, Tail: s.Tail}
 }
 
 // CheckPosition implements httpapi.Logs.

@@ -74,6 +74,7 @@ type Router struct {
 
 	history     positions.History
 	incarnation uint64 // the id of the current one
+	marksAhead  marksAhead
 
 	streams *Streams
 	alive   *keepAlive

@@ -63,6 +63,7 @@ func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
 // Create implements httpapi.Logs.
 func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log, err error) {
 	l.Attributes, l.Incarnation = c.Attributes, s.router.incarnation
+	l.HistoryAt = s.router.HistoryAt
 	l.ID, err = s.router.logs.Streams().Create(ctx, c)
 	s.router.meta.View(func(st *fsm.State) { l.Cluster, l.Level = st.Cluster().ID, st.Cluster().Feature })
 	return l, err
@@ -120,6 +121,7 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 			l.Cluster = cluster
 			l.Level = level
 			l.Incarnation = s.router.incarnation
+			l.HistoryAt = s.router.HistoryAt
 			return l, err
 		case !fresh:
 		case gone:
@@ -202,7 +204,11 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 		}
 	}
 	if addr == "" {
-		return s.router.logs.Streams().Do(ctx, r)
+		result, err = s.router.logs.Streams().Do(ctx, r)
+		if err == nil && rpc.Forwarded(ctx) {
+			result.History = s.router.HistoryAt(r.Log, result.Tail)
+		}
+		return result, err
 	}
 	if rpc.Forwarded(ctx) {
 		return result, fmt.Errorf("%w: another node writes the log", api.ErrMoved)
@@ -238,6 +244,7 @@ func (s *Streams) try(ctx, routing context.Context, r streams.Request, first boo
 	if broken, ok := errors.AsType[*peer.BrokenError](err); r.Post != nil && (ok && broken.Sent || errors.Is(err, api.ErrClosed)) {
 		return result, fmt.Errorf("%w: the append was not acknowledged: %v", api.ErrUncertain, err)
 	}
+	s.router.noteWritersMark(ctx, r.Log, result.History)
 	return result, PeerError(err)
 }
 

@@ -88,6 +88,7 @@ type partition struct {
 	Progress
 	log         *wpd.Log
 	incarnation uint64 // of the cluster that its positions belong to
+	history     api.HistoryMark
 	fetched     uint64 // records, also those that do not match
 	// fetchedDeletions is updated by the partition's streams as they fetch. Progress.Deletions follows it
 	// later, when the fetched page is written.
@@ -104,7 +105,7 @@ type partition struct {
 }
 
 func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
-	opts = append(opts, api.WithDeletions(&p.fetchedDeletions), api.WithIncarnation(&p.incarnation))
+	opts = append(opts, api.WithDeletions(&p.fetchedDeletions), api.WithIncarnation(&p.incarnation), api.WithHistory(&p.history))
 	// Keep the client from logging its warnings. The caller learns the same from Progress: of an open
 	// transaction, of missed deletions, and of a cleaning that has overtaken the read.
 	opts = append(opts, wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))

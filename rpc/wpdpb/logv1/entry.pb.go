@@ -1261,8 +1261,10 @@ type ReadEntriesResponse struct {
 	// The reader holds no value that a tombstone below this LSN deletes. Pass it when you resume at next_lsn,
 	// or inside this response. A node of an earlier release leaves it absent.
 	TombstonesFrom *uint64 `protobuf:"varint,8,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Pass the last one that was not empty in Level when you resume.
+	History       string `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadEntriesResponse) Reset() {
@@ -1349,6 +1351,13 @@ func (x *ReadEntriesResponse) GetTombstonesFrom() uint64 {
 		return *x.TombstonesFrom
 	}
 	return 0
+}
+
+func (x *ReadEntriesResponse) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
@@ -1466,7 +1475,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFrom\x12\x1f\n" +
 	"\vwhole_topic\x18\x0e \x01(\bR\n" +
 	"wholeTopicB\t\n" +
-	"\a_strict\"\xc9\x02\n" +
+	"\a_strict\"\xe3\x02\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -1475,7 +1484,8 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12!\n" +
 	"\flarge_values\x18\x06 \x01(\bR\vlargeValues\x12\x15\n" +
 	"\x06log_id\x18\a \x01(\x04R\x05logId\x12,\n" +
-	"\x0ftombstones_from\x18\b \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01B\x12\n" +
+	"\x0ftombstones_from\x18\b \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
+	"\ahistory\x18\t \x01(\tR\ahistoryB\x12\n" +
 	"\x10_tombstones_from2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +

@@ -224,8 +224,10 @@ type FilterEntriesResponse struct {
 	LogId uint64 `protobuf:"varint,9,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	// As in ReadEntriesResponse.
 	TombstonesFrom *uint64 `protobuf:"varint,10,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Pass the last one that was not empty in Level when you resume.
+	History       string `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FilterEntriesResponse) Reset() {
@@ -326,6 +328,13 @@ func (x *FilterEntriesResponse) GetTombstonesFrom() uint64 {
 		return *x.TombstonesFrom
 	}
 	return 0
+}
+
+func (x *FilterEntriesResponse) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 // FilterCounts says what became of the scanned entries. Each is in at most one of matched,
@@ -445,7 +454,7 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\twhole_log\x18\x0f \x01(\bR\bwholeLog\x12\x1f\n" +
 	"\vwhole_topic\x18\x10 \x01(\bR\n" +
 	"wholeTopicB\t\n" +
-	"\a_strict\"\x95\x03\n" +
+	"\a_strict\"\xaf\x03\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -458,7 +467,8 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\acleaned\x18\b \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12\x15\n" +
 	"\x06log_id\x18\t \x01(\x04R\x05logId\x12,\n" +
 	"\x0ftombstones_from\x18\n" +
-	" \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01B\x12\n" +
+	" \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
+	"\ahistory\x18\v \x01(\tR\ahistoryB\x12\n" +
 	"\x10_tombstones_from\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +
 	"\ascanned\x18\x01 \x01(\x04R\ascanned\x12#\n" +

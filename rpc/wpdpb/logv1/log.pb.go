@@ -2161,7 +2161,11 @@ type Level struct {
 	// The other fields stand for the default. A read that ends below the tail that the node knows then needs no
 	// confirmation, and a read-only instance may lack the entries of the last second. A read waits up to
 	// 20 s for open transactions, and then fails with ERROR_REASON_OPEN_TRANSACTION.
-	ByDefault     bool `protobuf:"varint,8,opt,name=by_default,json=byDefault,proto3" json:"by_default,omitempty"`
+	ByDefault bool `protobuf:"varint,8,opt,name=by_default,json=byDefault,proto3" json:"by_default,omitempty"`
+	// For a read alone: the history of the response that gave the caller its position. If the bucket
+	// was put back to a copy that lacked entries up to that response's end, and new ones have taken
+	// their LSNs, the call fails with ERROR_REASON_INVALID. Empty: no check.
+	History       string `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2250,6 +2254,13 @@ func (x *Level) GetByDefault() bool {
 		return x.ByDefault
 	}
 	return false
+}
+
+func (x *Level) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 type GetTailRequest struct {
@@ -3843,7 +3854,9 @@ type ReadStart struct {
 	// Of the cluster. Pass it in Level when you resume the read.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// As in HelloResponse. The read goes on, but another node would probably be faster.
-	Sick          bool `protobuf:"varint,4,opt,name=sick,proto3" json:"sick,omitempty"`
+	Sick bool `protobuf:"varint,4,opt,name=sick,proto3" json:"sick,omitempty"`
+	// As in ReadChunk.
+	History       string `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3906,6 +3919,13 @@ func (x *ReadStart) GetSick() bool {
 	return false
 }
 
+func (x *ReadStart) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
+}
+
 // ReadChunk begins a run of batches. The first may begin before from_lsn, the
 // last may end behind to_lsn: what lies outside does not belong to the answer.
 type ReadChunk struct {
@@ -3919,7 +3939,9 @@ type ReadChunk struct {
 	// chunk, and may have 68 MiB.
 	Bytes uint32 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Set if compaction by key has passed these entries.
-	Cleaned       *CleanedPart `protobuf:"bytes,6,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	Cleaned *CleanedPart `protobuf:"bytes,6,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
+	// Pass the last one that was not empty in Level when you resume the read.
+	History       string `protobuf:"bytes,7,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3994,6 +4016,13 @@ func (x *ReadChunk) GetCleaned() *CleanedPart {
 		return x.Cleaned
 	}
 	return nil
+}
+
+func (x *ReadChunk) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
 }
 
 // CleanedPart describes the cleaned part of a log at the moment when entries were read from it.
@@ -4239,7 +4268,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x10GetWriterRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"'\n" +
 	"\x11GetWriterResponse\x12\x12\n" +
-	"\x04addr\x18\x01 \x01(\tR\x04addr\"\x89\x02\n" +
+	"\x04addr\x18\x01 \x01(\tR\x04addr\"\xa3\x02\n" +
 	"\x05Level\x12 \n" +
 	"\fat_least_lsn\x18\x01 \x01(\x04R\n" +
 	"atLeastLsn\x12\"\n" +
@@ -4251,7 +4280,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vallow_stale\x18\a \x01(\bR\n" +
 	"allowStale\x12\x1d\n" +
 	"\n" +
-	"by_default\x18\b \x01(\bR\tbyDefault\"P\n" +
+	"by_default\x18\b \x01(\bR\tbyDefault\x12\x18\n" +
+	"\ahistory\x18\t \x01(\tR\ahistory\"P\n" +
 	"\x0eGetTailRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12'\n" +
 	"\x05level\x18\x02 \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"K\n" +
@@ -4383,13 +4413,14 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.wpd.log.v1.ReadChunkH\x00R\x05chunk\x12\x14\n" +
 	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12'\n" +
 	"\x04loss\x18\x04 \x01(\v2\x11.wpd.log.v1.ErrorH\x00R\x04lossB\x06\n" +
-	"\x04kind\"~\n" +
+	"\x04kind\"\x98\x01\n" +
 	"\tReadStart\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vwriter_addr\x18\x02 \x01(\tR\n" +
 	"writerAddr\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04sick\x18\x04 \x01(\bR\x04sick\"\xc0\x01\n" +
+	"\x04sick\x18\x04 \x01(\bR\x04sick\x12\x18\n" +
+	"\ahistory\x18\x05 \x01(\tR\ahistory\"\xda\x01\n" +
 	"\tReadChunk\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x19\n" +
@@ -4397,7 +4428,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x04 \x01(\x04R\tageMicros\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x121\n" +
-	"\acleaned\x18\x06 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"X\n" +
+	"\acleaned\x18\x06 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\x12\x18\n" +
+	"\ahistory\x18\a \x01(\tR\ahistory\"X\n" +
 	"\vCleanedPart\x12\x15\n" +
 	"\x06to_lsn\x18\x01 \x01(\x04R\x05toLsn\x122\n" +
 	"\x15dropped_tombstone_lsn\x18\x02 \x01(\x04R\x13droppedTombstoneLsn*@\n" +

@@ -338,8 +338,10 @@ type DoResponse struct {
 	Unstable      uint64                 `protobuf:"varint,7,opt,name=unstable,proto3" json:"unstable,omitempty"`
 	Skips         bool                   `protobuf:"varint,8,opt,name=skips,proto3" json:"skips,omitempty"`
 	Partitions    uint32                 `protobuf:"varint,9,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	TimeMicros    int64                  `protobuf:"varint,250,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
-	Durability    uint32                 `protobuf:"varint,251,opt,name=durability,proto3" json:"durability,omitempty"`
+	// The mark of tail_lsn, as in wpd.log.v1.Level.
+	History       string `protobuf:"bytes,10,opt,name=history,proto3" json:"history,omitempty"`
+	TimeMicros    int64  `protobuf:"varint,250,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Durability    uint32 `protobuf:"varint,251,opt,name=durability,proto3" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,13 @@ func (x *DoResponse) GetPartitions() uint32 {
 	return 0
 }
 
+func (x *DoResponse) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
+}
+
 func (x *DoResponse) GetTimeMicros() int64 {
 	if x != nil {
 		return x.TimeMicros
@@ -482,7 +491,7 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\fStreamHeader\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\rR\amessage\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\"\xbf\x02\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\xd9\x02\n" +
 	"\n" +
 	"DoResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\rR\averdict\x12\x19\n" +
@@ -495,7 +504,9 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x05skips\x18\b \x01(\bR\x05skips\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\t \x01(\rR\n" +
-	"partitions\x12 \n" +
+	"partitions\x12\x18\n" +
+	"\ahistory\x18\n" +
+	" \x01(\tR\ahistory\x12 \n" +
 	"\vtime_micros\x18\xfa\x01 \x01(\x03R\n" +
 	"timeMicros\x12\x1f\n" +
 	"\n" +

@@ -29,6 +29,8 @@ func (Stub) WantsJournals(fragment.LogID) bool              { return false }
 func (Stub) WantsJournalsByName(string) bool                { return false }
 func (Stub) Withdrawal() *health.Withdrawal                 { return new(health.Withdrawal) }
 
+func (Stub) HistoryAt(fragment.LogID, fragment.LSN) api.HistoryMark { return api.HistoryMark{} }
+
 // TryAppend leaves every batch to Append.
 func (Stub) TryAppend(context.Context, api.AppendRequest, func(api.Ack, error)) (bool, error) {
 	return false, nil
