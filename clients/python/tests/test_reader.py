@@ -57,6 +57,20 @@ class CompleteReadTest(BlockingBase, unittest.TestCase):
                 request = self.requests[-1]
                 self.assertEqual((request.level, request.HasField("strict"), request.strict), (level, True, strict))
 
+    def test_a_read_resumes_with_the_last_history_and_so_does_its_position(self):
+        def read(request, context):
+            response = page(1, next_lsn=2) if len(self.requests) == 1 else page(next_lsn=2)
+            response.history = "h6a1b2c3n2" if len(self.requests) == 1 else ""
+            yield response
+            if len(self.requests) == 1:
+                context.abort(grpc.StatusCode.UNAVAILABLE, "the node stops")
+
+        self.serve(calls.READ_ENTRIES, read)
+        reader = self.log.read()
+        list(reader)
+        list(self.log.read(pickle.loads(pickle.dumps(reader.position))))
+        self.assertEqual([request.level.history for request in self.requests], ["", "h6a1b2c3n2", "h6a1b2c3n2"])
+
     def test_an_unconfirmed_tail_is_an_error_by_default(self):
         row = pb.Log(name="log", id=7, tail_lsn=3, tail_unconfirmed=True)
         self.serve(calls.GET_LOG, lambda request, context: [pb.GetLogResponse(log=row)])

@@ -29,8 +29,8 @@ export interface Entry {
 }
 
 /**
- * Where to read on. With the id and the incarnation, a read notices that the log was created again, or that a recovery
- * has lost entries before the position. It does not notice that a node and its bucket were put back to an earlier copy.
+ * Where to read on. Store all its fields. With the id and the incarnation, a read notices that the log was created again,
+ * or that a recovery has lost entries before the position.
  */
 export interface Position {
   logId: bigint;
@@ -38,6 +38,18 @@ export interface Position {
   incarnation: bigint;
   /** Is present only during a first pass over a compacted log. Without it, a read that resumes such a pass may be refused. */
   tombstonesFrom?: bigint;
+  /** Lets a read notice that the bucket was put back to an earlier copy. It is opaque, and has more than 64 bits. */
+  history?: bigint;
+}
+
+/** Returns the node's text as a number, so that a program can store all fields of a position in the same way. */
+export function historyFrom(text: string): bigint {
+  return BigInt(`0x0${Buffer.from(text).toString("hex")}`);
+}
+
+/** Is the inverse of historyFrom. */
+export function historyText(history = 0n): string {
+  return history === 0n ? "" : Buffer.from(history.toString(16), "hex").toString();
 }
 
 /** The appended entries have the LSNs [fromLsn, toLsn). */
@@ -116,12 +128,16 @@ export function decodeEntry(message: wire.Entry): Entry {
 /** Checks a position. An LSN alone stands for a position in the given log, whose incarnation is not checked. */
 export function toPosition(name: string, value: bigint | Position, logId: bigint): Position {
   if (typeof value !== "object") return { logId, nextLsn: checkUint64(name, value), incarnation: 0n };
-  checkFields(name, value, ["logId", "nextLsn", "incarnation", "tombstonesFrom"]);
+  checkFields(name, value, ["logId", "nextLsn", "incarnation", "tombstonesFrom", "history"]);
+  const history: unknown = value.history ?? 0n;
+  if (typeof history !== "bigint") throw wrongType(`${name}.history`, "a bigint", history);
+  if (history < 0n) throw new RangeError(`${name}.history is ${history}, but must not be negative`);
   return {
     logId: checkUint64(`${name}.logId`, value.logId),
     nextLsn: checkUint64(`${name}.nextLsn`, value.nextLsn),
     incarnation: checkUint64(`${name}.incarnation`, value.incarnation, 0n),
     tombstonesFrom: checkUint64(`${name}.tombstonesFrom`, value.tombstonesFrom ?? 0n, 0n),
+    history,
   };
 }
 

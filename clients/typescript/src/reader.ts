@@ -1,7 +1,7 @@
 import { type CallOptions, checkCursorName, checkFlag, checkOptions, checkUint64, wrongType } from "./arguments.js";
 import { Attempts } from "./attempts.js";
 import { type Cursors, type Opening, openingKey } from "./cursors.js";
-import { decodeEntry, type Entry, type LogRef, type Position, targetOf, toPosition } from "./entries.js";
+import { decodeEntry, type Entry, historyFrom, historyText, type LogRef, type Position, targetOf, toPosition } from "./entries.js";
 import { Failure, missedDeletions } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import { type Level, ReadFrom } from "./generated/wpd/log/v1/log.js";
@@ -87,9 +87,10 @@ export class Reader extends PageIterator<Entry> {
   /** Where to read on after the last entry that the iterator has returned. It throws while the start is not known yet. */
   get position(): Position {
     if (!this.placed) throw new TypeError(`${this.#what}: the position is not known yet; await the reader's ready()`);
-    const { tombstonesFrom = 0n, ...position } = this.#position as Position;
+    const { tombstonesFrom = 0n, history = 0n, ...position } = this.#position as Position;
     const inFirstPass = position.nextLsn < tombstonesFrom && tombstonesFrom < holdsNothing;
-    return { ...position, ...(inFirstPass && { tombstonesFrom }), ...(this.#opening && { [openingKey]: this.#opening }) };
+    const optional = { ...(inFirstPass && { tombstonesFrom }), ...(history !== 0n && { history }) };
+    return { ...position, ...optional, ...(this.#opening && { [openingKey]: this.#opening }) };
   }
 
   /** @internal */
@@ -142,7 +143,7 @@ export class Reader extends PageIterator<Entry> {
 
   #request(): DeepPartial<wire.ReadEntriesRequest> {
     const position = this.#position;
-    const level = { ...this.#freshness(), incarnation: position?.incarnation ?? 0n };
+    const level = { ...this.#freshness(), incarnation: position?.incarnation ?? 0n, history: historyText(position?.history) };
     const wholeTopic = this.#strict && !this.#log.name.includes("~");
     const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true, strict: this.#strict, wholeTopic };
     if (!position) return { ...request, logId: this.#log.id, from: this.#start };
@@ -161,7 +162,8 @@ export class Reader extends PageIterator<Entry> {
     const logId = this.#log.id;
     const { placed } = this;
     const tombstonesFrom = response.tombstonesFrom ?? this.#checkTombstones(response);
-    this.#position = { logId: this.#position?.logId ?? logId, nextLsn: this.#position?.nextLsn ?? nextLsn, incarnation, tombstonesFrom };
+    const history = response.history === "" ? (this.#position?.history ?? 0n) : historyFrom(response.history);
+    this.#position = { logId: this.#position?.logId ?? logId, nextLsn: this.#position?.nextLsn ?? nextLsn, incarnation, tombstonesFrom, history };
     if (!placed) yield [];
 
     for (const part of splitAtValues(entries, (entry) => entry.valueBytes > 0n)) {

@@ -6,7 +6,7 @@ import type { AppendStreamRequest, ReadEntriesRequest } from "../src/generated/w
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
 import { Level } from "../src/generated/wpd/log/v1/log.js";
 import type { ReadPrefixRequest } from "../src/generated/wpd/log/v1/prefix.js";
-import type { Entry } from "../src/index.js";
+import type { Entry, Position } from "../src/index.js";
 import { always, nodeError, startFake } from "./fake-node.js";
 
 type Read = grpc.ServerWritableStream<ReadEntriesRequest, unknown>;
@@ -35,6 +35,24 @@ test("a read resumes past a gap, with the log's id and the incarnation", async (
   assert.deepEqual(await collect(reader), [1n, 5n]);
   assert.deepEqual([requests[1]?.logId, requests[1]?.value, requests[1]?.level?.incarnation], [7n, 5n, 3n]);
   assert.deepEqual(reader.position, { logId: 7n, nextLsn: 6n, incarnation: 3n });
+});
+
+test("a read resumes with the last history, and so does its stored position", async (t) => {
+  const histories: (string | undefined)[] = [];
+  const { log } = await startFake(t, {
+    readEntries(call: Read) {
+      histories.push(call.request.level?.history);
+      call.write(histories.length === 1 ? { ...page(5n, 1n), history: "h6a1b2c3n5" } : page(5n));
+      if (histories.length === 1) call.emit("error", { code: grpc.status.UNAVAILABLE });
+      else call.end();
+    },
+  });
+  const reader = log.read();
+  await collect(reader);
+  const stored = JSON.stringify(reader.position, (_, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
+  const from = JSON.parse(stored, (_, value: unknown) => (typeof value === "string" ? BigInt(value) : value)) as Position;
+  await collect(log.read({ from }));
+  assert.deepEqual(histories, ["", "h6a1b2c3n5", "h6a1b2c3n5"]);
 });
 
 test("a read is linearizable and strict by default", async (t) => {

@@ -149,6 +149,7 @@ class Log:
             request.value, request.level.incarnation = self._place("start", start)
         if isinstance(start, Position):
             request.tombstones_from = start.tombstones_from
+            request.level.history = start.history
         if end is not None:
             request.to_lsn = check.integer("end", end, low=max(request.value, 1))
         open_cursor = None
@@ -156,6 +157,7 @@ class Log:
             creation = pb.CursorStart(from_=request.from_, value=request.value)
             open_cursor = functools.partial(self._cursors.open, check.cursor_name(cursor), creation)
             request.level.incarnation = 0
+            request.level.history = ""
         reader = Reader(self._nodes, self._what("read"), request, check.integer("max_value_bytes", max_value_bytes, low=0), open_cursor)
         if start == "tail":
             reader._start_now(lambda name: name == self.name)

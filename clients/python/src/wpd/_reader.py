@@ -206,7 +206,8 @@ class Reader(BaseReader[Entry, Position]):
         unread = self._ready or self._held
         lsn = unread[0].lsn if unread else request.value
         in_first_pass = lsn < request.tombstones_from < _HOLDS_NOTHING
-        return Position(request.log_id, lsn, request.level.incarnation, request.tombstones_from if in_first_pass else 0, self._cursor)
+        tombstones_from = request.tombstones_from if in_first_pass else 0
+        return Position(request.log_id, lsn, request.level.incarnation, tombstones_from, request.level.history, self._cursor)
 
     @property
     def _placed(self) -> bool:
@@ -251,6 +252,8 @@ class Reader(BaseReader[Entry, Position]):
         self._take(list(map(Entry, response.entries)))
         self._move_to(response.next_lsn)
         self._request.level.incarnation = response.incarnation
+        if response.history:
+            self._request.level.history = response.history
         self._request.tombstones_from = tombstones_from
 
     def _check_tombstones(self, response: pb.ReadEntriesResponse) -> int:

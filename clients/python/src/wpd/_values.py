@@ -27,10 +27,10 @@ class TLS:
 
 @dataclass(frozen=True)
 class Position:
-    """Where to go on in a log. Store its three fields and tombstones_from.
+    """Where to go on in a log. Store its three fields, tombstones_from and history.
 
-    The fields reveal that the log was replaced, or that a recovery has lost entries. They do not reveal that a node and
-    its bucket were put back to an earlier copy.
+    The fields reveal that the log was replaced, or that a recovery has lost entries. history is an opaque text that
+    reveals that the bucket was put back to an earlier copy.
 
     tombstones_from is 0, except during a first pass over a compacted log. Without it, a read that resumes such a pass
     may be refused with the reason MISSED_DELETIONS.
@@ -42,17 +42,23 @@ class Position:
     # These are no fields, so astuple() and == see three numbers, while replace() keeps them.
     if TYPE_CHECKING:
         tombstones_from: int = 0
+        history: str = ""
         _cursor: tuple[str, int] | None = None
     else:
         tombstones_from: InitVar[int] = 0
+        history: InitVar[str] = ""
         _cursor: InitVar[tuple[str, int] | None] = None  # the name and the epoch of the cursor that its reader has opened
 
-    def __post_init__(self, tombstones_from: int = 0, cursor: tuple[str, int] | None = None) -> None:  # noqa: RUF033
+    def __post_init__(self, tombstones_from: int = 0, history: str = "", cursor: tuple[str, int] | None = None) -> None:  # noqa: RUF033
         check.integer("log_id", self.log_id)
         check.integer("next_lsn", self.next_lsn)
         check.integer("incarnation", self.incarnation, low=0)
         if check.integer("tombstones_from", tombstones_from, low=0):
             object.__setattr__(self, "tombstones_from", tombstones_from)
+        if not isinstance(history, str):
+            raise TypeError(f"history must be a str, not {type(history).__name__}")
+        if history:
+            object.__setattr__(self, "history", history)
         if cursor:
             object.__setattr__(self, "_cursor", cursor)
 

@@ -468,7 +468,7 @@ class TrimLogResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Level(_message.Message):
-    __slots__ = ("at_least_lsn", "linearizable", "max_lag_micros", "uploaded", "incarnation", "stable", "allow_stale", "by_default")
+    __slots__ = ("at_least_lsn", "linearizable", "max_lag_micros", "uploaded", "incarnation", "stable", "allow_stale", "by_default", "history")
     AT_LEAST_LSN_FIELD_NUMBER: _ClassVar[int]
     LINEARIZABLE_FIELD_NUMBER: _ClassVar[int]
     MAX_LAG_MICROS_FIELD_NUMBER: _ClassVar[int]
@@ -477,6 +477,7 @@ class Level(_message.Message):
     STABLE_FIELD_NUMBER: _ClassVar[int]
     ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
     BY_DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     at_least_lsn: int
     linearizable: bool
     max_lag_micros: int
@@ -485,7 +486,8 @@ class Level(_message.Message):
     stable: bool
     allow_stale: bool
     by_default: bool
-    def __init__(self, at_least_lsn: _Optional[int] = ..., linearizable: _Optional[bool] = ..., max_lag_micros: _Optional[int] = ..., uploaded: _Optional[bool] = ..., incarnation: _Optional[int] = ..., stable: _Optional[bool] = ..., allow_stale: _Optional[bool] = ..., by_default: _Optional[bool] = ...) -> None: ...
+    history: str
+    def __init__(self, at_least_lsn: _Optional[int] = ..., linearizable: _Optional[bool] = ..., max_lag_micros: _Optional[int] = ..., uploaded: _Optional[bool] = ..., incarnation: _Optional[int] = ..., stable: _Optional[bool] = ..., allow_stale: _Optional[bool] = ..., by_default: _Optional[bool] = ..., history: _Optional[str] = ...) -> None: ...
 
 class GetTailRequest(_message.Message):
     __slots__ = ("log_id", "level")
@@ -832,7 +834,7 @@ class ReadEntriesRequest(_message.Message):
     def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
-    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from")
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from", "history")
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
@@ -841,6 +843,7 @@ class ReadEntriesResponse(_message.Message):
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     next_lsn: int
     tail_lsn: int
@@ -849,7 +852,8 @@ class ReadEntriesResponse(_message.Message):
     large_values: bool
     log_id: int
     tombstones_from: int
-    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ...) -> None: ...
+    history: str
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ...) -> None: ...
 
 class ReadPrefixRequest(_message.Message):
     __slots__ = ("prefix", "from_", "follow", "strict", "allow_stale")

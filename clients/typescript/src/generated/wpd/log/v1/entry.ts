@@ -132,6 +132,7 @@ export interface ReadEntriesResponse {
   largeValues: boolean;
   logId: bigint;
   tombstonesFrom?: bigint | undefined;
+  history: string;
 }
 
 function createBaseEntry(): Entry {
@@ -1785,6 +1786,7 @@ function createBaseReadEntriesResponse(): ReadEntriesResponse {
     largeValues: false,
     logId: 0n,
     tombstonesFrom: undefined,
+    history: "",
   };
 }
 
@@ -1828,6 +1830,9 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
         throw new globalThis.Error("value provided for field message.tombstonesFrom of type uint64 too large");
       }
       writer.uint32(64).uint64(message.tombstonesFrom);
+    }
+    if (message.history !== "") {
+      writer.uint32(74).string(message.history);
     }
     return writer;
   },
@@ -1909,6 +1914,14 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
             message.tombstonesFrom = reader.uint64() as bigint;
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.history = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1940,6 +1953,7 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
     message.tombstonesFrom = (object.tombstonesFrom !== undefined && object.tombstonesFrom !== null)
       ? BigInt(object.tombstonesFrom)
       : undefined;
+    message.history = object.history ?? "";
     return message;
   },
 };

@@ -234,6 +234,7 @@ export interface Level {
   stable: boolean;
   allowStale: boolean;
   byDefault: boolean;
+  history: string;
 }
 
 export interface GetTailRequest {
@@ -391,6 +392,7 @@ export interface ReadStart {
   writerAddr: string;
   incarnation: bigint;
   sick: boolean;
+  history: string;
 }
 
 export interface ReadChunk {
@@ -400,6 +402,7 @@ export interface ReadChunk {
   ageMicros: bigint;
   bytes: number;
   cleaned: CleanedPart | undefined;
+  history: string;
 }
 
 export interface CleanedPart {
@@ -3297,6 +3300,7 @@ function createBaseLevel(): Level {
     stable: false,
     allowStale: false,
     byDefault: false,
+    history: "",
   };
 }
 
@@ -3334,6 +3338,9 @@ export const Level: MessageFns<Level> = {
     }
     if (message.byDefault !== false) {
       writer.uint32(64).bool(message.byDefault);
+    }
+    if (message.history !== "") {
+      writer.uint32(74).string(message.history);
     }
     return writer;
   },
@@ -3415,6 +3422,14 @@ export const Level: MessageFns<Level> = {
             message.byDefault = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.history = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3446,6 +3461,7 @@ export const Level: MessageFns<Level> = {
     message.stable = object.stable ?? false;
     message.allowStale = object.allowStale ?? false;
     message.byDefault = object.byDefault ?? false;
+    message.history = object.history ?? "";
     return message;
   },
 };
@@ -5628,7 +5644,7 @@ export const ReadResponse: MessageFns<ReadResponse> = {
 };
 
 function createBaseReadStart(): ReadStart {
-  return { position: 0n, writerAddr: "", incarnation: 0n, sick: false };
+  return { position: 0n, writerAddr: "", incarnation: 0n, sick: false, history: "" };
 }
 
 export const ReadStart: MessageFns<ReadStart> = {
@@ -5650,6 +5666,9 @@ export const ReadStart: MessageFns<ReadStart> = {
     }
     if (message.sick !== false) {
       writer.uint32(32).bool(message.sick);
+    }
+    if (message.history !== "") {
+      writer.uint32(42).string(message.history);
     }
     return writer;
   },
@@ -5699,6 +5718,14 @@ export const ReadStart: MessageFns<ReadStart> = {
             message.sick = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.history = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5722,12 +5749,13 @@ export const ReadStart: MessageFns<ReadStart> = {
       ? BigInt(object.incarnation)
       : 0n;
     message.sick = object.sick ?? false;
+    message.history = object.history ?? "";
     return message;
   },
 };
 
 function createBaseReadChunk(): ReadChunk {
-  return { fromLsn: 0n, toLsn: 0n, tailLsn: 0n, ageMicros: 0n, bytes: 0, cleaned: undefined };
+  return { fromLsn: 0n, toLsn: 0n, tailLsn: 0n, ageMicros: 0n, bytes: 0, cleaned: undefined, history: "" };
 }
 
 export const ReadChunk: MessageFns<ReadChunk> = {
@@ -5761,6 +5789,9 @@ export const ReadChunk: MessageFns<ReadChunk> = {
     }
     if (message.cleaned !== undefined) {
       CleanedPart.encode(message.cleaned, writer.uint32(50).fork()).join();
+    }
+    if (message.history !== "") {
+      writer.uint32(58).string(message.history);
     }
     return writer;
   },
@@ -5826,6 +5857,14 @@ export const ReadChunk: MessageFns<ReadChunk> = {
             message.cleaned = CleanedPart.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.history = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5851,6 +5890,7 @@ export const ReadChunk: MessageFns<ReadChunk> = {
     message.cleaned = (object.cleaned !== undefined && object.cleaned !== null)
       ? CleanedPart.fromPartial(object.cleaned)
       : undefined;
+    message.history = object.history ?? "";
     return message;
   },
 };
