@@ -177,7 +177,14 @@ func TestPrefixReadThroughTrimsForksAndTheTrash(t *testing.T) {
 
 		want := map[string][]wpd.LSN{"p/trimmed": {4}, "p/fork": {1, 2}, "p/restored": {1, 2, 3}, "p/deleted": {1}}
 		for _, compacted := range []bool{false, true} {
-			for _, from := range []string{"", position} {
+			r, err := c.node.Client().ReadPrefix(t.Context(), "p/", wpd.PrefixOptions{From: position})
+			require.NoError(t, err)
+			_, err = r.Next(t.Context())
+			require.NoError(t, r.Close())
+			var trim *api.PrefixTrimError
+			require.ErrorAs(t, err, &trim)
+			require.Equal(t, api.PrefixTrim{Name: "p/trimmed", Log: trimmed.log().ID(), From: 1, To: 4}, trim.Trim)
+			for _, from := range []string{"", trim.Position} {
 				got, _ := prefixLSNs(t, c.node.Client(), from)
 				require.Equal(t, want, got, "compacted: %v, from %q", compacted, from)
 			}

@@ -40,12 +40,13 @@ func inPrefixGroup(t *testing.T, f func(g *group)) {
 	})
 }
 
-// readModel is what a reader of the prefix "p/" has applied. It skips repeats as the manual says.
+// readModel is what a reader of the prefix "p/" has applied. It tolerates only the repeats that a page announces.
 type readModel struct {
 	words    map[fragment.LogID][]string
 	last     map[fragment.LogID]fragment.LSN
 	position string
 	repeats  int
+	missed   api.PrefixPage // the notices of all pages
 }
 
 func newReadModel(from string) *readModel {
@@ -80,16 +81,26 @@ func (m *member) readPrefix(model *readModel) *prefixReader {
 // page applies the next page. It returns context.DeadlineExceeded if none comes within a second.
 func (r *prefixReader) page() (api.PrefixPage, error) {
 	r.g.Helper()
-	ctx, cancel := context.WithTimeout(r.g.Context(), time.Second)
+	return r.pageWithin(time.Second)
+}
+
+func (r *prefixReader) pageWithin(wait time.Duration) (api.PrefixPage, error) {
+	r.g.Helper()
+	ctx, cancel := context.WithTimeout(r.g.Context(), wait)
 	defer cancel()
 	page, err := r.Next(ctx)
 	r.position = r.Position()
+	r.missed.DeletedLogs = append(r.missed.DeletedLogs, page.DeletedLogs...)
+	r.missed.Trimmed = append(r.missed.Trimmed, page.Trimmed...)
+	r.missed.MayRepeat = append(r.missed.MayRepeat, page.MayRepeat...)
+	r.missed.MayHaveMissed = r.missed.MayHaveMissed || page.MayHaveMissed
 	for _, run := range page.Runs {
 		require.Regexp(r.g, "^p/", run.Name)
 		for _, e := range run.Entries {
 			require.Greater(r.g, e.LSN, r.given[run.Log], "one stream has gone back in %s", run.Name)
 			r.given[run.Log] = e.LSN
 			if e.LSN <= r.last[run.Log] {
+				require.Contains(r.g, page.MayRepeat, run.Name, "LSN %d comes again", e.LSN)
 				r.repeats++
 				continue
 			}
@@ -205,7 +216,7 @@ func TestPrefixReadRepeatsNothingWhenCompactionPassesIt(t *testing.T) {
 		require.Zero(g, all.repeats)
 		require.Equal(g, map[fragment.LogID][]string{x.id: x.all[5:]}, fromTail.drain().words)
 		c.readPrefix(away).drain().has(x.id, x.all...)
-		require.Equal(g, 10, away.repeats, "a resumption goes back to the start of the compacted cut")
+		require.Zero(g, away.missed)
 	})
 }
 
@@ -230,7 +241,7 @@ func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
 			})
 			st, err := c.Service.Reads().ReadPrefix(g.Context(), api.PrefixRequest{Prefix: "p/", From: api.PrefixTail, Follow: follow}, 1, c.Service.Read)
 			require.NoError(g, err)
-			require.Equal(g, follow, grown.Swap(true), "only a follower looks up the ends")
+			require.True(g, grown.Load())
 			busy.puts(20)
 			g.collect()
 			g.collected(g.chains("a")[0].Epoch, 5)
@@ -245,7 +256,7 @@ func TestPrefixReadFromTailReturnsNoOlderEntry(t *testing.T) {
 			require.Empty(g, page.Runs)
 			require.True(g, page.CaughtUp)
 			rest := c.readPrefix(newReadModel(page.Position)).drain()
-			require.Subset(g, rest.words[busy.id], busy.all[5:], "the position lies before the new entries")
+			require.Equal(g, map[fragment.LogID][]string{busy.id: busy.all[5:]}, rest.words)
 		})
 	}
 }
@@ -277,33 +288,45 @@ func TestPrefixReadReturnsHeldEntriesWithTheirMarker(t *testing.T) {
 	})
 }
 
-// The search for the markers of held entries takes longer than each call of Next.
+// asOfLevel8 returns a position as a node at that level would have made it.
+func (g *group) asOfLevel8(position string) string {
+	scope := api.PrefixScope{Cluster: g.cluster, Incarnation: 1, Prefix: "p/"}
+	p, err := scope.Decode(position)
+	require.NoError(g, err)
+	return scope.Encode(p)
+}
+
+// An exact position lists the held entries. With any other, the search for their markers outlasts several streams.
 func TestPrefixReadResumesBeforeALongBacklogOfTransactions(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
 		c := g.start("d", func(c *wal.Config) { c.CacheBytes = 4 << 20 })
 		w := g.plainWriter(g.node("a"), "p/x")
 		end := w.begin(1, "held")
-		model := c.readPrefix(newReadModel("")).drain().clone()
+		exact := c.readPrefix(newReadModel("")).drain().clone()
+		inexact := newReadModel(g.asOfLevel8(exact.position))
 		for i := range 400 {
 			w.put(fmt.Sprintf("%60000d", i))
 		}
 		end(true)
-		r := c.readPrefix(model)
 		c.faults.Hook(func(context.Context, blobtest.Op) error {
-			time.Sleep(400 * time.Millisecond)
+			time.Sleep(900 * time.Millisecond)
 			return nil
 		})
-		timeouts := 0
-		for len(r.words[w.id]) == 0 {
-			if _, err := r.page(); err != nil {
-				require.ErrorIs(g, err, context.DeadlineExceeded)
-				timeouts++
-				require.Less(g, timeouts, 200)
+		streamsUntilAnEntry := func(model *readModel) (n int) {
+			for ; len(model.words[w.id]) == 0; n++ {
+				from := model.position
+				r := c.readPrefix(model)
+				_, err := r.pageWithin(20 * time.Second)
+				require.NoError(g, err)
+				require.NoError(g, r.Close())
+				require.NotEqual(g, from, model.position, "each stream gets ahead")
+				require.Less(g, n, 100)
 			}
+			require.Equal(g, "held", model.words[w.id][0])
+			return n
 		}
-		require.Greater(g, timeouts, 2)
-		require.Equal(g, "held", r.words[w.id][0])
-		require.NoError(g, r.Close())
+		require.Greater(g, streamsUntilAnEntry(inexact), 2)
+		require.Equal(g, 1, streamsUntilAnEntry(exact))
 	})
 }
 
@@ -443,6 +466,7 @@ func (s *prefixStorm) step(n int) {
 		if _, err := s.reader.page(); !errors.Is(err, context.DeadlineExceeded) {
 			require.NoError(s, err)
 		}
+		require.Zero(s, s.reader.missed)
 		s.saved = append(s.saved, s.reader.clone())
 	}
 }

@@ -21,9 +21,15 @@ type PrefixPoint struct {
 	Log fragment.LogID
 	// Base says that a base with this id or a lower one has only entries from before the point.
 	Base fragment.LogID
-	// History tells apart two histories of the cluster that have the same epochs. It has at most 40 bits; 0: unknown.
+	// History tells apart two histories of the cluster that have the same epochs. It has at most 40 bits.
+	// It is 0 in a point from below LevelExactPositions.
 	History uint64
+	// Deleted counts the recorded deletions of logs before the point.
+	Deleted uint64
 }
+
+// Exact reports whether compaction keeps the origins of the entries after the point, and the metadata the later deletions.
+func (p PrefixPoint) Exact() bool { return p.History != 0 }
 
 // ChainEnd says that the objects of a chain below N lie before a PrefixPoint.
 type ChainEnd struct {
@@ -51,16 +57,39 @@ type PrefixPosition struct {
 	// Between rounds, these fields are zero.
 	To  PrefixPoint
 	Log fragment.LogID
-	LSN fragment.LSN
-	// NeededFrom is that of Deletions for Log, so that a rebuild in pages is not warned of old tombstones.
-	NeededFrom fragment.LSN
+	LogProgress
+
+	// Next has the reader's next LSN in the logs where the points do not tell it. Most are held back by an open transaction.
+	// A position that would list more than PrefixNextMax is encoded as Inexact.
+	Next map[fragment.LogID]fragment.LSN
+	// Inexact says that Next is missing, and that the reader may have entries after the points.
+	Inexact bool
+	// FirstPass says that the read began at PrefixEarliest, and has never caught up.
+	FirstPass bool
 
 	// Passed has, for at most PrefixPassedMax logs that are compacted by key, an LSN up to which the reader needs no
-	// tombstone. From cannot tell that once the entries are in a base. It is empty below LevelExactPositions.
+	// tombstone. From cannot tell that once the entries are in a base.
 	Passed map[fragment.LogID]fragment.LSN
 }
 
+// LogProgress is how far a round is in its current log.
+type LogProgress struct {
+	LSN fragment.LSN // 0: the round has not begun it
+	// NeededFrom is that of Deletions, so that a rebuild in pages is not warned of old tombstones.
+	NeededFrom fragment.LSN
+	Repeats    bool // the reader may have the entries from LSN on
+	Search     MarkerSearch
+}
+
+// MarkerSearch is the progress of a search for the transactions that an Inexact position had held back.
+type MarkerSearch struct {
+	Next  fragment.LSN // to look at; 0: there is no search
+	Start fragment.LSN // of the oldest transaction so far
+}
+
 const (
+	// PrefixNextMax keeps a position below about 6 kB.
+	PrefixNextMax = 1024
 	// PrefixPassedMax keeps a position below about 1 kB.
 	PrefixPassedMax = 128
 	// LevelExactPositions is the feature level from which compaction keeps the origins of entries, and from which all
@@ -73,12 +102,14 @@ type PrefixScope struct {
 	Cluster     fragment.ClusterID
 	Incarnation uint64
 	Prefix      string
+	// Level is the cluster's feature level. Below LevelExactPositions, Encode keeps only what every node decodes.
+	Level uint64
 }
 
 const (
-	positionVersion = 1
-	// passedVersion has PrefixPosition.Passed after the scope.
-	passedVersion = 2
+	// inexactVersion has only the points without History and Deleted, the log, its LSN and NeededFrom.
+	inexactVersion = 1
+	exactVersion   = 2
 	// positionCharsMax is far above what the largest cluster needs.
 	positionCharsMax = 64 << 10
 	checksumBytes    = 4
@@ -93,33 +124,59 @@ func (s PrefixScope) ids() (cluster, prefix uint64) {
 // Encode returns a position as text. Users store that, so every later release must decode it.
 func (s PrefixScope) Encode(p PrefixPosition) string {
 	cluster, prefix := s.ids()
-	b := make([]byte, 0, 64)
-	if len(p.Passed) == 0 {
-		b = appendNumbers(b, positionVersion, cluster, s.Incarnation, prefix)
-	} else {
-		b = appendNumbers(b, passedVersion, cluster, s.Incarnation, prefix)
-		b = appendPassed(b, p.Passed)
+	version := uint64(exactVersion)
+	if s.Level < LevelExactPositions {
+		version = inexactVersion
 	}
-	b = appendPoint(b, p.From)
+	b := appendNumbers(make([]byte, 0, 64), version, cluster, s.Incarnation, prefix)
+	if version == exactVersion {
+		if p.Inexact || len(p.Next) > PrefixNextMax {
+			p.Inexact, p.Next = true, nil
+		}
+		b = appendNumbers(b, flag(p.Inexact, flagInexact)|flag(p.FirstPass, flagFirstPass)|flag(p.Repeats, flagRepeats))
+		b = appendLSNs(b, p.Next)
+		b = appendLSNs(b, p.Passed)
+	}
+	b = appendPoint(b, p.From, version)
 	if p.Log != 0 {
-		b = appendPoint(b, p.To)
+		b = appendPoint(b, p.To, version)
 		b = appendNumbers(b, uint64(p.Log), uint64(p.LSN), uint64(p.NeededFrom))
+	}
+	if p.Log != 0 && version == exactVersion {
+		b = appendNumbers(b, uint64(p.Search.Next), uint64(p.Search.Start))
 	}
 	b = binary.LittleEndian.AppendUint32(b, fragment.Checksum(b))
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-func appendPassed(b []byte, passed map[fragment.LogID]fragment.LSN) []byte {
-	b = appendNumbers(b, uint64(len(passed)))
+const (
+	flagInexact = 1 << iota
+	flagFirstPass
+	flagRepeats
+	flagsEnd
+)
+
+func flag(set bool, bit uint64) uint64 {
+	if set {
+		return bit
+	}
+	return 0
+}
+
+func appendLSNs(b []byte, lsns map[fragment.LogID]fragment.LSN) []byte {
+	b = appendNumbers(b, uint64(len(lsns)))
 	var previous fragment.LogID
-	for _, log := range slices.Sorted(maps.Keys(passed)) {
-		b = appendNumbers(b, uint64(log-previous), uint64(passed[log]))
+	for _, log := range slices.Sorted(maps.Keys(lsns)) {
+		b = appendNumbers(b, uint64(log-previous), uint64(lsns[log]))
 		previous = log
 	}
 	return b
 }
 
-func appendPoint(b []byte, p PrefixPoint) []byte {
+func appendPoint(b []byte, p PrefixPoint, version uint64) []byte {
+	if version == exactVersion {
+		b = appendNumbers(b, p.History, p.Deleted)
+	}
 	b = appendNumbers(b, uint64(p.Epoch), uint64(p.Log), uint64(p.Base), uint64(len(p.Open)))
 	var previous fragment.Epoch
 	for _, c := range p.Open {
@@ -140,7 +197,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 func (s PrefixScope) Decode(text string) (PrefixPosition, error) {
 	d := newPositionDecoder(text)
 	version := d.number()
-	if !d.failed && version != positionVersion && version != passedVersion {
+	if !d.failed && version != inexactVersion && version != exactVersion {
 		return PrefixPosition{}, fmt.Errorf("%w: the position has version %d, which this node does not know; upgrade the node", ErrInvalid, version)
 	}
 	cluster := d.number()
@@ -201,33 +258,54 @@ func (d *positionDecoder) number() uint64 {
 }
 
 func (d *positionDecoder) position(version uint64) (p PrefixPosition) {
-	if version == passedVersion {
-		p.Passed = d.passed()
+	if version == exactVersion {
+		flags := d.number()
+		d.require(flags < flagsEnd)
+		p.Inexact = flags&flagInexact != 0
+		p.FirstPass = flags&flagFirstPass != 0
+		p.Repeats = flags&flagRepeats != 0
+		p.Next = d.lsns()
+		p.Passed = d.lsns()
 	}
-	p.From = d.point()
+	p.From = d.point(version)
 	if len(d.rest) > 0 {
-		p.To = d.point()
+		p.To = d.point(version)
 		p.Log = fragment.LogID(d.number())
 		p.LSN = fragment.LSN(d.number())
 		p.NeededFrom = fragment.LSN(d.number())
+		if version == exactVersion {
+			p.Search = MarkerSearch{Next: fragment.LSN(d.number()), Start: fragment.LSN(d.number())}
+		}
 		d.require(p.Log != 0 && len(d.rest) == 0)
+	}
+	if version == inexactVersion {
+		p.Inexact = true
+		p.FirstPass = p.From.Epoch == 0
+		p.Repeats = p.LSN != 0
 	}
 	return p
 }
 
-func (d *positionDecoder) passed() map[fragment.LogID]fragment.LSN {
-	passed := make(map[fragment.LogID]fragment.LSN)
+// lsns returns nil for none.
+func (d *positionDecoder) lsns() (lsns map[fragment.LogID]fragment.LSN) {
 	var previous fragment.LogID
 	for left := d.number(); left > 0 && !d.failed; left-- {
+		if lsns == nil {
+			lsns = make(map[fragment.LogID]fragment.LSN)
+		}
 		log := previous + fragment.LogID(d.number())
-		passed[log] = fragment.LSN(d.number())
+		lsns[log] = fragment.LSN(d.number())
 		d.require(previous < log)
 		previous = log
 	}
-	return passed
+	return lsns
 }
 
-func (d *positionDecoder) point() (p PrefixPoint) {
+func (d *positionDecoder) point(version uint64) (p PrefixPoint) {
+	if version == exactVersion {
+		p.History = d.number()
+		p.Deleted = d.number()
+	}
 	p.Epoch = fragment.Epoch(d.number())
 	p.Log = fragment.LogID(d.number())
 	p.Base = fragment.LogID(d.number())

@@ -14,8 +14,14 @@ import (
 var (
 	scope   = PrefixScope{Cluster: fragment.ClusterID{1, 2, 3}, Incarnation: 1, Prefix: "account/"}
 	between = PrefixPosition{From: PrefixPoint{Epoch: 9, Open: []ChainEnd{{7, 1200}, {9, 1}}, Log: 30000, Base: 29000}}
-	inside  = PrefixPosition{From: between.From, To: PrefixPoint{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LSN: 5, NeededFrom: 9}
-	passed  = PrefixPosition{From: between.From, Passed: map[fragment.LogID]fragment.LSN{17: 11, 300: 70000}}
+	inside  = PrefixPosition{From: between.From, To: PrefixPoint{Epoch: 10, Open: []ChainEnd{{10, 70}}, Log: 30100, Base: 30100}, Log: 17, LogProgress: LogProgress{LSN: 5, NeededFrom: 9}}
+	exact   = PrefixPosition{
+		From: PrefixPoint{Epoch: 9, Open: []ChainEnd{{9, 1}}, Log: 30000, Base: 29000, History: 1 << 39, Deleted: 7},
+		Next: map[fragment.LogID]fragment.LSN{5: 2, 29999: 1 << 33}, Passed: map[fragment.LogID]fragment.LSN{17: 11, 300: 70000}, FirstPass: true,
+	}
+	searching = PrefixPosition{
+		From: between.From, To: exact.From, Log: 17, Inexact: true, LogProgress: LogProgress{Repeats: true, Search: MarkerSearch{Next: 90, Start: 4}},
+	}
 )
 
 // Users store positions, so these texts must keep their meaning.
@@ -24,13 +30,42 @@ func TestPositionsAreStable(t *testing.T) {
 		"AdylopsIAc688eDv2_dkAAAAAOWmeuk":                              {},
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQwfN6g":                  between,
 		"AdylopsIAc688eDv2_dkCbDqAcjiAQIHsAkCAQqU6wGU6wEBCkYRBQmc7WHK": inside,
-		"AtylopsIAc688eDv2_dkAhELmwLwogQJsOoByOIBAgewCQIBjT0KVQ":       passed,
+	} {
+		require.Equal(t, text, scope.Encode(p))
+		decoded, err := scope.Decode(text)
+		require.NoError(t, err)
+		p.Inexact, p.FirstPass, p.Repeats = true, p.From.Epoch == 0, p.LSN != 0
+		require.Equal(t, p, decoded)
+	}
+	scope := scope
+	scope.Level = LevelExactPositions
+	for text, p := range map[string]PrefixPosition{
+		"AtylopsIAc688eDv2_dkAgIFAqrqAYCAgIAgAhELmwLwogSAgICAgBAHCbDqAcjiAQEJAVdTFRY":     exact,
+		"AtylopsIAc688eDv2_dkBQAAAAAJsOoByOIBAgewCQIBgICAgIAQBwmw6gHI4gEBCQERAABaBAOX_wI": searching,
 	} {
 		require.Equal(t, text, scope.Encode(p))
 		decoded, err := scope.Decode(text)
 		require.NoError(t, err)
 		require.Equal(t, p, decoded)
 	}
+}
+
+func TestPositionThatWouldListTooManyLogsIsInexact(t *testing.T) {
+	scope := scope
+	scope.Level = LevelExactPositions
+	p := PrefixPosition{From: exact.From, Next: map[fragment.LogID]fragment.LSN{}}
+	for id := range fragment.LogID(PrefixNextMax) {
+		p.Next[30*(id+1)] = 2_000_000
+	}
+	require.Less(t, len(scope.Encode(p)), 6000)
+	decoded, err := scope.Decode(scope.Encode(p))
+	require.NoError(t, err)
+	require.Equal(t, p, decoded)
+
+	p.Next[1] = 1
+	decoded, err = scope.Decode(scope.Encode(p))
+	require.NoError(t, err)
+	require.Equal(t, PrefixPosition{From: exact.From, Inexact: true}, decoded)
 }
 
 func TestPositionOfAnotherScopeIsRefused(t *testing.T) {
@@ -64,10 +99,10 @@ func withChecksum(b []byte) string {
 func TestMalformedPositionWithAChecksumIsRefused(t *testing.T) {
 	cluster, prefix := scope.ids()
 	for _, numbers := range [][]uint64{{}, {5, 1, 1, 1 << 60}, {5, 1, 1, 1, 6, 1}, {5, 1, 1, 2, 1, 1, 0, 1}, {5, 1, 1, 0, 5, 1, 1, 0, 0, 0, 0}} {
-		_, err := scope.Decode(withChecksum(appendNumbers(appendNumbers(nil, positionVersion, cluster, 1, prefix), numbers...)))
+		_, err := scope.Decode(withChecksum(appendNumbers(appendNumbers(nil, inexactVersion, cluster, 1, prefix), numbers...)))
 		require.ErrorContains(t, err, "is not a position", "%v", numbers)
 	}
-	_, err := scope.Decode(withChecksum([]byte{passedVersion + 1}))
+	_, err := scope.Decode(withChecksum([]byte{exactVersion + 1}))
 	require.ErrorContains(t, err, "upgrade the node")
 }
 

@@ -7,25 +7,23 @@ import (
 	"io"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/txn"
 )
 
-// A read of a prefix goes in rounds from one api.PrefixPoint to the next. A round finds the rows that the chains have
-// gained (prefix_scan.go), fetches their slices (prefix_load.go), and returns them log by log (prefix_log.go,
-// prefix_start.go). It puts no log into the node's table.
+// A read of a prefix goes in rounds from one api.PrefixPoint to the next. A round takes the ends of the chains
+// (prefix_scan.go, prefix_list.go), finds the rows between the points (prefix_window.go), fetches their slices
+// (prefix_load.go), and returns them log by log (prefix_log.go, prefix_start.go, prefix_missed.go). It puts no log into
+// the node's table. A follower waits in prefix_watch.go.
 //
-// A round may return more than lies between its points, because compaction forgets fragment numbers, and because an
-// interrupted round scans the chains again up to their newest ends. So the stream remembers each log's next LSN, and
-// only a stream that began at a position repeats entries.
+// Between two rounds, the reader has exactly the entries before the point, except in the logs that the position lists.
+// The stream also remembers each log's next LSN, which keeps it exact where compaction has left only bounds.
 
 const (
 	// pageBytes is the size from which a page is full. An entry, a header or a run counts itemBytes more than its content.
@@ -54,6 +52,7 @@ type prefixStream struct {
 
 	at      api.PrefixPosition // of the entries that are in pages, with the one being filled
 	inRound bool               // at.To is set
+	seen    metadataSeen       // before at.To was made
 	text    string             // of the position that the caller has
 	toldAt  time.Time          // when the caller got it
 	pending error              // comes after the last page
@@ -61,8 +60,13 @@ type prefixStream struct {
 	// next has the next LSN of each log that the stream has seen, without most deleted ones.
 	next    map[fragment.LogID]fragment.LSN
 	pruneAt int
+	// tailEnds has where logs ended when a follower began at the tail, in case compaction leaves only bounds of that.
+	tailEnds map[fragment.LogID]fragment.LSN
 	// synced says that all logs up to this id existed before the chains were last read to their ends.
 	synced fragment.LogID
+	// moves says up to when the logs that have moved are known to be whole on their earlier chains. See checkMoves.
+	moves      metadataSeen
+	heldListed bool // see listHeld
 
 	catchingUp catchUp
 	held       map[fragment.LogID]fsm.Range // what waits for a marker, until the stream has caught up
@@ -72,7 +76,6 @@ type prefixStream struct {
 	deletionsOf fragment.LogID // the log that was read last
 
 	scan   *prefixScan // nil: to be made
-	search markerSearch
 	loader loader
 	part   *partReader // nil: the next part is to be opened
 }
@@ -104,7 +107,7 @@ func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest, incarnati
 	var err error
 	switch r.From {
 	case "", api.PrefixEarliest:
-		err = st.sync(ctx)
+		err = st.startAtEarliest(ctx)
 	case api.PrefixTail:
 		err = st.startAtTail(ctx)
 	default:
@@ -168,6 +171,7 @@ func (st *prefixStream) Close() error {
 	st.uploads.end()
 	st.closed = true
 	st.next = nil
+	st.tailEnds = nil
 	return nil
 }
 
@@ -192,7 +196,7 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 	}
 	st.startIdleTimer()
 	if err == nil || page.HasNews() {
-		if ctx.Err() == nil || isLoss(err) {
+		if ctx.Err() == nil || isGap(err) {
 			st.pending = err
 		}
 		st.tell()
@@ -200,11 +204,21 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 		return page.PrefixPage, nil
 	}
 	if loss, ok := errors.AsType[*api.PrefixLossError](err); ok {
-		st.advance(loss.Loss.Log, loss.Loss.To)
-		st.tell()
-		loss.Position = st.text
+		loss.Position = st.skip(loss.Loss.Log, loss.Loss.To)
+	}
+	if trim, ok := errors.AsType[*api.PrefixTrimError](err); ok {
+		st.at.Repeats = false
+		trim.Position = st.skip(trim.Trim.Log, trim.Trim.To)
 	}
 	return api.PrefixPage{}, err
+}
+
+// skip passes the entries of a log before an LSN, which may lie beyond the round. It returns the position after them.
+func (st *prefixStream) skip(log fragment.LogID, lsn fragment.LSN) string {
+	st.advance(log, lsn)
+	st.list(log, lsn)
+	st.tell()
+	return st.text
 }
 
 func (st *prefixStream) startIdleTimer() {
@@ -228,7 +242,6 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 		return nil
 	}
 	for {
-		grown, changed := st.s.grown.next(), st.s.meta.Changed()
 		if err := cmp.Or(st.s.tasks.Err(), ctx.Err()); err != nil {
 			return err
 		}
@@ -241,37 +254,59 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 			if err := st.noteUploads(ctx); err != nil {
 				return err
 			}
+			if err := st.listHeld(ctx); err != nil {
+				return err
+			}
 		}
-		// Only a round that begins here has seen all before the signals.
+		// Only a round that begins here ends at the tail.
 		waits := !st.inRound && (st.catchingUp == caughtUp || st.uploads.pending())
 		scan, err := st.continueRound(ctx, page)
 		if err != nil || scan == nil {
 			return err
 		}
+		page.MayHaveMissed = page.MayHaveMissed || st.mayHaveMissed(scan)
 		page.CaughtUp = st.endRound()
 		if page.CaughtUp || page.HasNews() {
 			return nil
 		}
-		if !waits {
-			continue
+		if waits && st.awaitNews(ctx, scan) {
+			return nil
 		}
-		var due <-chan time.Time
-		if st.scope.Encode(st.at) != st.text {
-			if time.Since(st.toldAt) >= positionEvery {
-				return nil
-			}
-			due = time.After(positionEvery - time.Since(st.toldAt))
-		}
-		stop := scan.keepFollowing()
+	}
+}
+
+// awaitNews waits until the stream may have something to read after a scan. It reports true if a page must move the position first.
+func (st *prefixStream) awaitNews(ctx context.Context, scan *prefixScan) (positionDue bool) {
+	moved := func() bool { return time.Since(st.toldAt) >= positionEvery && st.scope.Encode(st.at) != st.text }
+	if moved() {
+		return true
+	}
+	watch := &st.s.watch
+	waiter := watch.join(st.s, st.scope.Prefix, st.at.From, st.seen)
+	if waiter == nil {
+		return false
+	}
+	defer scan.keepFollowing()()
+	defer func() {
+		watch.leave(waiter)
+		st.passIdle(watch.clear(waiter))
+	}()
+	due := time.NewTimer(positionEvery - min(time.Since(st.toldAt), positionEvery)%positionEvery)
+	defer due.Stop()
+	for {
 		select {
-		case <-grown:
-		case <-changed:
+		case <-due.C:
+			if st.passIdle(watch.clear(waiter)); moved() {
+				return true
+			}
+			due.Reset(positionEvery)
+			continue
+		case <-waiter.woken:
 		case <-st.uploads.done:
-		case <-due:
 		case <-ctx.Done():
 		case <-st.s.tasks.Context().Done():
 		}
-		stop()
+		return false
 	}
 }
 
@@ -279,7 +314,7 @@ func (st *prefixStream) fill(ctx context.Context, page *pageBuilder) error {
 func (st *prefixStream) continueRound(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
 	err = st.s.meta.RetryStale(ctx, func() error {
 		ended, err = st.readParts(ctx, page)
-		if keepsScan := err == nil || isLoss(err) || ctx.Err() != nil; !keepsScan {
+		if keepsScan := err == nil || isGap(err) || ctx.Err() != nil; !keepsScan {
 			st.dropScan()
 		}
 		return err
@@ -287,16 +322,20 @@ func (st *prefixStream) continueRound(ctx context.Context, page *pageBuilder) (e
 	return ended, err
 }
 
-func isLoss(err error) bool { return errs.Has[*api.PrefixLossError](err) }
+func isGap(err error) bool {
+	_, _, is := api.PrefixGap(err)
+	return is
+}
 
 func (st *prefixStream) readParts(ctx context.Context, page *pageBuilder) (ended *prefixScan, err error) {
 	if st.scan == nil {
-		if st.scan, err = st.newScan(ctx, false); err != nil {
+		if st.scan, err = st.newScan(ctx); err != nil {
 			return nil, err
 		}
 	}
 	if !st.inRound {
 		st.at.To = st.scan.end
+		st.seen = st.scan.seen
 		st.inRound = true
 	}
 	for {
@@ -317,25 +356,57 @@ func (st *prefixStream) readParts(ctx context.Context, page *pageBuilder) (ended
 		if p == nil {
 			return st.scan, nil
 		}
-		if st.part, err = st.openPart(ctx, p); unlessDeleted(err) != nil {
+		if page.bytes >= pageBytes {
+			return nil, nil
+		}
+		switch st.part, err = st.openPart(ctx, p); {
+		case errors.Is(err, errSearching):
+			return nil, nil
+		case errors.Is(err, api.ErrDeleted):
+			st.passDeleted(page, p)
+		case err != nil:
 			return nil, err
 		}
 		st.loader.pop()
 	}
 }
 
+// enter notes that the round is done with the logs before one.
+func (st *prefixStream) enter(log fragment.LogID) {
+	if st.at.Log != log {
+		st.at.Log = log
+		st.at.LogProgress = api.LogProgress{}
+	}
+}
+
 // advance notes that the caller has a log's entries before an LSN.
 func (st *prefixStream) advance(log fragment.LogID, lsn fragment.LSN) {
 	st.next[log] = max(st.next[log], lsn)
-	st.at.Log = log
+	st.enter(log)
 	st.at.LSN = st.next[log]
 	st.at.NeededFrom = st.deletions.NeededFrom
+	st.at.Search = api.MarkerSearch{}
+	if _, listed := st.at.Next[log]; listed {
+		st.at.Next[log] = st.at.LSN
+	}
+}
+
+// list puts the next LSN of a log into the position.
+func (st *prefixStream) list(log fragment.LogID, lsn fragment.LSN) {
+	if st.at.Next == nil {
+		st.at.Next = make(map[fragment.LogID]fragment.LSN)
+	}
+	st.at.Next[log] = lsn
 }
 
 // endRound reports whether the stream has caught up with this round.
 func (st *prefixStream) endRound() bool {
 	st.dropScan()
-	st.at = api.PrefixPosition{From: st.at.To, Passed: st.at.Passed}
+	if st.at.Inexact && st.heldListed {
+		st.at.Inexact = false
+		maps.Copy(st.next, st.at.Next)
+	}
+	st.at = api.PrefixPosition{From: st.at.To, Next: st.at.Next, Inexact: st.at.Inexact, FirstPass: st.at.FirstPass, Passed: st.at.Passed}
 	st.inRound = false
 	st.forgetPassed()
 	st.forgetDeleted()
@@ -350,6 +421,7 @@ func (st *prefixStream) endRound() bool {
 	default:
 		st.catchingUp = caughtUp
 		st.held = nil
+		st.at.FirstPass = false
 	}
 	return st.catchingUp == caughtUp
 }
@@ -410,29 +482,4 @@ func (st *prefixStream) awaitHeld(ctx context.Context) error {
 func (s *Service) metadataShow(cond func(*fsm.State) bool) (ok bool) {
 	s.meta.View(func(m *fsm.State) { ok = cond(m) })
 	return ok
-}
-
-// Grew wakes the streams that follow a prefix. It is called when a chain has a new durable object.
-func (s *Service) Grew() { s.grown.notify() }
-
-// signal is a broadcast that costs one load while no goroutine waits. The zero value is ready.
-type signal struct{ waiting atomic.Pointer[chan struct{}] }
-
-// next returns a channel that the next notify closes.
-func (s *signal) next() <-chan struct{} {
-	for {
-		if c := s.waiting.Load(); c != nil {
-			return *c
-		}
-		c := make(chan struct{})
-		if s.waiting.CompareAndSwap(nil, &c) {
-			return c
-		}
-	}
-}
-
-func (s *signal) notify() {
-	if c := s.waiting.Load(); c != nil && s.waiting.CompareAndSwap(c, nil) {
-		close(*c)
-	}
 }

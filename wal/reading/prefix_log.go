@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,11 +23,17 @@ import (
 
 // logPart is what one group has of a log.
 type logPart struct {
-	m      *fsm.Log
-	first  fragment.LSN // of its first row; 0: it has none
-	to     fragment.LSN
-	slices []partSlice // in order
-	end    *logEnd     // nil: not looked up
+	id fragment.LogID
+	m  *fsm.Log // nil: it is deleted
+
+	// The part's runs have the LSNs [first, last); 0: it has none. The entries from unread on lie after the round's
+	// first point, and with startsEarly those before may not. With endsLate, some may lie after its second point.
+	first, unread, last   fragment.LSN
+	startsEarly, endsLate bool
+
+	to     fragment.LSN // last, or the end of the entries that have no rows
+	slices []partSlice  // in order
+	end    *logEnd      // nil: not looked up
 }
 
 type partSlice struct {
@@ -42,97 +49,136 @@ type logEnd struct {
 
 // nextGroup takes the rows for about so many bytes from the scan. It returns nil at the scan's end.
 func (st *prefixStream) nextGroup(ctx context.Context, bytes int64) (*group, error) {
-	g := &group{wide: st.scan.wide}
-	for len(g.parts) == 0 || g.bytes < bytes && len(st.scan.rows) > 0 {
-		rows, err := st.scan.peek(ctx)
-		if err != nil || len(rows) == 0 {
+	scan := st.scan
+	g := &group{wide: scan.wide}
+	for len(g.parts) == 0 || g.bytes < bytes && len(scan.runs) > 0 {
+		if err := st.fillWindow(ctx); err != nil || len(scan.runs) == 0 {
 			return nil, err
 		}
-		n := 1
-		for size := g.bytes + int64(rows[0].row.Length); n < len(rows) && rows[n].key.Log == rows[0].key.Log && size < bytes; n++ {
-			size += rowBytes + int64(rows[n].row.Length)
-		}
-		m, err := st.s.logOf(ctx, rows[:n])
+		p, err := st.newPart(ctx)
 		if err != nil && len(g.parts) > 0 {
 			break // the next call meets the error again
 		}
 		if err != nil {
 			return nil, err
 		}
-		if m != nil && isUnder(st.scope.Prefix, m) {
-			st.addPart(g, m, rows[:n])
-		}
-		st.scan.rows = rows[n:]
+		st.addPart(g, p, bytes)
 	}
 	return g, nil
 }
 
-// logOf returns the log of some rows, or nil if it is deleted. A chain may be ahead of the metadata, so it waits until
-// those have the log and the rows' attachments.
-func (s *Service) logOf(ctx context.Context, rows []foundRow) (m *fsm.Log, err error) {
-	id := rows[0].key.Log
+// newPart returns an empty part for the log of the scan's next run.
+func (st *prefixStream) newPart(ctx context.Context) (*logPart, error) {
+	runs := st.scan.runs
+	p := &logPart{id: runs[0].key.Log}
 	var attachment fragment.Attachment
-	for _, r := range rows {
-		if r.chain != nil {
-			attachment = r.key.Attachment
-		}
+	for i := 0; i < len(runs) && runs[i].key.Log == p.id && runs[i].chain != nil; i++ {
+		attachment = runs[i].key.Attachment
 	}
-	known := func(state *fsm.State) bool {
-		m, _ = state.Log(id)
-		return id <= state.HighestLog() && attachment <= state.HighestAttachment()
+	if err := st.s.awaitAttachment(ctx, p.id, attachment); err != nil {
+		return nil, err
 	}
-	if s.metadataShow(known) {
-		return m, nil
+	st.s.meta.View(func(m *fsm.State) { p.m, _ = m.Log(p.id) })
+	if p.m != nil {
+		p.to = p.m.OwnFirst()
 	}
-	waiting, cancel := context.WithTimeout(ctx, metadata.Timeout)
-	defer cancel()
-	for {
-		changed := s.meta.Changed()
-		if s.metadataShow(known) {
-			return m, nil
+	return p, nil
+}
+
+// addPart moves the runs of one log from the scan into a part, until the group has so many bytes. It adds the part to the
+// group, unless that would change nothing.
+func (st *prefixStream) addPart(g *group, p *logPart, bytes int64) {
+	scan, next := st.scan, st.next[p.id]
+	size := int64(rowBytes)
+	visited := false
+	for len(scan.runs) > 0 && scan.runs[0].key.Log == p.id && (p.first == 0 || g.bytes+size < bytes) {
+		run := scan.runs[0]
+		if n := run.rowsFor(bytes - g.bytes - size); n < len(run.rows) && p.m != nil {
+			run = scan.runs[0].cut(n)
+		} else {
+			scan.runs[0] = foundRun{}
+			scan.runs = scan.runs[1:]
 		}
-		select {
-		case <-changed:
-		case <-waiting.Done():
-			return nil, fmt.Errorf("%w: this node's metadata do not show yet where log %d is written: %w", api.ErrUnavailable, id, waiting.Err())
-		}
+		visited = visited || run.chain == nil
+		size += p.add(run, next)
+	}
+	_, listed := st.at.Next[p.id]
+	var needed bool
+	switch {
+	case p.m == nil:
+		needed = (p.last > next || visited && p.last == 0) && st.recordedUnderPrefix(p.id) || listed
+	case !isUnder(st.scope.Prefix, p.m):
+	case p.last == 0:
+		needed = p.to > next
+	default:
+		needed = p.to > next || p.last != next || p.endsLate || listed
+	}
+	if needed {
+		g.parts = append(g.parts, p)
+		g.bytes += size
 	}
 }
 
-// addPart adds the rows of one log to a group, unless the reader has all their entries.
-func (st *prefixStream) addPart(g *group, m *fsm.Log, rows []foundRow) {
-	p := &logPart{m: m, to: m.OwnFirst(), slices: make([]partSlice, 0, len(rows))}
-	next := st.next[m.ID]
-	bytes := int64(rowBytes)
-	for _, r := range rows {
-		if r.chain == nil {
-			continue
+func (st *prefixStream) recordedUnderPrefix(id fragment.LogID) bool {
+	return st.s.metadataShow(func(m *fsm.State) bool {
+		name, known := nameOf(m, id)
+		return known && nameIsUnder(st.scope.Prefix, name)
+	})
+}
+
+// rowsFor returns how many rows take about so many bytes in a group: at least one.
+func (r *foundRun) rowsFor(bytes int64) int {
+	n := 1
+	for ; n < len(r.rows); n++ {
+		if bytes -= rowBytes + int64(r.rows[n-1].Length); bytes <= 0 {
+			break
 		}
-		end := r.row.End()
-		if end > m.First {
-			x, _ := m.ExtentAt(max(r.row.First, m.First))
-			if x.Attachment != r.key.Attachment { // a recovery has ended the extent earlier
-				continue
-			}
-			if x.End != 0 {
-				end = min(end, x.End)
-			}
+	}
+	return n
+}
+
+// add adds a run, with the slices that have entries from next on. It returns the memory that this takes.
+func (p *logPart) add(r foundRun, next fragment.LSN) (bytes int64) {
+	if r.chain == nil {
+		return 0
+	}
+	end := r.last.To
+	extentEnd := fsm.NoEnd
+	if m := p.m; m != nil && end > m.First {
+		x, _ := m.ExtentAt(max(r.first.From, m.First))
+		if x.Attachment != r.key.Attachment { // a recovery has ended the extent earlier
+			return 0
 		}
-		if p.first == 0 {
-			p.first = r.row.First
+		extentEnd = cmp.Or(x.End, extentEnd)
+	}
+	end = min(end, extentEnd)
+	if p.first == 0 || r.first.From < p.first {
+		p.first, p.unread = r.first.From, r.first.From
+		p.startsEarly = r.startsEarly()
+		if p.startsEarly {
+			p.unread = r.first.To - 1
 		}
-		p.to = max(p.to, end)
-		if end > max(next, m.First) && end == r.row.End() && !r.row.Lost {
-			read := segment.SliceRead{Stay: segment.Stay{Log: m.ID, Attachment: r.key.Attachment}, Row: r.row}
+	}
+	if end >= p.last {
+		p.last, p.endsLate = end, r.endsLate()
+	}
+	p.to = max(p.to, end)
+	if p.m == nil {
+		return 0
+	}
+	from := max(next, p.m.First, r.first.From)
+	if n := len(p.slices); n > 0 {
+		from = max(from, p.slices[n-1].Row.End())
+	}
+	for _, row := range r.rows {
+		if min(row.End(), end) > from && row.End() <= extentEnd && !row.Lost {
+			read := segment.SliceRead{Stay: segment.Stay{Log: p.id, Attachment: r.key.Attachment}, Row: row}
 			p.slices = append(p.slices, partSlice{SliceRead: read, chain: r.chain})
-			bytes += int64(r.row.Length)
+			bytes += int64(row.Length)
 		}
 		bytes += rowBytes
 	}
-	if p.to > next {
-		g.parts = append(g.parts, p)
-		g.bytes += bytes
-	}
+	return bytes
 }
 
 // knownEnd returns a log's end as far as this node knows the chains. It reads the bucket only if that lies before atLeast.
@@ -157,7 +203,10 @@ func (s *Service) knownEnd(ctx context.Context, id fragment.LogID, atLeast fragm
 }
 
 func (s *Service) loadEnd(ctx context.Context, p *logPart) error {
-	end, err := s.knownEnd(ctx, p.m.ID, p.to)
+	if p.m == nil {
+		return nil
+	}
+	end, err := s.knownEnd(ctx, p.id, p.to)
 	if err == nil {
 		p.end = &end
 	}
@@ -170,10 +219,16 @@ type partReader struct {
 	log     *Log
 	stable  fragment.LSN // where the read ends
 	entries *filter.Scan // nil: to be opened at the log's next LSN
+
+	isUnbegun      bool // the reader has nothing of the log, and is in its first round
+	startsUntraced bool // the reader may also lack entries before first
 }
 
-// openPart returns nil if the reader needs nothing of the part.
+// openPart returns nil if the reader needs nothing of the part. Errors: api.ErrDeleted, errSearching, among others.
 func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, error) {
+	if p.m == nil {
+		return nil, api.ErrDeleted
+	}
 	if p.end == nil && st.s.usesTransactions() {
 		if err := st.s.loadEnd(ctx, p); err != nil {
 			return nil, err
@@ -183,31 +238,47 @@ func (st *prefixStream) openPart(ctx context.Context, p *logPart) (*partReader, 
 	if err != nil {
 		return nil, err
 	}
-	next, seen := st.next[p.m.ID]
-	if st.deletionsOf != p.m.ID {
-		st.deletionsOf = p.m.ID
+	next, seen := st.next[p.id]
+	if st.deletionsOf != p.id {
+		st.deletionsOf = p.id
 		st.deletions = api.Deletions{}
 	}
-	if isNew := !seen && p.m.ID > st.at.From.Log; isNew {
+	if seen {
+		st.advance(p.id, next)
+		return r, nil
+	}
+	if p.id > st.at.From.Log {
 		st.deletions.Start(api.FromEarliest)
-	} else if !seen {
-		st.deletions.NeededFrom = st.neededFrom(p.m.ID)
+	} else {
+		st.deletions.NeededFrom = st.neededFrom(p.id)
 	}
-	if !seen {
-		if next, err = st.startOf(ctx, r); err != nil || next == 0 {
-			return nil, err
-		}
+	next, mayRepeat, err := st.startOf(ctx, r)
+	if err != nil || next == 0 {
+		return nil, err
 	}
-	st.advance(p.m.ID, next)
+	if end, known := st.tailEnds[p.id]; known && mayRepeat {
+		next, mayRepeat = end, false
+	}
+	r.isUnbegun = st.inFirstRound()
+	r.startsUntraced = !r.isUnbegun && st.lacksTraces(st.scan, p.m)
+	st.advance(p.id, next)
+	// The stream that made an inexact position may have read beyond its points.
+	st.at.Repeats = mayRepeat || st.at.Inexact && st.catchingUp != caughtUp
 	return r, nil
+}
+
+// transientLogOf returns a log that is known to be durable up to an LSN.
+func transientLogOf(m *fsm.Log, durable fragment.LSN) *Log {
+	l := NewLog(m, noWriter{})
+	l.transient = true
+	l.durable = durable
+	return l
 }
 
 // newPartReader returns metadata.ErrStale if collection may have deleted the part's slices. It leaves any other slice that
 // could not be read to the log's stream, which tries again and reports what is lost.
 func (s *Service) newPartReader(p *logPart) (*partReader, error) {
-	l := NewLog(p.m, noWriter{})
-	l.transient = true
-	l.durable = p.to
+	l := transientLogOf(p.m, p.to)
 	if p.end != nil {
 		l.durable = max(p.to, p.end.lsn)
 		l.txns.Store(p.end.txns)
@@ -233,6 +304,9 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 		if page.bytes >= pageBytes {
 			return false, nil
 		}
+		if !st.at.Inexact && r.unread != 0 && st.next[id] >= r.unread && st.at.From.Exact() {
+			st.at.Repeats = false
+		}
 		if r.entries == nil {
 			request := api.ReadRequest{Log: id, From: api.FromLSN, Value: uint64(st.next[id]), To: r.stable}
 			if r.entries, err = filter.OpenValues(ctx, transientLog{st.s, r.log}, api.FilterRequest{ReadRequest: request}); err != nil {
@@ -256,6 +330,13 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 				return false, nil
 			}
 			st.deletions = deletions
+			if len(found.Matches) > 0 {
+				r.isUnbegun = false
+				r.startsUntraced = false
+			}
+			if st.at.Repeats && len(found.Matches) > 0 && !slices.Contains(page.MayRepeat, r.m.Name) {
+				page.MayRepeat = append(page.MayRepeat, r.m.Name)
+			}
 			if missed {
 				page.MissedDeletions = append(page.MissedDeletions, r.m.Name)
 				page.bytes += itemBytes + len(r.m.Name)
@@ -267,8 +348,11 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			return false, &api.PrefixLossError{Name: r.m.Name, Loss: loss}
 		case isTrimmed:
 			r.closeEntries()
-			st.advance(id, trimmed.First)
+			if err := st.passTrimmed(page, r, trimmed.First); err != nil {
+				return false, err
+			}
 		case errors.Is(err, api.ErrDeleted):
+			st.passDeleted(page, r.logPart)
 			return true, nil
 		case err == io.EOF && r.end == nil: // the metadata did not show the cluster's first transaction yet
 			return false, errors.Join(st.s.meta.Confirm(ctx), metadata.ErrStale)
@@ -281,7 +365,23 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 	if r.stable < r.to && st.held != nil {
 		st.held[id] = fsm.Range{From: r.stable, To: r.to}
 	}
+	if st.endsAtPoint(r) {
+		delete(st.at.Next, id)
+	} else {
+		st.list(id, st.next[id])
+	}
 	return true, nil
+}
+
+// endsAtPoint reports whether the round's second point says where the reader stands in a log whose part is done. It does
+// not if a transaction holds entries back, or if the reader has passed entries after the point, as in a newer base.
+func (st *prefixStream) endsAtPoint(r *partReader) bool {
+	m, end := r.m, r.last
+	baseIsNewer := m.Base != nil && m.Base.Log > st.at.To.Base
+	if m.Start() < m.OwnFirst() && !baseIsNewer {
+		end = max(end, m.OwnFirst())
+	}
+	return st.next[m.ID] == end && !r.endsLate && m.ID <= st.at.To.Log
 }
 
 // add copies the list of entries, but not their bytes. It refuses entries that are too large for the rest of the page.

@@ -3,55 +3,58 @@ package reading
 import (
 	"context"
 	"fmt"
-	"math"
-	"slices"
-	"sort"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/segment"
-	"github.com/wpd-io/wpd/segment/indexstore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/chains"
+	"github.com/wpd-io/wpd/wal/metadata"
 )
 
-const (
-	// A scan merges about one block of each index at a time, within these bounds.
-	windowBlocksMin, windowBlocksMax = 48, 256
-	// blockRows is about how many rows a block has.
-	blockRows = 1400
-	// indexReadsMax bounds the indexes that a scan reads at a time.
-	indexReadsMax = 64
-	// newLogsMax is up to how many new logs a scan looks up one by one, instead of listing the prefix.
-	newLogsMax = 4096
-)
+// logsPerView bounds how long a scan holds the metadata's lock.
+const logsPerView = 256
 
-// rowKey orders the rows of all chains: by log, and then by LSN.
-type rowKey = indexstore.Position
-
-var lastKey = rowKey{Log: math.MaxUint64}
-
-// prefixScan returns the rows that the chains have after a point, in the order of their keys. It sees the chains as they
-// were when it was made.
+// prefixScan returns the rows that the chains have between two points, in the order of their keys. It sees the chains as
+// they were when it was made.
 type prefixScan struct {
-	end    api.PrefixPoint
-	chains map[fragment.Epoch]*scannedChain // those that may have such rows
-	// lacksRows says that compaction may have dropped some, whose entries are then trimmed or in a base.
-	lacksRows bool
+	reader *segment.Reader
+	end    api.PrefixPoint // the ends of the chains
+	seen   metadataSeen    // before the scan looked at the chains
+
+	chains  map[fragment.Epoch]*scannedChain // those that may have such rows
+	indexes []scannedIndex
+	// compacted says that one of the cuts is, and retired that one of the chains is. A retired chain has no index, so
+	// nothing tells which entries it had.
+	compacted, retired bool
+	// mayHaveMissed says that entries may be gone without a trace.
+	mayHaveMissed bool
 	// wide says that the scan has indexes, and that the prefix has at least a quarter of all logs.
 	wide bool
 
-	indexes []scannedIndex
-	logs    []fragment.LogID // those under the prefix, in order; listed only if there are indexes
-	visits  []fragment.LogID // the logs that may have entries without a row, in order
-	bounds  []rowKey         // where windows end, in order; nil until the indexes are opened
+	logs   []fragment.LogID // those under the prefix, also deleted ones, in order; listed only if there are indexes
+	visits []fragment.LogID // the logs that may have entries without a row, in order
+	bounds []rowKey         // where windows end, in order; nil until the indexes are opened
 
 	from rowKey     // of the next window
-	rows []foundRow // the rest of the current window
+	runs []foundRun // the rest of the current window
+}
+
+// metadataSeen is a moment of the metadata.
+type metadataSeen struct {
+	applied    uint64
+	level      uint64
+	logs       fsm.Mark
+	attachment fragment.Attachment // the highest
+}
+
+func seenOf(m *fsm.State) metadataSeen {
+	_, _, mark := fsm.ChangedLogs(m, fsm.Mark{})
+	return metadataSeen{applied: m.AppliedIndex(), level: m.Cluster().Feature, logs: mark, attachment: m.HighestAttachment()}
 }
 
 type scannedChain struct {
@@ -67,29 +70,26 @@ type scannedIndex struct {
 	starts []rowKey // of its blocks
 }
 
-// foundRow is a row of a log. With a nil chain it only says that the log must be visited.
-type foundRow struct {
-	key   rowKey
-	chain *scannedChain
-	row   fragment.Row
+func isUnder(prefix string, m *fsm.Log) bool { return nameIsUnder(prefix, m.Name) }
+
+func nameIsUnder(prefix, name string) bool {
+	return strings.HasPrefix(name, prefix) && !fsm.Internal(name)
 }
 
-func isUnder(prefix string, m *fsm.Log) bool {
-	return strings.HasPrefix(m.Name, prefix) && !fsm.Internal(m.Name)
+// nameOf returns the name of a log that exists, or whose deletion is recorded.
+func nameOf(m *fsm.State, id fragment.LogID) (name string, known bool) {
+	if l, exists := m.Log(id); exists {
+		return l.Name, true
+	}
+	if d, recorded := fsm.Deleted(m, id); recorded {
+		return d.Name, true
+	}
+	return "", false
 }
 
-func (s *Service) eachLogUnder(prefix string, f func(*fsm.Log)) {
-	fsm.ScanLogs(s.meta.View, prefix, func(_ *fsm.State, m *fsm.Log) bool {
-		if isUnder(prefix, m) {
-			f(m)
-		}
-		return true
-	})
-}
-
-// chainsAfter returns the chains that may have objects after the stream's point, and the highest epoch and log.
-// It leaves out those that are dedicated to other logs.
-func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest api.PrefixPoint) {
+// chainsAfter returns the chains that may have objects after the stream's point, and a point without Open that has the
+// metadata's counters. It leaves out the chains that are dedicated to other logs.
+func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highest api.PrefixPoint, seen metadataSeen) {
 	from := st.at.From
 	st.s.meta.View(func(m *fsm.State) {
 		add := func(e fragment.Epoch) {
@@ -97,7 +97,7 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 			if !ok || onlyUnsealed && c.State == fsm.ChainSealed {
 				return
 			}
-			if l, exists := m.Log(c.Log); c.Log == 0 || exists && isUnder(st.scope.Prefix, l) {
+			if name, known := nameOf(m, c.Log); c.Log == 0 || known && nameIsUnder(st.scope.Prefix, name) {
 				all = append(all, c)
 			}
 		}
@@ -108,8 +108,10 @@ func (st *prefixStream) chainsAfter(onlyUnsealed bool) (all []*fsm.Chain, highes
 			add(e)
 		}
 		highest = api.PrefixPoint{Epoch: m.HighestEpoch(), Log: m.HighestLog()}
+		_, highest.Deleted = fsm.Deletions(m)
+		seen = seenOf(m)
 	})
-	return all, highest
+	return all, highest, seen
 }
 
 // sync makes every later scan cover all whose upload had finished at the call.
@@ -119,7 +121,7 @@ func (st *prefixStream) sync(ctx context.Context) error {
 		return err
 	}
 	return s.meta.RetryStale(ctx, func() error {
-		unsealed, highest := st.chainsAfter(true)
+		unsealed, highest, seen := st.chainsAfter(true)
 		walks, ctx := errgroup.WithContext(ctx)
 		for _, c := range unsealed {
 			walks.Go(func() error {
@@ -130,19 +132,18 @@ func (st *prefixStream) sync(ctx context.Context) error {
 		err := walks.Wait()
 		if err == nil {
 			st.synced = highest.Log
+			st.moves = seen
+			st.scope.Level = max(st.scope.Level, seen.level)
 		}
 		return err
 	})
 }
 
-// newScan returns a scan from the stream's position on. With onlyEnd, only the scan's end may be used.
-func (st *prefixStream) newScan(ctx context.Context, onlyEnd bool) (scan *prefixScan, err error) {
-	err = st.s.meta.RetryStale(ctx, func() error {
-		scan, err = st.scanChains(ctx, onlyEnd)
-		return err
-	})
-	if err != nil || onlyEnd {
-		return scan, err
+// newScan returns a scan from the stream's position on.
+func (st *prefixStream) newScan(ctx context.Context) (*prefixScan, error) {
+	scan, err := st.scanChains(ctx, false)
+	if err != nil {
+		return nil, err
 	}
 	st.listLogs(scan)
 	scan.from = rowKey{Log: st.at.Log}
@@ -153,32 +154,71 @@ func (st *prefixStream) newScan(ctx context.Context, onlyEnd bool) (scan *prefix
 	return scan, nil
 }
 
-func (st *prefixStream) scanChains(ctx context.Context, onlyEnd bool) (*prefixScan, error) {
-	all, end := st.chainsAfter(onlyEnd)
-	scan := &prefixScan{end: end, chains: make(map[fragment.Epoch]*scannedChain, len(all))}
+// endsAtTo reports whether the round has an end already. The To of an inexact position does not count: a log may have
+// entries before it that follow entries after it.
+func (st *prefixStream) endsAtTo() bool {
+	return st.inRound && !(st.at.Inexact && st.catchingUp == resumingRound)
+}
+
+// scanChains returns a scan without its logs. With onlyEnd, only the scan's end may be used.
+func (st *prefixStream) scanChains(ctx context.Context, onlyEnd bool) (scan *prefixScan, err error) {
+	err = st.s.meta.RetryStale(ctx, func() error {
+		if scan, err = st.viewChains(ctx, onlyEnd); err != nil {
+			return err
+		}
+		if err := st.keepOwnRows(ctx, scan); err != nil {
+			return err
+		}
+		if st.endsAtTo() {
+			return nil
+		}
+		return st.checkMoves(ctx, scan)
+	})
+	if err != nil {
+		return nil, err
+	}
+	st.scope.Level = max(st.scope.Level, scan.seen.level)
+	st.s.meta.View(func(m *fsm.State) {
+		scan.end.Log = m.HighestLog() // it has all logs with rows
+		if scan.seen.level >= api.LevelExactPositions {
+			scan.end.History = historyOf(m, scan.end)
+		}
+	})
+	return scan, nil
+}
+
+func (st *prefixStream) viewChains(ctx context.Context, onlyUnsealed bool) (*prefixScan, error) {
+	all, end, seen := st.chainsAfter(onlyUnsealed)
+	scan := &prefixScan{reader: st.s.reader, end: end, seen: seen, chains: make(map[fragment.Epoch]*scannedChain, len(all))}
 	followsAny := false
 	for _, meta := range all {
+		from, _ := st.at.From.Next(meta.Epoch)
 		if meta.Retired {
-			scan.lacksRows = true
+			scan.retired = scan.retired || from < meta.Seal.At
 			continue
 		}
 		view, f, err := st.s.readable(ctx, meta.Epoch)
 		if err != nil {
 			return nil, err
 		}
-		from, _ := st.at.From.Next(meta.Epoch)
 		changes := st.s.reader.Since(view.View, from)
-		if to, unfinished := st.at.To.Next(meta.Epoch); st.inRound && view.Sealed == nil && (!unfinished || changes.To < to) {
-			return nil, fmt.Errorf("%w: this node does not know chain %d as far as the position does", api.ErrUnavailable, uint64(meta.Epoch))
-		}
 		c := &scannedChain{view: view, follow: f, from: from, to: max(from, changes.To), open: changes.Open}
-		scan.chains[meta.Epoch] = c
-		for _, x := range changes.Indexes {
-			scan.indexes = append(scan.indexes, scannedIndex{RowIndex: x, chain: c})
-			scan.lacksRows = scan.lacksRows || x.Compacted()
+		to, unfinished := st.at.To.Next(meta.Epoch)
+		if st.inRound && view.Sealed == nil && (!unfinished || changes.To < to) {
+			return nil, fmt.Errorf("%w: this node does not know chain %d as far as the position does", api.ErrUnavailable, uint64(meta.Epoch))
 		}
 		if view.Sealed == nil {
 			scan.end.Open = append(scan.end.Open, api.ChainEnd{Epoch: meta.Epoch, N: c.to})
+		}
+		if unfinished && st.endsAtTo() {
+			c.to = to
+		}
+		scan.chains[meta.Epoch] = c
+		for _, x := range changes.Indexes {
+			if c.from < c.to && x.From() < c.to {
+				scan.indexes = append(scan.indexes, scannedIndex{RowIndex: x, chain: c})
+				scan.compacted = scan.compacted || x.Compacted()
+			}
 		}
 		followsAny = followsAny || f != nil
 	}
@@ -189,30 +229,140 @@ func (st *prefixStream) scanChains(ctx context.Context, onlyEnd bool) (*prefixSc
 	return scan, nil
 }
 
-// listLogs sets the scan's logs and visits. For a round at the tail it looks only at the new logs.
-func (st *prefixStream) listLogs(scan *prefixScan) {
-	known := st.at.From.Log
-	note := func(m *fsm.Log) {
-		hasEntriesWithoutRows := m.Start() < m.OwnFirst()
-		if m.ID > known && hasEntriesWithoutRows || m.Base != nil && scan.lacksRows {
-			scan.visits = append(scan.visits, m.ID)
+// keepOwnRows drops the open rows of the logs outside the prefix.
+func (st *prefixStream) keepOwnRows(ctx context.Context, scan *prefixScan) error {
+	for _, c := range scan.chains {
+		kept := c.open[:0]
+		err := st.s.eachName(ctx, c.open, func(l fragment.IndexLog, name string, known bool) {
+			if known && nameIsUnder(st.scope.Prefix, name) {
+				kept = append(kept, l)
+			}
+			if !known && !st.at.From.Exact() { // it was deleted before deletions were recorded
+				scan.mayHaveMissed = true
+			}
+		})
+		if err != nil {
+			return err
+		}
+		c.open = kept
+	}
+	return nil
+}
+
+// eachName calls f with the results of nameOf for the logs of some rows. f must not view the metadata.
+func (s *Service) eachName(ctx context.Context, logs []fragment.IndexLog, f func(l fragment.IndexLog, name string, known bool)) error {
+	var newest fragment.IndexLog
+	for _, l := range logs {
+		newest.Log = max(newest.Log, l.Log)
+		newest.Attachment = max(newest.Attachment, l.Attachment)
+	}
+	if err := s.awaitAttachment(ctx, newest.Log, newest.Attachment); err != nil {
+		return err
+	}
+	for from := 0; from < len(logs); from += logsPerView {
+		s.meta.View(func(m *fsm.State) {
+			for _, l := range logs[from:min(from+logsPerView, len(logs))] {
+				name, known := nameOf(m, l.Log)
+				f(l, name, known)
+			}
+		})
+	}
+	return nil
+}
+
+// awaitAttachment waits until the metadata have had a log and an attachment, because a chain may be ahead of them.
+func (s *Service) awaitAttachment(ctx context.Context, id fragment.LogID, a fragment.Attachment) error {
+	known := func(m *fsm.State) bool { return id <= m.HighestLog() && a <= m.HighestAttachment() }
+	if s.metadataShow(known) {
+		return nil
+	}
+	waiting, cancel := context.WithTimeout(ctx, metadata.Timeout)
+	defer cancel()
+	for {
+		changed := s.meta.Changed()
+		if s.metadataShow(known) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-waiting.Done():
+			return fmt.Errorf("%w: this node's metadata do not show yet where log %d is written: %w", api.ErrUnavailable, id, waiting.Err())
 		}
 	}
-	if len(scan.indexes) == 0 && !scan.lacksRows && scan.end.Log-known <= newLogsMax {
-		for id := known + 1; id <= scan.end.Log; id++ {
-			if m, err := st.s.meta.Log(id); err == nil && isUnder(st.scope.Prefix, m) {
-				note(m)
+}
+
+// checkMoves makes sure that the entries of each log before the scan's end are the first of that log. Where a log has
+// moved, the scan's view of its earlier chain may be older than that of the later one. Errors: metadata.ErrStale.
+func (st *prefixStream) checkMoves(ctx context.Context, scan *prefixScan) error {
+	var moved []*fsm.Log
+	var now metadataSeen
+	st.s.meta.View(func(m *fsm.State) {
+		now = seenOf(m)
+		if now.attachment == st.moves.attachment {
+			return
+		}
+		changed, _, _ := fsm.ChangedLogs(m, st.moves.logs)
+		for _, l := range changed {
+			if l != nil && len(l.Extents) > 1 && l.Extents[1].Attachment > st.moves.attachment && isUnder(st.scope.Prefix, l) {
+				moved = append(moved, l)
 			}
 		}
-		return
-	}
-	st.s.eachLogUnder(st.scope.Prefix, func(m *fsm.Log) {
-		scan.logs = append(scan.logs, m.ID)
-		note(m)
 	})
-	scan.wide = st.s.metadataShow(func(m *fsm.State) bool { return 4*len(scan.logs) >= m.UserLogCount() })
-	slices.Sort(scan.logs)
-	slices.Sort(scan.visits)
+	for _, m := range moved {
+		for _, x := range m.AllExtents() {
+			if x.Attachment <= st.moves.attachment || x.First <= m.OwnFirst() {
+				continue
+			}
+			earlier, _ := m.ExtentAt(x.First - 1)
+			if _, unfinished := scan.end.Next(earlier.Epoch); !unfinished || earlier.Epoch == x.Epoch {
+				continue
+			}
+			seen, err := st.s.scanHasSeen(ctx, scan, transientLogOf(m, x.First), x.First-1)
+			if unlessDeleted(err) != nil {
+				return err
+			}
+			if err == nil && !seen {
+				return fmt.Errorf("%w: log %q has moved", metadata.ErrStale, m.Name)
+			}
+		}
+	}
+	st.moves = now
+	return nil
+}
+
+// scanHasSeen reports whether the row with an LSN lies before the end of a scan. If the row exists, a new scan sees it.
+func (s *Service) scanHasSeen(ctx context.Context, scan *prefixScan, l *Log, lsn fragment.LSN) (bool, error) {
+	m, err := s.meta.Log(l.id)
+	if err != nil {
+		return false, err
+	}
+	x, found := m.ExtentAt(lsn)
+	if found && x.End > lsn {
+		if _, hasMore := scan.end.Next(x.Epoch); !hasMore {
+			return true, nil
+		}
+	}
+	at, rows, err := s.rows(ctx, l, lsn, 1)
+	if errs.Has[*api.TrimmedError](err) {
+		return false, nil
+	}
+	if err != nil || len(rows) == 0 {
+		return false, err
+	}
+	epoch := at.view.Chain.Epoch
+	end, hasMore := scan.end.Next(epoch)
+	scanned := scan.chains[epoch]
+	switch row := rows[0]; {
+	case !hasMore:
+		return true, nil
+	case scanned == nil:
+		return false, nil
+	case row.Lost && at.view.Sealed == nil && row.N == 0:
+		return false, fmt.Errorf("%w: chain %d is not known up to LSN %d of log %q", api.ErrUnavailable, uint64(epoch), lsn, l.name)
+	case row.Job.IsZero():
+		return row.N < end, nil
+	}
+	return scanned.view.Meta.SameObjects(at.view.Meta), nil
 }
 
 // keepFollowing counts the stream as a reader that waits for the chains of other nodes, until stop is called.
@@ -229,160 +379,4 @@ func (scan *prefixScan) keepFollowing() (stop func()) {
 			f.leave()
 		}
 	}
-}
-
-// wantsAny reports whether one of the logs [first, last] may be under the prefix. A chain may know newer logs than the metadata.
-func (scan *prefixScan) wantsAny(first, last fragment.LogID) bool {
-	i, _ := slices.BinarySearch(scan.logs, first)
-	return last > scan.end.Log || i < len(scan.logs) && scan.logs[i] <= last
-}
-
-// wantsBlock is wantsAny for a block of an index.
-func (scan *prefixScan) wantsBlock(x scannedIndex, i int) bool {
-	end := lastKey
-	if i+1 < len(x.starts) {
-		end = x.starts[i+1]
-	}
-	return scan.wantsAny(x.starts[i].Log, end.Log)
-}
-
-func (scan *prefixScan) windowBlocks() int {
-	return min(max(len(scan.indexes), windowBlocksMin), windowBlocksMax)
-}
-
-// openIndexes finds the blocks of the indexes, and divides them into windows.
-func (scan *prefixScan) openIndexes(ctx context.Context) error {
-	reads, ctx := errgroup.WithContext(ctx)
-	reads.SetLimit(indexReadsMax)
-	for i := range scan.indexes {
-		x := &scan.indexes[i]
-		reads.Go(func() (err error) {
-			x.starts, err = x.Starts(ctx)
-			return err
-		})
-	}
-	if err := reads.Wait(); err != nil {
-		return chains.StoreError(err, "read the indexes of the logs under a prefix")
-	}
-	var starts []rowKey
-	for _, x := range scan.indexes {
-		for i, start := range x.starts {
-			if i > 0 && start.Compare(scan.from) > 0 && scan.wantsBlock(x, i) {
-				starts = append(starts, start)
-			}
-		}
-	}
-	slices.SortFunc(starts, rowKey.Compare)
-	for i := scan.windowBlocks(); i < len(starts); i += scan.windowBlocks() {
-		scan.bounds = append(scan.bounds, starts[i])
-	}
-	scan.bounds = append(scan.bounds, lastKey)
-	return nil
-}
-
-// peek returns the next rows, which the caller takes from scan.rows. It returns none at the end.
-func (scan *prefixScan) peek(ctx context.Context) ([]foundRow, error) {
-	if scan.bounds == nil {
-		if err := scan.openIndexes(ctx); err != nil {
-			return nil, err
-		}
-	}
-	for len(scan.rows) == 0 && scan.from != lastKey {
-		i := sort.Search(len(scan.bounds), func(i int) bool { return scan.bounds[i].Compare(scan.from) > 0 })
-		w := &window{from: scan.from, to: scan.bounds[i], rowsMax: scan.windowBlocks() * blockRows}
-		if err := scan.collect(ctx, w); err != nil {
-			return nil, chains.StoreError(err, "read the indexes of the logs under a prefix")
-		}
-		scan.rows, scan.from = w.sorted(), w.to
-	}
-	return scan.rows, nil
-}
-
-// collect adds all rows of a window to it.
-func (scan *prefixScan) collect(ctx context.Context, w *window) error {
-	to := w.to
-	for _, id := range scan.visits {
-		w.add(foundRow{key: rowKey{Log: id, Attachment: math.MaxUint64}}) // after the log's rows
-	}
-	for _, c := range scan.chains {
-		for _, l := range c.open {
-			w.addRows(c, l)
-		}
-	}
-	var mu sync.Mutex
-	reads, ctx := errgroup.WithContext(ctx)
-	reads.SetLimit(indexReadsMax)
-	for _, x := range scan.indexes {
-		for _, run := range scan.blocksBetween(x, w.from, to) {
-			reads.Go(func() error {
-				return x.Read(ctx, run.from, run.to, func(block *fragment.Index) {
-					mu.Lock()
-					defer mu.Unlock()
-					for _, l := range block.Logs {
-						if scan.wantsAny(l.Log, l.Log) {
-							w.addRows(x.chain, l)
-						}
-					}
-				})
-			})
-		}
-	}
-	return reads.Wait()
-}
-
-// blockRun is the blocks [from, to) of an index.
-type blockRun struct{ from, to int }
-
-// blocksBetween returns the wanted blocks that may have rows with the keys [from, to).
-func (scan *prefixScan) blocksBetween(x scannedIndex, from, to rowKey) (runs []blockRun) {
-	after := sort.Search(len(x.starts), func(i int) bool { return x.starts[i].Compare(from) > 0 })
-	for i := max(after-1, 0); i < len(x.starts) && x.starts[i].Compare(to) < 0; i++ {
-		switch last := len(runs) - 1; {
-		case !scan.wantsBlock(x, i):
-		case last >= 0 && runs[last].to == i:
-			runs[last].to++
-		default:
-			runs = append(runs, blockRun{i, i + 1})
-		}
-	}
-	return runs
-}
-
-// window collects the rows with the keys [from, to). It lowers to if they are too many.
-type window struct {
-	from, to rowKey
-	rowsMax  int
-	rows     []foundRow
-}
-
-func (w *window) addRows(c *scannedChain, l fragment.IndexLog) {
-	if l.Log < w.from.Log || l.Log > w.to.Log {
-		return
-	}
-	for _, row := range l.Rows {
-		// A row in a pack may lie before the point, but nothing tells.
-		if inPack := !row.Job.IsZero(); inPack || row.N >= c.from {
-			w.add(foundRow{key: rowKey{Log: l.Log, Attachment: l.Attachment, LSN: row.End() - 1}, chain: c, row: row})
-		}
-	}
-}
-
-func (w *window) add(r foundRow) {
-	if r.key.Compare(w.from) < 0 || r.key.Compare(w.to) >= 0 {
-		return
-	}
-	w.rows = append(w.rows, r)
-	if len(w.rows) < 2*w.rowsMax {
-		return
-	}
-	if w.rows = w.sorted(); len(w.rows) > w.rowsMax {
-		w.to = w.rows[w.rowsMax].key
-		w.rows = w.rows[:w.rowsMax]
-	}
-}
-
-// sorted returns the rows in order, and each once.
-func (w *window) sorted() []foundRow {
-	slices.SortFunc(w.rows, func(a, b foundRow) int { return a.key.Compare(b.key) })
-	return slices.CompactFunc(w.rows, func(a, b foundRow) bool { return a.key == b.key })
 }

@@ -1,117 +1,80 @@
 package reading
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"io"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
-	"github.com/wpd-io/wpd/wal/metadata"
 )
 
-// A position names no log's LSN. So a stream that began at one must find out where to go on in each log that has changed.
-// In doubt it starts too early, because a reader can skip repeats.
+// A position names the LSNs of few logs. In any other, a stream goes on at the first entry after the position's point. Where
+// only a bound of that is known, it starts too early and says so.
 
-// startOf returns an LSN before which the reader has all entries of a log that the stream meets for the first time. It
-// returns 0 if the reader has all of the part.
-func (st *prefixStream) startOf(ctx context.Context, r *partReader) (fragment.LSN, error) {
+// startOf returns an LSN before which the reader has all entries of a log that the stream meets for the first time, or 0 if
+// it has all of the part. mayRepeat says that it may also have later ones.
+func (st *prefixStream) startOf(ctx context.Context, r *partReader) (start fragment.LSN, mayRepeat bool, err error) {
 	m, point := r.m, st.at.From
-	hasNewBase := m.Base != nil && m.Base.Log > point.Base
+	// Without traces, nothing tells how much of a newer base lies before the point.
+	hasUntracedBase := m.Base != nil && m.Base.Log > point.Base && st.lacksTraces(st.scan, m)
 	switch {
+	case st.inFirstRound():
+		return m.Start(), false, nil
 	case m.ID > point.Log:
-		return m.Start(), nil
-	case r.first == 0 && !hasNewBase:
-		return 0, nil
+		return min(m.Start(), cmp.Or(r.first, m.Start())), false, nil
+	case r.first == 0 && !hasUntracedBase:
+		return 0, false, nil
 	case r.first == 0:
 		// No row lies after the point. If the scan has seen the one that follows the base, that lies before the point.
-		if seen, err := st.scanHasSeen(ctx, r.log, m.First); err != nil || seen {
-			return 0, err
+		if seen, err := st.s.scanHasSeen(ctx, st.scan, r.log, m.First); err != nil || seen {
+			return 0, false, err
 		}
-		return m.Start(), nil
-	case r.first <= m.First && hasNewBase: // nothing tells how much of the base lies before the point
-		return m.Start(), nil
-	case r.first <= m.First:
-		return m.First, nil
+		return m.Start(), true, nil
+	case r.first <= m.First && hasUntracedBase:
+		return min(m.Start(), r.first), true, nil
+	case !st.at.Inexact:
+		return r.first, r.startsEarly, nil
 	}
-	// The log may have moved, and the scan's view of its earlier chain may be older than that of the later one.
-	if x, _ := m.ExtentAt(r.first); x.First == r.first && r.first > m.OwnFirst() {
-		seen, err := st.scanHasSeen(ctx, r.log, r.first-1)
-		if err != nil {
-			return 0, err
-		}
-		if !seen {
-			return 0, fmt.Errorf("%w: log %q has moved", metadata.ErrStale, m.Name)
-		}
-	}
-	return st.heldFrom(ctx, r)
+	start, err = st.heldFrom(ctx, r)
+	return start, r.startsEarly || start < r.first, err
 }
 
-// scanHasSeen reports whether the row with an LSN lies before the end of the scan. If the row exists, a new scan sees it.
-func (st *prefixStream) scanHasSeen(ctx context.Context, l *Log, lsn fragment.LSN) (bool, error) {
-	m, err := st.s.meta.Log(l.id)
-	if err != nil {
-		return false, err
-	}
-	x, found := m.ExtentAt(lsn)
-	if found && x.End > lsn {
-		if _, hasMore := st.scan.end.Next(x.Epoch); !hasMore {
-			return true, nil
-		}
-	}
-	at, rows, err := st.s.rows(ctx, l, lsn, 1)
-	if errs.Has[*api.TrimmedError](err) {
-		return false, nil
-	}
-	if err != nil || len(rows) == 0 {
-		return false, err
-	}
-	epoch := at.view.Chain.Epoch
-	end, hasMore := st.scan.end.Next(epoch)
-	scanned := st.scan.chains[epoch]
-	switch row := rows[0]; {
-	case !hasMore:
-		return true, nil
-	case scanned == nil:
-		return false, nil
-	case row.Lost && at.view.Sealed == nil && row.N == 0:
-		return false, fmt.Errorf("%w: chain %d is not known up to LSN %d of log %q", api.ErrUnavailable, uint64(epoch), lsn, l.name)
-	case row.Job.IsZero():
-		return row.N < end, nil
-	}
-	return scanned.view.Meta.SameObjects(at.view.Meta), nil
-}
+// errSearching interrupts heldFrom, so that the caller gets a position with its progress.
+var errSearching = errors.New("the search for held entries goes on")
 
-// markerSearch is the progress of heldFrom. That may read a log's whole backlog, which can outlast a call of Next.
-type markerSearch struct {
-	log   fragment.LogID
-	next  fragment.LSN // to look at
-	start fragment.LSN // the result so far
-}
-
-// heldFrom returns the part's first LSN, or the start of the oldest transaction that was open there. An earlier stream
-// has held back the entries from that start on.
+// heldFrom returns the part's first LSN, or the start of the oldest transaction that was open there. An earlier stream has
+// held back the entries from that start on, and an inexact position does not say so. It may read the log's whole backlog.
 func (st *prefixStream) heldFrom(ctx context.Context, r *partReader) (fragment.LSN, error) {
 	txns := r.log.Txns()
 	if txns == nil || txns.Version <= r.first { // no marker follows
 		return txns.Stable(r.first), nil
 	}
-	search := &st.search
-	if search.log != r.m.ID {
-		*search = markerSearch{log: r.m.ID, next: r.first, start: r.first}
+	if st.at.Log != r.m.ID || st.at.Search.Next == 0 {
+		st.enter(r.m.ID)
+		st.at.Search = api.MarkerSearch{Next: max(r.first, r.m.First), Start: r.first}
 	}
-	search.start = txns.Stable(min(search.start, r.first))
-	stored := st.s.transientStream(r.log, api.ReadRequest{Value: uint64(search.next), To: txns.Version, Uncommitted: true})
+	search := &st.at.Search
+	search.Start = txns.Stable(min(search.Start, r.first))
+	if r.first < r.m.First { // a marker may be gone
+		return min(r.first, r.m.Start()), nil
+	}
+	stored := st.s.transientStream(r.log, api.ReadRequest{Value: uint64(search.Next), To: txns.Version, Uncommitted: true})
 	defer stored.Close() //nolint:errcheck // it only frees
 	stored.counted = fsm.NoEnd
-	for {
-		search.next = stored.Position()
+	for began := time.Now(); ; {
+		search.Next = stored.Position()
+		if time.Since(began) >= positionEvery && st.scope.Level >= api.LevelExactPositions {
+			return 0, errSearching
+		}
 		c, err := stored.Next(ctx)
 		switch {
 		case err == io.EOF:
-			return search.start, nil
+			return search.Start, nil
 		case errs.Has[*api.DataLossError](err): // it may have had a marker; the read reports it
 		case errs.Has[*api.TrimmedError](err), c.Cleaned.To > r.first: // it has passed the part, and may have removed a marker
 			return r.m.Start(), nil
@@ -120,7 +83,7 @@ func (st *prefixStream) heldFrom(ctx context.Context, r *partReader) (fragment.L
 		}
 		for _, b := range c.Batches {
 			if first := b.Txn(); first != 0 {
-				search.start = min(search.start, first)
+				search.Start = min(search.Start, first)
 			}
 		}
 	}

@@ -60,10 +60,7 @@ func lastTombstone(m *fsm.Log, page api.FilterPage) (lsn fragment.LSN) {
 func (st *prefixStream) notePassed(m *fsm.Log, lsn fragment.LSN) {
 	before, listed := st.at.Passed[m.ID]
 	full := !listed && len(st.at.Passed) >= api.PrefixPassedMax
-	if lsn <= before || full {
-		return
-	}
-	if !st.s.metadataShow(func(state *fsm.State) bool { return state.Require(api.LevelExactPositions) == nil }) {
+	if lsn <= before || full || st.scope.Level < api.LevelExactPositions {
 		return
 	}
 	if st.at.Passed == nil {

@@ -34,7 +34,7 @@ type journalChains map[fragment.Epoch]string
 
 // journalChains looks at the logs only if a journal chain is in use.
 func (st *prefixStream) journalChains() journalChains {
-	unsealed, _ := st.chainsAfter(true)
+	unsealed, _, _ := st.chainsAfter(true)
 	if !slices.ContainsFunc(unsealed, func(c *fsm.Chain) bool { return c.Kind == fsm.KindJournal }) {
 		return nil
 	}

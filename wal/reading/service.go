@@ -62,7 +62,7 @@ type Service struct {
 	sweep          *sweep
 	prefixMemory   *prefixMemory
 	follows        follows
-	grown          signal // of any chain
+	watch          tailWatch
 	transactionIDs atomic.Pointer[txn.OpenIDs]
 	settle         atomic.Pointer[txn.Settle] // nil until the node has started
 

@@ -1,0 +1,64 @@
+package reading
+
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// A reader learns of the entries after its position that it will never get. The rows of a round, and the spans that
+// compaction leaves of dropped rows, show which they are.
+
+// inFirstRound reports whether the reader has had nothing before this round. It then misses nothing that is gone already.
+func (st *prefixStream) inFirstRound() bool {
+	return st.at.FirstPass && st.at.From.Epoch == 0 && st.at.From.Log == 0
+}
+
+// passTrimmed skips the current log's entries before an LSN. It fails with a *api.PrefixTrimError, and moves nothing, only if
+// the reader is certain to lack one of them.
+func (st *prefixStream) passTrimmed(page *pageBuilder, r *partReader, to fragment.LSN) error {
+	trim := api.PrefixTrim{Name: r.m.Name, Log: r.m.ID, From: st.next[r.m.ID], To: to}
+	certain := !st.at.Repeats || !st.at.Inexact && st.at.From.Exact() && r.unread != 0 && r.unread < to
+	if st.at.Repeats || r.startsUntraced {
+		trim.From = 0
+	}
+	switch {
+	case r.isUnbegun:
+	case !certain:
+		page.MayHaveMissed = true
+	case st.strict && !st.at.FirstPass:
+		return &api.PrefixTrimError{Trim: trim}
+	default:
+		page.Trimmed = append(page.Trimmed, trim)
+		page.bytes += itemBytes + len(trim.Name)
+	}
+	st.advance(r.m.ID, to)
+	return nil
+}
+
+// passDeleted skips a log that is deleted, and tells the reader unless it has all of the part.
+func (st *prefixStream) passDeleted(page *pageBuilder, p *logPart) {
+	id := p.id
+	if id < st.at.Log { // an earlier part has told it
+		return
+	}
+	var record *fsm.DeletedLog
+	st.s.meta.View(func(m *fsm.State) { record, _ = fsm.Deleted(m, id) })
+	unread := p.to == 0 || p.to > st.next[id]
+	if unread && record != nil && (!st.inFirstRound() || record.Number > st.at.From.Deleted) {
+		page.DeletedLogs = append(page.DeletedLogs, api.DeletedLog{Name: record.Name, Log: id})
+		page.bytes += itemBytes + len(record.Name)
+	}
+	delete(st.at.Next, id)
+	st.enter(id + 1)
+}
+
+// mayHaveMissed reports whether the round that ends may have passed over entries without saying so.
+func (st *prefixStream) mayHaveMissed(scan *prefixScan) bool {
+	if st.scope.Level < api.LevelExactPositions || st.inFirstRound() {
+		return false
+	}
+	var forgotten uint64
+	st.s.meta.View(func(m *fsm.State) { forgotten, _ = fsm.Deletions(m) })
+	return scan.mayHaveMissed || forgotten > st.at.From.Deleted
+}
