@@ -20,7 +20,9 @@
 // A client deletes, trims and misconfigures a log, and restores it from the trash. Each backup gives a log back to the running cluster.
 // A consumer commits a cursor that holds back retention.
 // Two clients follow a prefix through changing nodes. They stall, and resume from old positions with the state that they had
-// there. Ordinary reads must confirm each entry that they get, and each gap: see prefix.go and prefix_audit.go.
+// there. No entry may repeat, except in the log that is compacted by key and from a position of an earlier feature level.
+// Ordinary reads must confirm each entry that they get, and each gap. They must be told of each entry that a trim or a
+// deletion takes from them: see prefix_view.go, prefix_audit.go and prefix_evidence.go.
 // Kafka clients produce and consume, also in a group and in transactions; see package kafkaload.
 // With two seeds in three, all logs and topics are encrypted. Some logs are erased.
 // Logs change between bucket and journal durability.

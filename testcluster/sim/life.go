@@ -173,6 +173,9 @@ func (d dice) fullDisk() fault {
 	}
 }
 
+// clockStepMax is more than any clockStep.
+const clockStepMax = 61 * time.Second
+
 // clockStep has the clock of a node jump, and back.
 func (d dice) clockStep() fault {
 	i := d.IntN(d.nodes)

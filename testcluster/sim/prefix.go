@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -25,32 +24,18 @@ const (
 	prefixMidRound   = "prefix: resumptions from within a first round"
 	prefixTailStarts = "prefix: starts at the tail"
 	prefixStalls     = "prefix: stalls"
-	prefixRepeats    = "prefix: repeated entries"
+	prefixRepeats    = "prefix: repeated entries" // in pages that say so
+
+	prefixTrims         = "prefix: trims reported"
+	prefixTrimErrors    = "prefix: trims reported as an error"
+	prefixDeletions     = "prefix: deleted logs reported"
+	prefixMayHaveMissed = "prefix: pages that cannot tell what an exact position has missed"
 )
 
 const savedViewsMax = 4 // of each kind
 
-// A view is the state of a read model. It goes with a position: the model has applied exactly the pages before that.
-type view struct {
-	position string
-	last     map[wpd.LogID]wpd.LSN // the highest that was applied
-	// fromTail says that the model began at the tail. It then needs nothing of the logs that are not in last.
-	fromTail bool
-	// midRound says that the position is that of a page with entries, before the first catch-up of a read from the start.
-	midRound bool
-}
-
-func (v view) clone() view {
-	v.last = maps.Clone(v.last)
-	return v
-}
-
-func earliestView() view {
-	return view{position: api.PrefixEarliest, last: make(map[wpd.LogID]wpd.LSN)}
-}
-
-// prefixFollower follows a prefix through one node after another. It checks the order of what it gets, and leaves the
-// contents and the gaps to prefixAudit.
+// prefixFollower follows a prefix through one node after another. It checks that each entry comes once and in order
+// (prefix_view.go), and leaves the contents and the gaps to prefixAudit.
 type prefixFollower struct {
 	w        *world
 	prefix   string
@@ -61,12 +46,14 @@ type prefixFollower struct {
 	view     view
 	saved    []view // from earlier moments
 	midRound []view // likewise; they are so rare that they would soon be replaced in saved
+	sawExact bool   // what exactPositions last found while all nodes were up
 }
 
 // run makes calls until ctx ends.
 func (f *prefixFollower) run(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, oneOf(rnd, f.span/40, f.span/40, f.span/4, f.span)) {
 		c := &prefixCall{prefixFollower: f, client: f.dialled, through: "the network", rnd: rnd, follow: rnd.IntN(5) > 0}
+		c.strict = rnd.IntN(2) == 0
 		n := f.w.pickReader(rnd)
 		if up := n.Node(); up != nil && rnd.IntN(4) > 0 {
 			c.node = up
@@ -88,7 +75,8 @@ func (f *prefixFollower) run(ctx context.Context, rnd *rand.Rand) {
 		cancel()
 		// A node that has not learned of an erasure still looks for the log's key.
 		expected := excused(err) || errors.Is(err, wpd.ErrClosed) || errors.Is(err, context.Canceled) || errors.Is(err, wpd.ErrErased)
-		if err != nil && !expected {
+		missedTombstones := c.strict && errs.Has[*wpd.MissedDeletionsError](err) // a call that is not strict will go on
+		if err != nil && !expected && !missedTombstones {
 			f.w.logf("%v has failed", c)
 			f.w.Errorf("%v: %v", c, err)
 			return
@@ -138,8 +126,10 @@ type prefixCall struct {
 	through string
 	rnd     *rand.Rand // nil: the call never stalls, and saves no view
 	follow  bool
+	strict  bool // without AllowIncomplete
 	atTail  bool // it starts there, with a new view
 
+	exact    bool // its node had the feature level of exact positions before it began
 	began    time.Duration
 	from     string
 	inBucket map[wpd.LogID]logEnd  // before the call
@@ -148,10 +138,10 @@ type prefixCall struct {
 }
 
 func (c *prefixCall) String() string {
-	return fmt.Sprintf("the read of prefix %q through %s, begun at %.1fs from %s", c.prefix, c.through, c.began.Seconds(), c.from)
+	return fmt.Sprintf("the read of prefix %q through %s (strict: %t), begun at %.1fs from %s", c.prefix, c.through, c.strict, c.began.Seconds(), c.from)
 }
 
-// resumesItself reports whether the client may replace the node's call, so that entries can repeat at any time.
+// resumesItself reports whether the client may replace the node's call at any time.
 func (c *prefixCall) resumesItself() bool { return c.client == c.dialled }
 
 // writes reports whether the call's node is known to be the writer node of a log.
@@ -175,6 +165,23 @@ func (c *prefixCall) writes(id wpd.LogID) (is bool) {
 
 func (c *prefixCall) mayWrite(id wpd.LogID) bool { return c.node == nil || c.writes(id) }
 
+// exactPositions reports whether all nodes are known to have the feature level of exact positions.
+func (f *prefixFollower) exactPositions() bool {
+	if !f.w.upgrades() {
+		return true
+	}
+	exact := true
+	for _, k := range f.w.keepers {
+		up := k.node.Node()
+		if up == nil {
+			return f.sawExact
+		}
+		node.MemberOf(up).View(func(s *fsm.State) { exact = exact && s.Require(api.LevelExactPositions) == nil })
+	}
+	f.sawExact = exact
+	return exact
+}
+
 // run reads until the stream or ctx ends.
 func (c *prefixCall) run(ctx context.Context) (err error) {
 	c.began = time.Since(c.w.start)
@@ -182,9 +189,11 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	if c.atTail {
 		c.from = api.PrefixTail
 	}
+	c.exact = c.exactPositions()
+	c.view.inexact = c.view.inexact || !c.exact
 	c.inBucket = c.audit.knownEnds(c.prefix, c.mayWrite)
 	c.previous = make(map[wpd.LogID]wpd.LSN)
-	stream, err := c.client.Service().ReadPrefix(ctx, api.PrefixRequest{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: true, AllowStale: true})
+	stream, err := c.client.Service().ReadPrefix(ctx, api.PrefixRequest{Prefix: c.prefix, From: c.from, Follow: c.follow, AllowIncomplete: !c.strict, AllowStale: true})
 	if err != nil {
 		return err
 	}
@@ -199,7 +208,10 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 	}
 	for {
 		page, err := c.next(ctx, stream)
+		trim, trimmed := errors.AsType[*api.PrefixTrimError](err)
 		switch {
+		case trimmed:
+			err = c.applyTrimError(trim, stream.Position())
 		case errors.Is(err, io.EOF) && (c.follow || !c.caughtUp):
 			return fmt.Errorf("it has ended; Follow: %t, CaughtUp: %t", c.follow, c.caughtUp)
 		case errors.Is(err, io.EOF):
@@ -208,22 +220,28 @@ func (c *prefixCall) run(ctx context.Context) (err error) {
 			return err
 		case page.Position == "" || page.Position != stream.Position():
 			return fmt.Errorf("a page has the position %q, and its stream %q", page.Position, stream.Position())
+		default:
+			err = c.apply(page)
 		}
-		if err := c.apply(page); err != nil {
+		if err != nil {
 			return err
+		}
+		if trimmed && c.rnd != nil && c.rnd.IntN(3) == 0 { // the next call goes on from the error's position
+			return nil
 		}
 		c.linger(ctx, stream)
 	}
 }
 
-// startAtTail makes a view that needs all entries from an append on, which it sends after the stream has opened.
+// startAtTail makes a new view, and appends an entry that the view needs.
 func (c *prefixCall) startAtTail(ctx context.Context, position string) {
-	c.view = view{position: position, last: make(map[wpd.LogID]wpd.LSN), fromTail: true}
+	c.view = newView(position)
+	c.view.beforeTail = c.inBucket
+	c.view.started = time.Now()
+	c.view.inexact = !c.exact
 	c.w.did(prefixTailStarts, 1)
-	log := oneOf(c.rnd, c.accounts.logs...)
-	if lsn, ok := c.accounts.append(ctx, log); ok {
-		c.view.last[log.ID()] = lsn - 1
-	}
+	time.Sleep(time.Microsecond) // so that the entry is later than the start
+	c.accounts.append(ctx, oneOf(c.rnd, c.accounts.logs...))
 }
 
 // next also uses the stream after the errors that leave it usable.
@@ -264,72 +282,4 @@ func (c *prefixCall) linger(ctx context.Context, stream api.PrefixStream) {
 		c.w.did(prefixStalls, 1)
 		sleepUpTo(ctx, c.rnd, c.span)
 	}
-}
-
-func (c *prefixCall) apply(page api.PrefixPage) error {
-	if c.caughtUp && (page.CaughtUp || !c.follow) {
-		return errors.New("a page that must not exist follows the one that has CaughtUp")
-	}
-	for _, run := range page.Runs {
-		if err := c.applyRun(run); err != nil {
-			return fmt.Errorf("log %s with id %d: %w", run.Name, run.Log, err)
-		}
-	}
-	c.view.position = page.Position
-	c.view.midRound = c.from == api.PrefixEarliest && len(page.Runs) > 0 && !c.caughtUp && !page.CaughtUp
-	if page.CaughtUp {
-		c.caughtUp = true
-		c.w.did(prefixCatchUps, 1)
-		for id, end := range c.inBucket {
-			c.pass(id, end.name, end.next, "has caught up without it")
-		}
-	}
-	return nil
-}
-
-func (c *prefixCall) applyRun(run api.PrefixRun) error {
-	if !strings.HasPrefix(run.Name, c.prefix) || fsm.Internal(run.Name) {
-		return errors.New("it is internal, or outside the prefix")
-	}
-	if len(run.Entries) == 0 {
-		return errors.New("it has a run without entries")
-	}
-	for _, e := range run.Entries {
-		if !c.resumesItself() {
-			if e.LSN <= c.previous[run.Log] {
-				return fmt.Errorf("LSN %d follows LSN %d", e.LSN, c.previous[run.Log])
-			}
-			if c.atTail && e.LSN < c.inBucket[run.Log].next {
-				return fmt.Errorf("LSN %d was in the bucket before the call", e.LSN)
-			}
-		}
-		c.previous[run.Log] = e.LSN
-		if err := c.audit.delivered(run.Log, run.Name, e.LSN, digestOf(int64(e.Time), e.Data)); err != nil {
-			return err
-		}
-		if c.writes(run.Log) {
-			c.audit.reached(run.Log, run.Name, e.LSN+1)
-		}
-		last, known := c.view.last[run.Log]
-		resumed := !c.atTail || c.resumesItself()
-		if c.view.fromTail && !known && resumed {
-			continue // it may be from before the tail, and the entries after it need not follow
-		}
-		if e.LSN <= last {
-			c.w.did(prefixRepeats, 1)
-			continue
-		}
-		c.pass(run.Log, run.Name, e.LSN, "has passed over it")
-		c.view.last[run.Log] = e.LSN
-	}
-	return nil
-}
-
-// pass tells the audit that the log must have no entry between the last one of the view and before.
-func (c *prefixCall) pass(id wpd.LogID, name string, before wpd.LSN, how string) {
-	last, known := c.view.last[id]
-	if last+1 >= before || c.view.fromTail && !known {
-		return
-	}
-	c.audit.passed(id, name, lsnRange{last + 1, before}, fmt.Sprintf("at %.1fs, %v %s", time.Since(c.w.start).Seconds(), c, how))
 }

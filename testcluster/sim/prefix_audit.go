@@ -34,7 +34,8 @@ const prefixAuditPause = time.Minute
 // A log never gets back an entry that it has released. So if a later read has an entry, the log also had it when a
 // follower passed over its LSN.
 type prefixAudit struct {
-	w *world
+	w    *world
+	skew time.Duration // at most, by which a node's clock is ahead
 
 	mu   sync.Mutex // guards what follows
 	logs map[wpd.LogID]*followedLog
@@ -49,6 +50,14 @@ type followedLog struct {
 	digests   map[wpd.LSN]digest
 	gaps      map[lsnRange]bool
 	pending   findings // not audited yet
+
+	// These are for prefix_evidence.go.
+	appendedAfter map[wpd.LSN]time.Time // of all committed entries that any client knows of
+	ownFrom       wpd.LSN               // see world.ownFrom
+	silences      map[lsnRange]silence
+	deletion      deletionReport // to the follower that had the most entries
+	finalTail     wpd.LSN        // 0: unknown
+	survives      bool           // it exists at the end
 }
 
 type findings struct {
@@ -91,7 +100,10 @@ type logEnd struct {
 
 func (a *prefixAudit) logLocked(id wpd.LogID, name string) *followedLog {
 	if a.logs[id] == nil {
-		a.logs[id] = &followedLog{name: name, digests: make(map[wpd.LSN]digest), gaps: make(map[lsnRange]bool), pending: newFindings()}
+		a.logs[id] = &followedLog{
+			name: name, digests: make(map[wpd.LSN]digest), gaps: make(map[lsnRange]bool), pending: newFindings(),
+			appendedAfter: make(map[wpd.LSN]time.Time), silences: make(map[lsnRange]silence), ownFrom: a.w.ownFrom(id),
+		}
 	}
 	return a.logs[id]
 }
@@ -128,9 +140,6 @@ func (a *prefixAudit) delivered(id wpd.LogID, name string, lsn wpd.LSN, d digest
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := a.logLocked(id, name)
-	if l.name != name {
-		return fmt.Errorf("it had the name %s", l.name)
-	}
 	earlier, known := l.digests[lsn]
 	if known && earlier != d {
 		return fmt.Errorf("LSN %d is %+v, and was %+v", lsn, d, earlier)
@@ -138,6 +147,7 @@ func (a *prefixAudit) delivered(id wpd.LogID, name string, lsn wpd.LSN, d digest
 	if !known {
 		l.digests[lsn] = d
 		l.pending.delivered[lsn] = d
+		l.noteEntry(lsn, a.earliestTime(d))
 		l.inBucket = max(l.inBucket, lsn+1)
 	}
 	return nil
@@ -228,6 +238,7 @@ func (a *prefixAudit) auditLog(ctx context.Context, client *wpd.Client, id wpd.L
 		kept[e.LSN] = digestOf(e.Time.UnixMicro(), e.Data)
 		end = max(end, e.LSN+1)
 	}
+	a.read(id, kept)
 	after, err := log.Info(ctx)
 	if err != nil {
 		return err
@@ -310,6 +321,9 @@ func (a *prefixAudit) learnEnds(ctx context.Context, client *wpd.Client) error {
 			return fmt.Errorf("log %s: %w", info.Name, err)
 		}
 		a.reached(info.ID, info.Name, tail)
+		a.mu.Lock()
+		a.logs[info.ID].survives = true
+		a.mu.Unlock()
 	}
 	return nil
 }

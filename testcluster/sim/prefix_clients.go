@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // prefixPlan says how many clients read prefixes, and at what pace.
@@ -17,9 +18,10 @@ type prefixPlan struct {
 	span      time.Duration // see prefixFollower
 	accounts  int
 	movePause time.Duration // at most, between two moves of an account
+	skew      time.Duration // see prefixAudit
 }
 
-var prefixesInStorms = prefixPlan{prefixes: []string{"", "a"}, span: faultSpan, accounts: 2, movePause: 30 * time.Second}
+var prefixesInStorms = prefixPlan{prefixes: []string{"", "a"}, span: faultSpan, accounts: 2, movePause: 30 * time.Second, skew: clockStepMax}
 
 // prefixClients are the followers of prefixes, their audit, and a writer whose logs move under them.
 type prefixClients struct {
@@ -31,8 +33,8 @@ type prefixClients struct {
 
 func newPrefixClients(ctx context.Context, w *world, plan prefixPlan) (*prefixClients, error) {
 	client := w.Dial("prefix")
-	p := &prefixClients{w: w, audit: &prefixAudit{w: w, logs: make(map[wpd.LogID]*followedLog)}}
-	p.accounts = &accounts{w: w, audit: p.audit, pause: plan.movePause}
+	p := &prefixClients{w: w, audit: &prefixAudit{w: w, skew: plan.skew, logs: make(map[wpd.LogID]*followedLog)}}
+	p.accounts = &accounts{w: w, client: client, audit: p.audit, pause: plan.movePause}
 	for i := range plan.accounts {
 		log, err := client.Create(ctx, fmt.Sprint("account-", i), wpd.LogConfig{})
 		if err != nil {
@@ -50,7 +52,7 @@ func newPrefixClients(ctx context.Context, w *world, plan prefixPlan) (*prefixCl
 
 // clients returns the functions that must run until the faults have ended.
 func (p *prefixClients) clients() []func(context.Context, *rand.Rand) {
-	all := []func(context.Context, *rand.Rand){p.audit.run, p.accounts.run}
+	all := []func(context.Context, *rand.Rand){p.audit.run, p.accounts.run, p.accounts.runBrief}
 	for _, f := range p.followers {
 		all = append(all, f.run)
 	}
@@ -72,6 +74,9 @@ func (p *prefixClients) end(ctx context.Context) error {
 	if err := p.audit.auditLast(ctx, client); err != nil {
 		return err
 	}
+	if err := p.audit.auditEvidence(); err != nil {
+		return err
+	}
 	if missing := p.w.lacks([]string{prefixEntries, prefixMoves}); missing != "" {
 		return fmt.Errorf("the run has not counted %q", missing)
 	}
@@ -81,10 +86,11 @@ func (p *prefixClients) end(ctx context.Context) error {
 // accounts appends to a few logs just before and after it moves them. The entries are acknowledged from the bucket, so
 // a follower that starts afterwards cannot catch up without them.
 type accounts struct {
-	w     *world
-	audit *prefixAudit
-	pause time.Duration
-	logs  []*wpd.Log
+	w      *world
+	client *wpd.Client
+	audit  *prefixAudit
+	pause  time.Duration
+	logs   []*wpd.Log
 }
 
 // run appends and moves until ctx ends.
@@ -94,11 +100,66 @@ func (a *accounts) run(ctx context.Context, rnd *rand.Rand) {
 		if _, ok := a.append(ctx, log); !ok || a.w.stateless {
 			continue
 		}
-		a.w.onSomeNode(ctx, rnd, "move of an account", func(ctx context.Context, n *node.Node) error {
-			return moveLog(ctx, n, log.Name(), name(rnd.IntN(len(a.w.keepers))))
-		})
+		a.move(ctx, rnd, log)
 		a.append(ctx, log)
 	}
+}
+
+// runBrief creates accounts, appends to them, trims, moves and deletes them, until ctx ends.
+func (a *accounts) runBrief(ctx context.Context, rnd *rand.Rand) {
+	for n := 0; sleepUpTo(ctx, rnd, a.pause); n++ {
+		limited, cancel := context.WithTimeout(ctx, callSpan+briefSteps*a.pause)
+		err := a.live(limited, rnd, fmt.Sprint("account-brief-", n))
+		cancel()
+		if err != nil && !excused(err) && ctx.Err() == nil {
+			a.w.Errorf("brief account %d: %v", n, err)
+		}
+	}
+}
+
+const briefSteps = 6 // at most, in the life of a brief account
+
+// live takes an account from its creation to its deletion.
+func (a *accounts) live(ctx context.Context, rnd *rand.Rand, account string) error {
+	log, err := a.client.CreateOrOpen(ctx, account, wpd.LogConfig{})
+	if err != nil {
+		return err
+	}
+	var last, first wpd.LSN
+	acked := false
+	for range 1 + rnd.IntN(briefSteps) {
+		if last, acked = a.append(ctx, log); !acked {
+			break
+		}
+		switch kind := rnd.IntN(6); {
+		case kind < 3:
+			first = last + 1 - wpd.LSN(rnd.IntN(2))
+			err = a.client.Service().Trim(ctx, logservice.Trim{Log: log.ID(), Before: first, Keep: kind == 0})
+		case kind == 3:
+			a.move(ctx, rnd, log)
+		}
+		if err != nil {
+			return err
+		}
+		sleepUpTo(ctx, rnd, oneOf(rnd, a.pause/100, a.pause))
+	}
+	// After a failed append, an entry may yet arrive. A trimmed last entry is unread even if a page has reported the trim.
+	if acked && first <= last {
+		a.audit.ended(log.ID(), account, last+1)
+	}
+	if err := a.client.Delete(ctx, account); !errors.Is(err, wpd.ErrNotFound) {
+		return err
+	}
+	return nil
+}
+
+func (a *accounts) move(ctx context.Context, rnd *rand.Rand, log *wpd.Log) {
+	if a.w.stateless {
+		return
+	}
+	a.w.onSomeNode(ctx, rnd, "move of an account", func(ctx context.Context, n *node.Node) error {
+		return moveLog(ctx, n, log.Name(), name(rnd.IntN(len(a.w.keepers))))
+	})
 }
 
 // append reports whether the entry was acknowledged. It is safe for concurrent use.
@@ -106,13 +167,14 @@ func (a *accounts) append(ctx context.Context, log *wpd.Log) (wpd.LSN, bool) {
 	ctx, cancel := context.WithTimeout(ctx, callSpan)
 	defer cancel()
 	var lsn wpd.LSN
+	began := time.Now()
 	out, err := log.Writer(ctx)
 	if err == nil {
 		defer a.w.closeLater(out)
 		lsn, err = out.Append(ctx, []byte(time.Since(a.w.start).String()))
 	}
 	if err == nil {
-		a.audit.reached(log.ID(), log.Name(), lsn+1)
+		a.audit.appended(log.ID(), log.Name(), lsn, began)
 	} else if !excused(err) && !errors.Is(err, context.Canceled) {
 		a.w.Errorf("append to %s: %v", log.Name(), err)
 	}

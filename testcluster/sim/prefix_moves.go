@@ -49,6 +49,11 @@ func runMoves(t testcluster.TB, seed uint64, result *Result) {
 	if err != nil {
 		t.Fatalf("create the accounts: %v", err)
 	}
+	if seed%2 == 1 { // compaction then drops the entries of deleted logs at once
+		if err := w.Client().SetTrashWindow(ctx, 0); err != nil {
+			t.Fatalf("turn the trash off: %v", err)
+		}
+	}
 	for i, f := range clients.clients() {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(seed, uint64(i+1)))) })
 	}

@@ -136,9 +136,11 @@ func TestSimulation(t *testing.T) {
 		for _, what := range []string{"whole cycle", packMerges, "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, undone, restoredLogs, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
-		for _, what := range []string{prefixMidRound, prefixTailStarts, prefixStalls, prefixRepeats, prefixGaps} {
+		for _, what := range []string{prefixMidRound, prefixTailStarts, prefixStalls, prefixGaps, prefixTrims, prefixTrimErrors, prefixDeletions} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds, what)
 		}
+		// Half of the calls go back to an old position, and chains are retired within minutes.
+		require.Less(t, all.space[prefixMayHaveMissed], all.space[prefixCalls]/3, prefixMayHaveMissed)
 	}
 	figures.Record(t, figures.Seeds, all.seeds)
 	figures.Record(t, figures.Minutes, int(all.time.Minutes()))

@@ -20,6 +20,11 @@ const (
 
 const tablePause = 10 * time.Second // between two appends
 
+const tableName = "table"
+
+// compactedByKey reports whether a log of a run is.
+func compactedByKey(name string) bool { return name == tableName }
+
 // table uses a log that is compacted by key.
 type table struct {
 	testcluster.TableLoad
@@ -29,7 +34,7 @@ type table struct {
 
 func newTable(w *world) *table {
 	t := &table{w: w, client: w.Dial("table")}
-	t.Name = "table"
+	t.Name = tableName
 	t.Seed = w.seed
 	t.Quick = 55 * time.Second // two clocks can be two minutes apart
 	t.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 3 * time.Minute, MaxLag: 30 * time.Second}
