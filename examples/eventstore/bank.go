@@ -35,10 +35,10 @@ func (e event) entries() []wpd.Entry {
 
 // account is the sum of a log's events.
 type account struct {
-	Name    string  `json:"name"`
-	Balance int64   `json:"balance"`
-	Closed  bool    `json:"closed"`
-	LSN     wpd.LSN `json:"lsn"` // of the last event
+	Name    string `json:"name"`
+	Balance int64  `json:"balance"`
+	Opened  bool   `json:"opened"`
+	Closed  bool   `json:"closed"`
 }
 
 func (a *account) apply(entry wpd.Entry) error {
@@ -46,12 +46,12 @@ func (a *account) apply(entry wpd.Entry) error {
 	if err := json.Unmarshal(entry.Data, &e); err != nil {
 		return fmt.Errorf("entry %d of account %s: %w", entry.LSN, a.Name, err)
 	}
-	if a.LSN == 0 && e.Type != opened { // the read of a prefix passes over trimmed entries
+	if !a.Opened && e.Type != opened { // the first pass over a prefix begins with what is left of each log
 		return fmt.Errorf("account %s: %w", a.Name, &wpd.TrimmedError{LSN: 1, First: entry.LSN})
 	}
 	a.Balance += e.Change
+	a.Opened = true
 	a.Closed = e.Type == closed
-	a.LSN = entry.LSN
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (b bank) close(ctx context.Context, name string) error {
 type loaded struct {
 	account
 	log  *wpd.Log
-	tail wpd.LSN // not always LSN+1: the markers of transactions take LSNs too
+	tail wpd.LSN // not always the last event's LSN+1: the markers of transactions take LSNs too
 }
 
 func (b bank) load(ctx context.Context, name string) (loaded, error) {
@@ -145,7 +145,7 @@ func (b bank) load(ctx context.Context, name string) (loaded, error) {
 			return loaded{}, err
 		}
 	}
-	if a.LSN == 0 || a.Closed {
+	if !a.Opened || a.Closed {
 		return loaded{}, fmt.Errorf("account %s is not open", name)
 	}
 	return loaded{account: a, log: log, tail: reader.Position()}, nil

@@ -116,7 +116,7 @@ func TestBalancesSurviveKills(t *testing.T) {
 func TestPageIsAppliedOnce(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.do("open alice", "deposit alice 10")
-		early := w.catchUp().Position
+		w.catchUp()
 		w.do("open bob", "transfer alice bob 3")
 		want := map[string]int64{"alice": 7, "bob": 3}
 
@@ -125,14 +125,30 @@ func TestPageIsAppliedOnce(t *testing.T) {
 		var failure *fs.PathError
 		require.ErrorAs(w.t, w.try("follow"), &failure)
 		require.NoError(w.t, os.Remove(w.file+".new"))
-		m := w.catchUp()
-		require.Equal(w.t, want, m.balances())
-
-		// The transfer comes again, as it may after any resumption.
-		m.Position = early
-		require.NoError(w.t, m.save(w.file))
 		require.Equal(w.t, want, w.catchUp().balances())
+
+		// Compaction merges the events before the position with those after it.
+		w.do("deposit bob 4")
+		_, err := w.Client().RunGC(w.ctx)
+		require.NoError(t, err)
+		require.Equal(w.t, map[string]int64{"alice": 7, "bob": 7}, w.catchUp().balances())
 	})
+}
+
+func TestAccountThatWasDeletedEarlyIsDropped(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.do("open alice", "open bob", "deposit alice 10")
+		w.catchUp()
+		w.do("transfer alice bob 10", "close alice")
+		require.NoError(t, w.Client().Delete(w.ctx, prefix+"alice"))
+		require.Equal(t, map[string]int64{"bob": 10}, w.catchUp().balances())
+	})
+}
+
+func TestInexactPageIsRefused(t *testing.T) {
+	for _, page := range []wpd.PrefixPage{{MayHaveMissed: true}, {MayRepeat: []string{"a"}}, {Trimmed: []wpd.PrefixTrim{{To: 2}}}} {
+		require.ErrorIs(t, new(model).apply(page), errInexact)
+	}
 }
 
 func TestClosedAccountIsDeletedAndOpenedAgain(t *testing.T) {

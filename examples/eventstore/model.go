@@ -20,9 +20,11 @@ import (
 // accounts together with the position.
 type model struct {
 	Position string `json:"position"`
-	// Accounts is by the log's id, because a name can be used again. A closed account stays, since its events may repeat.
+	// Accounts is by the log's id, because a name can be used again. A closed account stays for purge to find.
 	Accounts map[wpd.LogID]account `json:"accounts"`
 }
+
+var errInexact = errors.New("events may be missing or come twice; remove the model's file to build it anew")
 
 // follow keeps the model in a file current, until it fails or ctx ends. It may be killed at any moment.
 // Once the model has caught up, follow calls show after each page that has entries.
@@ -44,7 +46,7 @@ func follow(ctx context.Context, client *wpd.Client, file string, show func(*mod
 			continue
 		}
 		if err != nil {
-			return err // also after lost entries: a balance would be wrong without them
+			return err // also after lost or trimmed entries: a balance would be wrong without them
 		}
 		if err := m.apply(page); err != nil {
 			return err
@@ -60,16 +62,19 @@ func follow(ctx context.Context, client *wpd.Client, file string, show func(*mod
 }
 
 func (m *model) apply(page wpd.PrefixPage) error {
+	if page.MayHaveMissed || len(page.MayRepeat) > 0 || len(page.Trimmed) > 0 {
+		return errInexact
+	}
 	for _, entry := range page.Entries {
 		a := m.Accounts[entry.LogID]
-		if entry.LSN <= a.LSN {
-			continue // a repeat
-		}
 		a.Name = strings.TrimPrefix(entry.Log, prefix)
 		if err := a.apply(entry.Entry); err != nil {
 			return err
 		}
 		m.Accounts[entry.LogID] = a
+	}
+	for _, log := range page.DeletedLogs {
+		delete(m.Accounts, log.Log) // its last events never come
 	}
 	m.Position = page.Position
 	return nil
