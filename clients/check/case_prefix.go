@@ -3,34 +3,34 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
-// readModel is what a program builds from a prefix. It skips the entries that come again after a resumption.
+// readModel is what a program builds from a prefix. It applies every entry that it gets.
 type readModel struct {
 	t     *trial
 	names map[wpd.LogID]string
-	last  map[wpd.LogID]wpd.LSN
 	data  map[wpd.LogID][]string
 	count int
 }
 
 func (t *trial) newReadModel() *readModel {
-	return &readModel{t: t, names: make(map[wpd.LogID]string), last: make(map[wpd.LogID]wpd.LSN), data: make(map[wpd.LogID][]string)}
+	return &readModel{t: t, names: make(map[wpd.LogID]string), data: make(map[wpd.LogID][]string)}
 }
 
 func (m *readModel) apply(r reply) reply {
 	for _, e := range m.t.succeeded(r).Entries {
-		if e.LSN <= m.last[e.LogID] {
-			continue
-		}
 		m.names[e.LogID] = e.Log
-		m.last[e.LogID] = e.LSN
 		m.data[e.LogID] = append(m.data[e.LogID], string(e.Data))
 		m.count++
 	}
@@ -54,9 +54,32 @@ func (m *readModel) want(logs map[*wpd.Log][]string) {
 
 // readAllOfPrefix is readAll for the case's logs under accounts/.
 func (t *trial) readAllOfPrefix(client object, options fields) reply {
+	return t.drain(t.tryOpen(client, "readPrefix", t.ofAccounts(options)))
+}
+
+func (t *trial) openPrefix(client object, options fields) object {
+	return t.open(client, "readPrefix", t.ofAccounts(options))
+}
+
+func (t *trial) ofAccounts(options fields) fields {
 	args := fields{"prefix": t.prefix + "accounts/"}
 	maps.Copy(args, options)
-	return t.drain(t.tryOpen(client, "readPrefix", args))
+	return args
+}
+
+// allPages joins a reader's pages up to the one that has caught up, or up to an error.
+func (t *trial) allPages(reader object) (all reply) {
+	for !all.CaughtUp && all.Error == nil {
+		page := t.try(reader, "nextPage", nil)
+		require.False(t, page.Done, "the reader has ended before it has caught up")
+		require.False(t, page.MayHaveMissed)
+		require.Empty(t, page.MayRepeat)
+		page.Entries = append(all.Entries, page.Entries...)
+		page.DeletedLogs = append(all.DeletedLogs, page.DeletedLogs...)
+		page.Trimmed = append(all.Trimmed, page.Trimmed...)
+		all = page
+	}
+	return all
 }
 
 func readPrefixInSteps(t *trial) {
@@ -73,15 +96,14 @@ func readPrefixInSteps(t *trial) {
 	whole := t.newReadModel()
 	end := whole.apply(t.readAllOfPrefix(client, fields{"from": "earliest"}))
 	whole.want(logs)
-	require.Equal(t, whole.count, len(end.Entries), "the number of entries without a resumption")
 
 	// A position in the middle of a response must not pass the entries that the program has not taken.
-	resumed := t.newReadModel()
-	reader := t.open(client, "readPrefix", fields{"prefix": t.prefix + "accounts/", "from": "earliest"})
-	middle := resumed.apply(t.next(reader, 7))
+	reader := t.openPrefix(client, fields{"from": "earliest"})
+	middle := t.next(reader, 7)
 	t.call(reader, "close", nil)
-	resumed.apply(t.readAllOfPrefix(client, fields{"position": middle.Position}))
-	resumed.want(logs)
+	rest := t.succeeded(t.readAllOfPrefix(client, fields{"position": middle.Position})).Entries
+	require.GreaterOrEqual(t, len(rest), whole.count-7)
+	t.wantData(dataOf(end.Entries[whole.count-len(rest):]), dataOf(rest))
 
 	tail := t.readAllOfPrefix(client, fields{"from": "tail"})
 	t.wantRead(tail)
@@ -116,4 +138,98 @@ func followPrefix(t *trial) {
 	later := t.create("accounts/3", "later")
 	model.followUntil(follower, len(data)+3)
 	model.want(map[*wpd.Log][]string{first: data, old: {"old"}, successor: {"new"}, later: {"later"}})
+}
+
+func readPrefixInPages(t *trial) {
+	t.useOwnCluster(1)
+	client := t.connect(nil)
+	data := numbered("entry", 300, 1000)
+	first := t.create("accounts/1", data...)
+	second := t.create("accounts/2", "small")
+	value := randomBytes(3 << 20)
+	t.storeValue(second, value, nil)
+
+	// The program stops after each page that has entries, and begins again at its position.
+	model := t.newReadModel()
+	page := reply{Position: json.RawMessage(`"earliest"`)}
+	starts := 0
+	for ; !page.CaughtUp; starts++ {
+		reader := t.openPrefix(client, fields{"position": page.Position})
+		for before := model.count; model.count == before && !page.CaughtUp; {
+			page = model.apply(t.try(reader, "nextPage", nil))
+		}
+		t.call(reader, "close", nil)
+	}
+	require.Greater(t, starts, 1)
+	model.want(map[*wpd.Log][]string{first: data, second: {"small", string(value)}})
+
+	tail := t.succeeded(t.allPages(t.openPrefix(client, fields{"from": "tail"})))
+	later := numbered("later", 6, 10)
+	t.store(first, later...)
+	t.collect()
+	for _, from := range []json.RawMessage{page.Position, tail.Position} {
+		t.wantRead(t.allPages(t.openPrefix(client, fields{"position": from})), later...)
+	}
+}
+
+func readTrimmedPrefix(t *trial) {
+	client := t.connect(nil)
+	log := t.create("accounts/1", "read")
+	start := t.succeeded(t.readAllOfPrefix(client, nil))
+	t.store(log, "gone", "gone", "third")
+	require.NoError(t, log.Trim(t.ctx, 4))
+	t.awaitAllNodes(log)
+
+	reader := t.openPrefix(client, fields{"position": start.Position})
+	trim := t.wantError(t.allPages(reader).Error, "TrimmedError")
+	require.EqualValues(t, 4, trim.FirstLSN)
+	require.Contains(t, trim.Message, log.Name())
+	require.Contains(t, trim.Message, "strict")
+	t.wantRead(t.allPages(reader), "third")
+	t.wantRead(t.readAllOfPrefix(client, fields{"position": trim.Resume}), "third")
+
+	lenient := t.allPages(t.openPrefix(client, fields{"position": start.Position, "strict": false}))
+	t.wantRead(lenient, "third")
+	require.Equal(t, []missed{{Log: log.Name(), LogID: log.ID(), ToLSN: 4}}, lenient.Trimmed)
+}
+
+func readPrefixOfDeletedLogs(t *trial) {
+	client := t.connect(nil)
+	done := t.create("accounts/done", "read")
+	start := t.succeeded(t.readAllOfPrefix(client, nil))
+	deleted := t.create("accounts/deleted", "unread")
+	require.NoError(t, t.cluster.Client.Delete(t.ctx, deleted.Name()))
+	require.NoError(t, t.cluster.Client.Delete(t.ctx, done.Name()))
+	expired := t.createExpired("accounts/expired", "unread")
+	t.create("accounts/1", "new")
+
+	pages := t.allPages(t.openPrefix(client, fields{"position": start.Position}))
+	t.wantRead(pages, "new")
+	require.ElementsMatch(t, []missed{{Log: deleted.Name(), LogID: deleted.ID()}, {Log: expired.Name(), LogID: expired.ID()}}, pages.DeletedLogs)
+	require.Empty(t, t.succeeded(t.allPages(t.openPrefix(client, fields{"position": pages.Position}))).DeletedLogs)
+}
+
+// createExpired creates a log with these entries, and waits until it has expired. Only imports and HTTP can set an expiry.
+func (t *trial) createExpired(name string, data ...string) *wpd.Log {
+	imports := t.cluster.Client.Service().Imports()
+	attributes := streams.Attributes{TTL: new(int64(1))}
+	_, err := imports.Create(t.ctx, importing.Spec{Name: t.prefix + name, Source: "a case", First: []wpd.LSN{1}, Attributes: attributes.String()})
+	require.NoError(t, err)
+	log, err := t.cluster.Client.Log(t.ctx, t.prefix+name)
+	require.NoError(t, err)
+	_, err = log.Hold(t.ctx, "filling", 1) // it keeps the log from expiring
+	require.NoError(t, err)
+	require.NoError(t, imports.Promote(t.ctx, log.ID()))
+	t.store(log, data...)
+	require.NoError(t, log.Release(t.ctx, "filling"))
+	t.await("the log to expire", func() bool {
+		time.Sleep(2 * time.Second) // a read deletes an expired log, and renews any other
+		reader, err := log.Reader(t.ctx, wpd.From(1))
+		if err == nil {
+			_, err = reader.Next(t.ctx)
+			require.NoError(t, reader.Close())
+		}
+		return errors.Is(err, wpd.ErrNotFound)
+	})
+	return log
 }

@@ -51,6 +51,9 @@ var cases = []testCase{
 
 	{name: "prefix: from the start, the tail and a position", run: readPrefixInSteps},
 	{name: "prefix: following through broken connections", run: followPrefix},
+	{name: "prefix: exact positions of pages", run: readPrefixInPages},
+	{name: "prefix: trimmed entries", run: readTrimmedPrefix},
+	{name: "prefix: deleted and expired logs", run: readPrefixOfDeletedLogs},
 
 	{name: "snapshots: save, restore and trim", run: saveAndRestore},
 	{name: "snapshots: a fenced writer", run: saveAsFencedWriter},

@@ -37,6 +37,19 @@ type reply struct {
 	Done     bool
 	Position json.RawMessage
 	Data     []byte
+
+	CaughtUp      bool
+	DeletedLogs   []missed
+	Trimmed       []missed
+	MayHaveMissed bool
+	MayRepeat     []string
+}
+
+// missed is a deleted log or a trim in a page of a prefix.
+type missed struct {
+	Log   string
+	LogID wpd.LogID `json:",string"`
+	ToLSN wpd.LSN   `json:",string"`
 }
 
 // result is the outcome of one entry of a writer, or of one part of an atomic append.
@@ -54,6 +67,7 @@ type callError struct {
 	Reason   string
 	Tail     wpd.LSN `json:",string"`
 	FirstLSN wpd.LSN `json:",string"`
+	Resume   string
 }
 
 func (e *callError) String() string {

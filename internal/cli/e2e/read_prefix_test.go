@@ -23,6 +23,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/importing"
+	"github.com/wpd-io/wpd/wal/streams"
 )
 
 var positionInAdvice = regexp.MustCompile(`to go on: --from ([\w-]+)`)
@@ -187,6 +189,96 @@ func TestReadPrefixWarnsOfMissedDeletions(t *testing.T) {
 		require.Zero(t, code, stderr)
 		require.Contains(t, stderr, "may have missed deletions in log account/1")
 		require.Contains(t, stdout, `"missed_deletions":["account/1"]`)
+	})
+}
+
+// positionAtEnd reads account/ to its end.
+func positionAtEnd(w *clitest.World, flags ...string) string {
+	code, _, stderr := readPrefix(w, flags...)
+	require.Zero(w.T, code, stderr)
+	return positionInAdvice.FindStringSubmatch(stderr)[1]
+}
+
+func TestReadPrefixResumesExactlyAfterCompaction(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		appendTo(w, "account/1", "old\n")
+		appendTo(w, "account/2", "old\n")
+		positions := []string{positionAtEnd(w), positionAtEnd(w, "--from", "tail")}
+		for i := range 6 {
+			appendTo(w, "account/1", fmt.Sprintln(i))
+		}
+		w.OK("gc", "run", "--wait")
+		for _, from := range positions {
+			code, stdout, stderr := readPrefix(w, "--from", from, "--format", "raw")
+			require.Zero(t, code, stderr)
+			require.Equal(t, "012345", stdout)
+			require.NotContains(t, stderr, "warning")
+		}
+	})
+}
+
+func TestReadPrefixStopsAtUnreadEntriesThatWereTrimmed(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		w.OK("log", "create", "account/1", "--retention-age", "2s")
+		appendTo(w, "account/1", "read\n")
+		position := positionAtEnd(w)
+		appendTo(w, "account/1", "gone\ngone\n")
+		time.Sleep(time.Minute)
+		w.OK("gc", "run", "--wait")
+		w.OK("log", "set", "account/1", "--retention-age", "0")
+		appendTo(w, "account/1", "third\n")
+
+		code, stdout, stderr := readPrefix(w, "--from", position)
+		require.Equal(t, exit.NotFound, code, stderr)
+		require.Empty(t, stdout)
+		require.Contains(t, stderr, `log "account/1"`)
+		advice := regexp.MustCompile(`--from (\S+) goes on after them; --strict=false --from (\S+) goes on`).FindStringSubmatch(stderr)
+		require.NotNil(t, advice, stderr)
+		require.Equal(t, "third", w.OK("read", "--prefix", "account/", "--from", advice[1], "--format", "raw"))
+
+		code, stdout, stderr = readPrefix(w, "--strict=false", "--from", advice[2], "--format", "raw")
+		require.Zero(t, code, stderr)
+		require.Equal(t, "third", stdout)
+		require.Regexp(t, `warning: .* of log "account/1" .*were trimmed`, stderr)
+		require.Regexp(t, `"trimmed":\[{"log":"account/1",[^}]*"to_lsn":4}`, w.OK("read", "--prefix", "account/", "--strict=false", "--from", position, "-o", "json"))
+
+		require.Equal(t, "third", w.OK("read", "--prefix", "account/", "--format", "raw"), "a first pass begins with what is left")
+	})
+}
+
+func TestReadPrefixTellsOfDeletedAndExpiredLogs(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		imports := w.Client().Service().Imports() // only they and HTTP give a log a time to live
+		attributes := streams.Attributes{TTL: new(int64(100))}.String()
+		_, err := imports.Create(t.Context(), importing.Spec{Name: "account/expired", Source: "a backup", First: []wpd.LSN{1}, Attributes: attributes})
+		require.NoError(t, err)
+		expired := idOf(w, "account/expired")
+		require.NoError(t, imports.Promote(t.Context(), expired))
+		appendTo(w, "account/done", "read\n")
+		position := positionAtEnd(w)
+		appendTo(w, "account/expired", "unread\n")
+		appendTo(w, "account/deleted", "unread\n")
+		deleted := idOf(w, "account/deleted")
+		require.NoError(t, w.Client().Delete(t.Context(), "account/deleted"))
+		require.NoError(t, w.Client().Delete(t.Context(), "account/done"))
+		time.Sleep(5 * time.Minute)
+		w.Fails(exit.NotFound, "read", "account/expired")
+		appendTo(w, "account/1", "new\n")
+
+		code, stdout, stderr := readPrefix(w, "--from", position, "--format", "raw")
+		require.Zero(t, code, stderr)
+		require.Equal(t, "new", stdout)
+		require.Contains(t, stderr, fmt.Sprintf("warning: log account/deleted (id %d) was deleted", deleted))
+		require.Contains(t, stderr, fmt.Sprintf("warning: log account/expired (id %d) was deleted", expired))
+		require.NotContains(t, stderr, "account/done")
+		_, _, stderr = readPrefix(w, "--from", saidPosition(t, stderr))
+		require.NotContains(t, stderr, "warning")
+
+		code, stdout, stderr = readPrefix(w, "--from", position, "-o", "json")
+		require.Zero(t, code, stderr)
+		require.Empty(t, stderr)
+		require.Equal(t, 1, strings.Count(stdout, fmt.Sprintf(`{"log":"account/deleted","log_id":%d}`, deleted)), stdout)
+		require.Contains(t, w.OK("read", "--prefix", "account/", "--from", position, "-o", "yaml"), "deleted_logs:")
 	})
 }
 

@@ -77,5 +77,6 @@ func TestLargeValues(t *testing.T) {
 		require.Equal(t, "last\n", stdout)
 		require.Contains(t, stderr, "the large value at LSN 6 is left out")
 		require.Contains(t, w.Fails(exit.NotFound, "read", "a", "--from", "3"), "--from 7 goes on after the value")
+		require.Regexp(t, `"trimmed":\[{"log":"a","log_id":\d+,"from_lsn":6,"to_lsn":7}`, w.OK("read", "--prefix", "a", "-o", "json"))
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -160,6 +161,49 @@ func TestPrefixInPages(t *testing.T) {
 	text, err := io.ReadAll(unpacked)
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"data":"<ä>\r\n"`)
+}
+
+func TestPrefixPositionIsExact(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	one := a.create("account/1", wpd.LogConfig{})
+	a.want(200, "POST", "entries/account/1", numbered(1, 2))
+	_, end := a.prefixPage("prefix=account/")
+	_, tail := a.prefixPage("prefix=account/&from=tail")
+	a.want(200, "POST", "entries/account/1", numbered(3, 8))
+	_, err := a.Client().RunGC(t.Context())
+	require.NoError(t, err)
+	for _, from := range []string{end.Position, tail.Position} {
+		logs, _ := a.prefixPage("prefix=account/&from=" + from)
+		require.Len(t, logs["account/1"], 6)
+		require.EqualValues(t, 3, logs["account/1"][0].LSN)
+	}
+
+	require.NoError(t, one.Trim(t.Context(), 8))
+	text, header := a.want(410, "GET", "entries?prefix=account/&from="+end.Position, "")
+	require.Contains(t, text, "strict=false")
+	logs, _ := a.prefixPage("prefix=account/&from=" + header.Get("Stream-Next-Offset"))
+	require.Equal(t, []prefixLine{{Log: "account/1", LogID: one.ID(), LSN: 8, Data: "8"}}, logs["account/1"])
+	text, _ = a.want(200, "GET", "entries?prefix=account/&strict=false&from="+end.Position, "")
+	require.Regexp(t, `"trimmed":\[{"log":"account/1",[^}]*"to_lsn":8}`, text)
+}
+
+func TestPrefixTellsOfDeletedAndExpiredLogs(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	_, start := a.prefixPage("prefix=account/")
+	a.create("account/deleted", wpd.LogConfig{})
+	a.want(200, "POST", "entries/account/deleted", numbered(1, 1))
+	require.NoError(t, a.Client().Delete(t.Context(), "account/deleted"))
+	a.want(201, "PUT", "stream/account/expired", "unread", "Content-Type", "text/plain", "Stream-TTL", "2")
+	require.Eventually(t, func() bool {
+		response, err := a.client.Head("http://" + a.HTTPAddr().String() + "/v1/stream/account/expired") // it does not renew
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusNotFound
+	}, time.Minute, 100*time.Millisecond)
+
+	text, _ := a.want(200, "GET", "entries?prefix=account/&from="+start.Position, "")
+	require.Regexp(t, `"deleted_logs":.*"account/deleted"`, text)
+	require.Regexp(t, `"deleted_logs":.*"account/expired"`, text)
+	text, _ = a.want(200, "GET", "entries?prefix=account/&from="+prefixLines(t, text)[0].Position, "")
+	require.NotContains(t, text, "deleted_logs")
 }
 
 func TestPrefixWithBadRequests(t *testing.T) {
