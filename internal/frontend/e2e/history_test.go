@@ -85,6 +85,9 @@ func (a *linesAPI) requireRefused(p keptPositions) {
 	}
 	_, err := a.log.CheckOrigin(a.t.Context(), p.origin, p.next)
 	require.ErrorIs(a.t, err, wpd.ErrOtherLog)
+	_, err = a.Client().ReadPrefix(a.t.Context(), "a", wpd.PrefixOptions{From: p.prefix})
+	require.ErrorIs(a.t, err, wpd.ErrInvalid)
+	require.ErrorContains(a.t, err, "start over from earliest")
 }
 
 func TestPositionsFromBeforeABucketWasPutBackAreRefused(t *testing.T) {
