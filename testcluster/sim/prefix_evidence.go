@@ -134,7 +134,7 @@ func (l *followedLog) checkEvidence() error {
 		to, _ := slices.BinarySearch(entries, gap.to)
 		for _, lsn := range entries[from:to] {
 			if l.appendedAfter[lsn].After(s.owedAfter) {
-				return fmt.Errorf("it had LSN %d, and %s without a word: the gap is [%d, %d)", lsn, s.by, gap.from, gap.to)
+				return fmt.Errorf("it had LSN %d, and %s: no page has told of the gap [%d, %d)", lsn, s.by, gap.from, gap.to)
 			}
 		}
 	}
