@@ -98,6 +98,7 @@ func TestPrefixReadFetchesAtMostTwiceWhatItSends(t *testing.T) {
 		{"tiny logs", testenv.Pick(1000, 10_000), 1, 400, 1, 0, pacings},
 		{"large slices", testenv.Pick(2, 10), 30, 100_000, 1, 0, pacings},
 		{"a small share", testenv.Pick(200, 1000), 1, 2500, 6, 0, pacings},
+		{"a cache that keeps little", testenv.Pick(200, 1000), 4, 20_000, 1, 1 << 20, []prefixPacing{pollingSlowly, pollingStalls}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -127,4 +128,68 @@ func TestPrefixReadFetchesAtMostTwiceWhatItSends(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPollerGetsAheadThroughABacklogThatEndsWithAnAtomicAppend(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		r := newCostRig(t, func(c *node.Config) {
+			c.Log.CacheBytes = 1 << 20
+			c.Log.PrefetchBytes = 64 << 10
+		})
+		r.serveHTTP()
+		writers := r.writers(2, namesUnder("p/"))
+		r.appendRounds(writers, 1, 10)
+		starts := map[string]*prefixProgress{"earliest": {Position: "earliest"}, "tail": {Position: "tail"}, "caught up": {Position: "earliest"}}
+		r.poll(starts["tail"], atFullSpeed)
+		r.poll(starts["caught up"], atFullSpeed)
+
+		const backlog = 150
+		r.appendRounds(writers[:1], backlog, 60_000)
+		r.closeWriters(writers)
+		var parts []wpd.Part
+		for _, name := range []string{"p/0", "p/1"} {
+			log, err := r.node().Client().Log(t.Context(), name)
+			require.NoError(t, err)
+			parts = append(parts, wpd.Part{Log: log, Entries: []wpd.Entry{{Data: []byte("atomic")}}})
+		}
+		_, err := r.node().Client().AppendAtomic(t.Context(), wpd.Atomic{Parts: parts})
+		require.NoError(t, err)
+		time.Sleep(time.Minute) // for the markers
+
+		r.store.delay.Store(int64(900 * time.Millisecond))
+		for name, p := range starts {
+			began := time.Now()
+			for p.CaughtUp = false; !p.CaughtUp; {
+				before := *p
+				r.poll(p, atFullSpeed)
+				require.True(t, p.entries > before.entries || p.CaughtUp, "from %s: a request has got no entry", name)
+			}
+			require.Greater(t, time.Since(began), 20*time.Second, "from %s: the backlog is too short", name)
+			want := backlog + 4
+			if name == "tail" {
+				want -= 2
+			}
+			require.Equal(t, want, p.entries, "from %s", name)
+		}
+	})
+}
+
+func TestPrefixOfANewLogOpensFewIndexes(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		r := newCostRig(t, nil)
+		for i := range 40 {
+			r.fill(1, namesUnder(fmt.Sprint("old/", i, "-")), 1, 10)
+			r.restart()
+		}
+		r.fill(1, namesUnder("p/"), 3, 10)
+		r.restart()
+		before := r.store.indexRequests.Load()
+		require.Equal(t, 3, r.readInCalls(r.node().Client(), 0, atFullSpeed))
+		requests := r.store.indexRequests.Load() - before
+		t.Logf("%d requests for indexes", requests)
+		require.LessOrEqual(t, requests, int64(10))
+		require.Positive(t, requests)
+	})
 }

@@ -52,11 +52,13 @@ type loader struct {
 	s        *Service
 	flow     uint64 // its requests share the link as one
 	requests *semaphore.Weighted
+	admitted admission
 
 	run    *loadRun // nil if no group is started
 	groups []*group // only the last may not be started
 	bytes  int64    // of the started groups; they count in sweep.ahead
 	ahead  int64    // how many it aims at
+	window int64    // bytes that are reserved for the scan's window
 
 	resumes   bool  // an earlier scan, perhaps of another stream, has begun the round
 	delivered int64 // bytes of the groups that the reader has used up since the last drop
@@ -77,7 +79,17 @@ func newLoader(s *Service) loader {
 	return loader{s: s, flow: s.sweep.link.NewFlow(), requests: semaphore.NewWeighted(loneDepthMax), ahead: aheadBytesMin}
 }
 
-// drop forgets all groups. The requests that are under way get some time to complete into the cache, and their groups count
+// begin prepares the loader for a new scan. The stream knows the next LSNs of so many logs. Errors: *api.BusyError.
+func (l *loader) begin(scan *prefixScan, resumes bool, knownLogs int) error {
+	l.resumes = resumes
+	openLogs := 0
+	for _, c := range scan.chains {
+		openLogs += len(c.open)
+	}
+	return l.s.prefixMemory.admitLogs(&l.admitted, max(knownLogs, len(scan.logs), openLogs))
+}
+
+// drop forgets all groups and the window. The requests that are under way get some time to complete into the cache, and their groups count
 // until then.
 func (l *loader) drop() {
 	var loading []*group
@@ -96,6 +108,8 @@ func (l *loader) drop() {
 	case l.run != nil:
 		l.run.abort()
 	}
+	l.keepWindow(0)
+	l.s.prefixMemory.endScan(&l.admitted)
 	l.run = nil
 	l.groups = nil
 	l.bytes = 0
@@ -121,6 +135,18 @@ func (sw *sweep) countAhead(bytes int64) {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	sw.ahead += bytes
+}
+
+// nextWindow returns how many of the wanted blocks the scan's next window may have.
+func (l *loader) nextWindow(wanted int) (blocks int) {
+	l.keepWindow(0)
+	blocks, l.window = l.s.prefixMemory.reserveWindow(wanted)
+	return blocks
+}
+
+// keepWindow notes that the window has turned out to take so many runs.
+func (l *loader) keepWindow(runs int) {
+	l.window = l.s.prefixMemory.shrinkWindow(l.window, int64(runs)*runBytes)
 }
 
 // nextBytes returns the size of the next group, or 0 if the loader has enough.
@@ -181,22 +207,13 @@ func (l *loader) finishGroup() {
 	l.adapt()
 }
 
-// fill plans and starts groups until the loader has enough. It waits for memory only while it holds none, so streams never
-// wait for each other in a circle.
+// fill plans and starts groups until the loader has enough.
 func (l *loader) fill(ctx context.Context, plan func(context.Context, int64) (*group, error)) error {
-	memory := l.s.prefixMemory
 	for {
 		if n := len(l.groups); n > 0 && l.groups[n-1].done == nil {
 			g := l.groups[n-1]
-			g.reserved = memory.costOf(g)
-			switch {
-			case memory.tryReserve(g.reserved):
-			case n > 1:
-				return nil
-			default:
-				if err := memory.reserve(ctx, g.reserved); err != nil {
-					return err
-				}
+			if reserved, err := l.reserve(ctx, g); !reserved {
+				return err
 			}
 			l.start(g)
 		}
@@ -210,6 +227,24 @@ func (l *loader) fill(ctx context.Context, plan func(context.Context, int64) (*g
 		}
 		l.groups = append(l.groups, g)
 	}
+}
+
+// reserve takes the memory for a group. It waits only for the first, when the loader holds no other, so streams never wait for
+// each other in a circle.
+func (l *loader) reserve(ctx context.Context, g *group) (reserved bool, err error) {
+	memory := l.s.prefixMemory
+	g.reserved = memory.costOf(g)
+	if g.reserved == 0 {
+		return true, nil
+	}
+	if err := memory.admitPages(&l.admitted); err != nil {
+		return false, err
+	}
+	if reserved = memory.free.TryAcquire(g.reserved); reserved || g != l.groups[0] {
+		return reserved, nil
+	}
+	err = memory.await(ctx, g.reserved)
+	return err == nil, err
 }
 
 // adapt is called when the reader has used up a group.

@@ -20,7 +20,7 @@ import (
 // A scan merges the indexes in windows of keys, so that it holds only a part of their rows.
 
 const (
-	// A window has about one block of each index, within these bounds.
+	// A window has about one block of each index, within these bounds. It has fewer if memory is short.
 	windowBlocksMin, windowBlocksMax = 48, 256
 	// blockRuns is about how many runs a block has at most.
 	blockRuns = 600
@@ -95,7 +95,7 @@ func (scan *prefixScan) windowBlocks() int {
 	return min(max(len(scan.indexes), windowBlocksMin), windowBlocksMax)
 }
 
-// openIndexes finds the blocks of the indexes, and divides them into windows.
+// openIndexes finds the blocks of the indexes, at whose starts windows can end.
 func (scan *prefixScan) openIndexes(ctx context.Context) error {
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(indexReadsMax)
@@ -109,18 +109,14 @@ func (scan *prefixScan) openIndexes(ctx context.Context) error {
 	if err := reads.Wait(); err != nil {
 		return chains.StoreError(err, "read the indexes of the logs under a prefix")
 	}
-	var starts []rowKey
 	for _, x := range scan.indexes {
 		for i, start := range x.starts {
 			if i > 0 && start.Compare(scan.from) > 0 && scan.wantsBlock(x, i) {
-				starts = append(starts, start)
+				scan.bounds = append(scan.bounds, start)
 			}
 		}
 	}
-	slices.SortFunc(starts, rowKey.Compare)
-	for i := scan.windowBlocks(); i < len(starts); i += scan.windowBlocks() {
-		scan.bounds = append(scan.bounds, starts[i])
-	}
+	slices.SortFunc(scan.bounds, rowKey.Compare)
 	scan.bounds = append(scan.bounds, lastKey)
 	return nil
 }
@@ -129,17 +125,24 @@ func (scan *prefixScan) openIndexes(ctx context.Context) error {
 func (st *prefixStream) fillWindow(ctx context.Context) error {
 	scan := st.scan
 	if scan.bounds == nil {
+		resumes := st.at.Log != 0
+		if err := st.loader.begin(scan, resumes, len(st.next)+len(st.tailEnds)); err != nil {
+			return err
+		}
 		if err := scan.openIndexes(ctx); err != nil {
 			return err
 		}
 	}
 	for len(scan.runs) == 0 && scan.from != lastKey {
 		i := sort.Search(len(scan.bounds), func(i int) bool { return scan.bounds[i].Compare(scan.from) > 0 })
-		w := &window{from: scan.from, to: scan.bounds[i], runsMax: scan.windowBlocks() * blockRuns}
+		blocks := st.loader.nextWindow(scan.windowBlocks())
+		to := scan.bounds[min(i+blocks, len(scan.bounds)-1)]
+		w := &window{from: scan.from, to: to, runsMax: blocks * blockRuns}
 		if err := scan.collect(ctx, w); err != nil {
 			return chains.StoreError(err, "read the indexes of the logs under a prefix")
 		}
 		runs := w.sorted()
+		st.loader.keepWindow(cap(runs))
 		if err := st.s.narrowToPoints(ctx, runs); err != nil {
 			return err
 		}

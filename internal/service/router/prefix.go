@@ -10,6 +10,9 @@ import (
 // ReadPrefix implements api.PrefixReader. Every node serves it itself.
 func (s *Router) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.PrefixStream, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.PrefixStream, error) {
+		if err := l.Reads().AdmitPrefixRead(); err != nil {
+			return nil, err
+		}
 		stream, err := l.Reads().ReadPrefix(ctx, r, s.incarnation, s.openRead)
 		if err != nil {
 			return nil, err
