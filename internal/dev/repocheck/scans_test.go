@@ -37,7 +37,7 @@ var logScans = map[string]string{
 	"internal/service/cursors/all.go":        "only while a shard of cursors waits for a loss to be accepted",
 	"internal/service/preview/other_keys.go": "the preview of an erasure",
 	"internal/service/router/":               "a read of a prefix finds its streams with a time to live when it starts",
-	"wal/reading/prefix_scan.go":             "a read of a prefix lists its logs when it starts, or has fallen behind a cut",
+	"wal/reading/prefix_list.go":             "a read of a prefix lists its logs when it starts, or has fallen behind a cut",
 	"wal/reading/prefix_uploads.go":          "a read of a prefix finds the journal chains of its logs when it starts",
 }
 
