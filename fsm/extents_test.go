@@ -145,7 +145,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 	reviewed := []string{
 		// They need only the last two.
 		"cluster/recover_store.go", "internal/maintenance/keycompact/due.go", "wal/retention/retention.go", "internal/service/shardlog/attach.go",
-		"wal/attach.go", "wal/fork.go", "wal/reading/committed.go",
+		"wal/attach.go", "wal/fork.go", "wal/reading/committed.go", "wal/reading/prefix_scan.go",
 		// They have unpacked logs.
 		"internal/maintenance/recovery/adopt/logs.go", "wal/reading/measure.go", "wal/reading/state.go",
 		"internal/maintenance/recovery/adopt/collected.go", "internal/maintenance/recovery/adopt/hidden.go", "internal/maintenance/recovery/copies/originals_plan.go",
@@ -154,7 +154,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"internal/dev/logfields/logfields.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
-		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/info.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
+		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/history.go", "wal/offline/info.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
 		"wal/offline/scan.go", "wal/offline/seek.go", "wal/offline/skim.go", "testcluster/sim/prefix_audit.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field

@@ -67,7 +67,7 @@ type PrefixPage struct {
 	CaughtUp bool
 	// MissedDeletions names the logs in which compaction by key may have removed tombstones before the reader got them.
 	MissedDeletions []string
-	// DeletedLogs were deleted, or have expired, with entries that the reader has not had.
+	// DeletedLogs were deleted, or have expired, with entries that the reader has not had. A later page may name one again.
 	DeletedLogs []DeletedLog
 	// Trimmed has the entries that were trimmed before the reader got them, in a read that goes on without an error:
 	// one with AllowIncomplete, or one from PrefixEarliest that has never caught up.

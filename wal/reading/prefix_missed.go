@@ -36,6 +36,29 @@ func (st *prefixStream) passTrimmed(page *pageBuilder, r *partReader, to fragmen
 	return nil
 }
 
+// mayLackTrimmedRows reports whether a log has moved after entries that are trimmed, and that the scan may not have seen.
+// Only their rows tell whether the reader has had them.
+func (st *prefixStream) mayLackTrimmedRows(scan *prefixScan, m *fsm.Log) bool {
+	if st.inFirstRound() {
+		return false
+	}
+	extents := m.AllExtents()
+	for i, x := range extents {
+		followsTrimmed := m.Origin() < x.First && x.First <= m.OwnFirst()
+		if x.Attachment <= st.moves.attachment || !followsTrimmed || st.next[m.ID] >= x.First {
+			continue
+		}
+		if i == 0 { // the metadata have dropped the earlier extent
+			return true
+		}
+		earlier := extents[i-1].Epoch
+		if _, unfinished := scan.end.Next(earlier); unfinished && earlier != x.Epoch {
+			return true
+		}
+	}
+	return false
+}
+
 // passDeleted skips a log that is deleted, and tells the reader unless it has all of the part.
 func (st *prefixStream) passDeleted(page *pageBuilder, p *logPart) {
 	id := p.id

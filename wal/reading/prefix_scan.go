@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -38,7 +39,7 @@ type prefixScan struct {
 
 	logs   []fragment.LogID // those under the prefix, also deleted ones, in order; listed only if there are indexes
 	visits []fragment.LogID // the logs that may have entries without a row, in order
-	bounds []rowKey         // where windows end, in order; nil until the indexes are opened
+	bounds []rowKey         // where windows can end, in order; nil until the indexes are opened
 
 	from rowKey     // of the next window
 	runs []foundRun // the rest of the current window
@@ -324,6 +325,11 @@ func (st *prefixStream) checkMoves(ctx context.Context, scan *prefixScan) error 
 			if err == nil && !seen {
 				return fmt.Errorf("%w: log %q has moved", metadata.ErrStale, m.Name)
 			}
+		}
+	}
+	for _, m := range moved {
+		if st.mayLackTrimmedRows(scan, m) { // no look-up finds a trimmed row, but a scan after sync has it
+			return cmp.Or(st.sync(ctx), fmt.Errorf("%w: log %q has moved", metadata.ErrStale, m.Name))
 		}
 	}
 	st.moves = now
