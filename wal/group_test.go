@@ -55,6 +55,11 @@ type member struct {
 // inGroup runs f in a bubble, with a group of some nodes.
 func inGroup(t *testing.T, f func(g *group), names ...string) {
 	t.Helper()
+	inGroupAtLevel(t, fsm.FeatureLevel, f, names...)
+}
+
+func inGroupAtLevel(t *testing.T, level uint64, f func(g *group), names ...string) {
+	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		g := &group{
 			TB: t, mem: blobtest.NewMem(), meta: &fakeMeta{views: make(map[*view]struct{})}, cluster: fragment.ClusterID{7},
@@ -62,7 +67,7 @@ func inGroup(t *testing.T, f func(g *group), names ...string) {
 		}
 		g.wires = newWires(g)
 		defer g.out.show(t)
-		g.meta.must(g, fsm.NewInitCluster(g.cluster, fsm.FeatureLevel))
+		g.meta.must(g, fsm.NewInitCluster(g.cluster, level))
 		for _, name := range names {
 			g.start(name, nil)
 		}

@@ -1,0 +1,188 @@
+package wal_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+)
+
+// bookmark returns a model that has caught up.
+func (m *member) bookmark() *readModel {
+	r := m.readPrefix(newReadModel("")).drain()
+	require.NoError(m.g, r.Close())
+	return r.clone()
+}
+
+// Each collection joins the cuts and merges the packs that the earlier positions lie in.
+func TestPrefixPositionsStayExactThroughMerges(t *testing.T) {
+	inPrefixGroup(t, func(g *group) {
+		a, c := g.node("a"), g.node("c")
+		x, y := g.plainWriter(a, "p/x"), g.plainWriter(a, "p/y")
+		var marks []*readModel
+		for round := range 6 {
+			for range 3 {
+				x.puts(1 + round%2)
+				marks = append(marks, c.bookmark())
+				y.puts(2)
+			}
+			g.collect()
+		}
+		g.collected(g.chains("a")[0].Epoch, 5)
+		require.Len(g, g.chain(g.chains("a")[0].Epoch).Compactable(), 1, "the cuts are joined")
+		for _, mark := range marks {
+			r := c.readPrefix(mark).drain()
+			r.has(x.id, x.all...)
+			r.has(y.id, y.all...)
+			require.Zero(g, r.missed)
+		}
+	})
+}
+
+// The packs of level 8 have no origins. A later position lies after all of them, also once they are merged with new ones.
+func TestPrefixPositionsAcrossTheRaiseOfTheLevel(t *testing.T) {
+	inGroupAtLevel(t, fsm.LevelServed, func(g *group) {
+		a := g.node("a")
+		w := g.plainWriter(a, "p/x")
+		w.puts(3)
+		old := a.bookmark()
+		w.puts(3)
+		g.collect()
+		g.meta.must(g, fsm.NewSetFeature(fsm.LevelServed, api.LevelExactPositions))
+
+		resumed := a.readPrefix(old).drain()
+		resumed.has(w.id, w.all...)
+		require.Equal(g, 3, resumed.repeats)
+		require.True(g, resumed.missed.MayHaveMissed)
+		exact := resumed.clone()
+		for range 4 {
+			w.puts(3)
+			g.collect()
+		}
+		r := a.readPrefix(exact).drain()
+		r.has(w.id, w.all...)
+		require.Zero(g, r.missed)
+	}, "a")
+}
+
+func TestPrefixReadSaysThatItMayRepeatAfterDamageToAPacksDirectory(t *testing.T) {
+	inPrefixGroup(t, func(g *group) {
+		w := g.plainWriter(g.node("a"), "p/x")
+		w.puts(3)
+		mark := g.node("c").bookmark()
+		w.puts(3)
+		g.collect()
+		for _, key := range g.mem.Keys("packs/") {
+			b, _ := g.mem.Object(key)
+			if head, err := fragment.DecodeHead(b); err == nil && head.Kind == fragment.KindPack {
+				at, _ := head.Directory()
+				damaged := slices.Clone(b)
+				damaged[at] ^= 0xff
+				g.mem.Put(key, damaged)
+			}
+		}
+		r := g.node("b").readPrefix(mark).drain()
+		r.has(w.id, w.all...)
+		require.Equal(g, 3, r.repeats)
+	})
+}
+
+func TestPrefixReadReportsOnlyUnreadTrims(t *testing.T) {
+	for _, c := range []struct {
+		unread    int
+		compacted bool
+		from      fragment.LSN
+	}{{0, false, 0}, {0, true, 0}, {2, false, 6}, {2, true, 6}, {20, false, 6}, {20, true, 0}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			inPrefixGroup(t, func(g *group) {
+				a := g.node("a")
+				w := g.plainWriter(a, "p/x")
+				w.puts(5)
+				mark := g.node("c").bookmark()
+				w.puts(c.unread + 1)
+				left := fragment.LSN(len(w.all))
+				require.NoError(g, a.Trim(g.Context(), logservice.Trim{Log: w.id, Before: left}))
+				if c.compacted {
+					g.collect()
+					g.collected(g.chains("a")[0].Epoch, 5)
+				}
+				r := g.node("b").readPrefix(mark)
+				if c.unread > 0 {
+					_, err := r.page()
+					var trim *api.PrefixTrimError
+					require.ErrorAs(g, err, &trim)
+					require.Equal(g, api.PrefixTrim{Name: "p/x", Log: w.id, From: c.from, To: left}, trim.Trim)
+				}
+				other := a.readPrefix(r.clone())
+				for _, r := range []*prefixReader{r, other} {
+					r.drain().has(w.id, append(w.all[:5:5], w.all[left-1])...)
+					require.Zero(g, r.missed)
+				}
+				require.Zero(g, a.readPrefix(newReadModel("")).drain().missed)
+			})
+		})
+	}
+}
+
+func TestPrefixReadReportsOnlyUnreadDeletions(t *testing.T) {
+	inPrefixGroup(t, func(g *group) {
+		a, c := g.node("a"), g.node("c")
+		read, unread, outside := g.plainWriter(a, "p/read"), g.plainWriter(a, "p/unread"), g.plainWriter(a, "q/outside")
+		read.puts(2)
+		unread.puts(2)
+		mark := c.bookmark()
+		unread.puts(1)
+		outside.puts(1)
+		for _, w := range []*writer{read, unread, outside} {
+			require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: w.id}))
+		}
+		for range 2 {
+			r := c.readPrefix(mark.clone()).drain()
+			require.Equal(g, api.PrefixPage{DeletedLogs: []api.DeletedLog{{Name: "p/unread", Log: unread.id}}}, r.missed)
+			require.Zero(g, a.readPrefix(r.clone()).drain().missed)
+			require.Zero(g, a.readPrefix(newReadModel("")).drain().missed)
+			g.collect()
+		}
+
+		newer := c.bookmark()
+		g.meta.must(g, fsm.NewForgetDeletions(3))
+		require.Equal(g, api.PrefixPage{MayHaveMissed: true}, c.readPrefix(mark).drain().missed)
+		require.Zero(g, c.readPrefix(newer).drain().missed)
+	})
+}
+
+// Each entry is a batch and a fragment of its own, which is the worst case.
+func TestOriginsAddLittleToTheStoredBytes(t *testing.T) {
+	for _, c := range []struct{ logs, entries, bytes int }{{1, 300, 20}, {30, 300, 100}, {200, 300, 200}} {
+		stored := map[uint64]int{}
+		for _, level := range []uint64{fsm.LevelServed, api.LevelExactPositions} {
+			inGroupAtLevel(t, level, func(g *group) {
+				var writers []*writer
+				for i := range c.logs {
+					writers = append(writers, g.plainWriter(g.node("a"), fmt.Sprint("p/", i)))
+				}
+				rnd := rand.New(rand.NewPCG(1, 2))
+				for range c.entries {
+					writers[rnd.IntN(c.logs)].put(strings.Repeat("x", c.bytes))
+				}
+				g.collect()
+				for _, key := range g.mem.Keys("packs/") {
+					b, _ := g.mem.Object(key)
+					stored[level] += len(b)
+				}
+			}, "a")
+		}
+		ratio := float64(stored[api.LevelExactPositions]) / float64(stored[fsm.LevelServed])
+		t.Logf("%+v: %.4f", c, ratio)
+		require.Greater(t, ratio, 1.0)
+		require.LessOrEqual(t, ratio, 1.02)
+	}
+}
