@@ -24,6 +24,9 @@ type Index struct {
 	Objects   []IndexObject
 	// Dropped is by log, attachment and LSN. Only a compacted index has it, from feature level 9 on.
 	Dropped []Dropped
+	// EndsEarly is not stored. It marks an index that a reader has rebuilt past lost objects of unknown content, which
+	// may have had further entries of any log.
+	EndsEarly bool
 }
 
 // IndexLog holds the slices of one log under one attachment, in order.

@@ -154,7 +154,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"internal/dev/logfields/logfields.go",
 		// The field is that of another type.
 		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/frontend/jsonlines/log.go",
-		"rpc/convert.go", "wal/offline/fork.go", "wal/offline/history.go", "wal/offline/info.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
+		"rpc/convert.go", "wal/reading/measure_extents.go", "wal/offline/fork.go", "wal/offline/history.go", "wal/offline/info.go", "wal/offline/read_copies.go", "wal/offline/verify.go",
 		"wal/offline/scan.go", "wal/offline/seek.go", "wal/offline/skim.go", "testcluster/sim/prefix_audit.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents([^\w(]|$)`) // a call is not the field

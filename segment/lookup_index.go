@@ -178,6 +178,7 @@ func (r *Reader) rebuildOnce(ctx context.Context, v View, cuts []fragment.Cut, d
 	case err != nil:
 		return nil, err
 	}
+	x.EndsEarly = x.rebuilt.unaccounted || x.rebuilt.run > 0
 	// An incomplete index is not cached, so that objects which are put back can be read at
 	// once. Neither is a seal's index that was rebuilt without its compacted range.
 	if !x.rebuilt.incomplete() && cut.From < cut.To {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -93,6 +94,47 @@ func TestPrefixReadSaysThatItMayRepeatAfterDamageToAPacksDirectory(t *testing.T)
 		r.has(w.id, w.all...)
 		require.Equal(g, 3, r.repeats)
 	})
+}
+
+// The bucket is put back to a copy, and the metadata are not. No index then says which logs the lost fragments had.
+func TestPrefixReadReportsALossOfUnknownExtent(t *testing.T) {
+	for _, writtenAgain := range []bool{false, true} {
+		inPrefixGroup(t, func(g *group) {
+			a, b := g.node("a"), g.node("b")
+			w := g.plainWriter(a, "p/x")
+			w.puts(2)
+			marks := []*readModel{newReadModel(""), a.bookmark()}
+			copied := g.mem.Clone()
+			w.puts(1)
+			marks = append(marks, a.bookmark())
+			w.puts(2)
+			epoch := g.chains("a")[0].Epoch
+			g.meta.must(g, fsm.NewRequestCuts())
+			synctest.Wait()
+			a.stop()
+			require.NotEmpty(g, g.chain(epoch).Cuts)
+			for _, key := range slices.Concat(g.mem.Keys(fragment.ChainPrefix(epoch)), g.mem.Keys(fragment.IndexPrefix(epoch))) {
+				if _, kept := copied.Object(key); !kept {
+					g.lose(key)
+				}
+			}
+			if writtenAgain {
+				b.writer(w.id).put("new")
+			}
+			for _, mark := range marks {
+				r := g.node("c").readPrefix(mark)
+				var err error
+				for err == nil {
+					_, err = r.page()
+				}
+				var loss *api.PrefixLossError
+				require.ErrorAs(g, err, &loss)
+				require.EqualValues(g, 3, loss.Loss.From)
+				words := b.readPrefix(r.clone()).drain().words[w.id]
+				require.Equal(g, writtenAgain, slices.Contains(words, "new"))
+			}
+		})
+	}
 }
 
 func TestPrefixReadReportsOnlyUnreadTrims(t *testing.T) {

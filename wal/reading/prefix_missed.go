@@ -1,6 +1,8 @@
 package reading
 
 import (
+	"context"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
@@ -84,4 +86,35 @@ func (st *prefixStream) mayHaveMissed(scan *prefixScan) bool {
 	var forgotten uint64
 	st.s.meta.View(func(m *fsm.State) { forgotten, _ = fsm.Deletions(m) })
 	return scan.mayHaveMissed || forgotten > st.at.From.Deleted
+}
+
+// addRestOfExtents adds a run for what a log has on a chain after the end that an index with EndsEarly gives. No row may
+// stand for those entries, and the log's own stream finds out which of them are lost.
+func (s *Service) addRestOfExtents(ctx context.Context, w *window, c *scannedChain, index *fragment.Index, id fragment.LogID) error {
+	m, err := s.meta.Log(id)
+	if err != nil {
+		return err
+	}
+	state, _ := index.State(id)
+	for _, x := range m.AllExtents() {
+		if x.Epoch != c.view.Chain.Epoch || x.Attachment < state.Attachment {
+			continue
+		}
+		// The origin says that the entries may reach beyond the round.
+		rest := fragment.Span{From: x.First, To: x.End, Origin: fragment.Origin{First: c.from, Last: c.to}}
+		if x.Attachment == state.Attachment {
+			rest.From = state.End
+		}
+		if rest.To == 0 {
+			end, err := s.knownEnd(ctx, id, 0)
+			if err != nil {
+				return err
+			}
+			rest.To = end.lsn
+		}
+		if rest.From < rest.To {
+			w.add(foundRun{key: rowKey{Log: id, Attachment: x.Attachment, LSN: rest.From}, chain: c, first: rest, last: rest})
+		}
+	}
+	return nil
 }

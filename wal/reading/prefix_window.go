@@ -138,7 +138,7 @@ func (st *prefixStream) fillWindow(ctx context.Context) error {
 		blocks := st.loader.nextWindow(scan.windowBlocks())
 		to := scan.bounds[min(i+blocks, len(scan.bounds)-1)]
 		w := &window{from: scan.from, to: to, runsMax: blocks * blockRuns}
-		if err := scan.collect(ctx, w); err != nil {
+		if err := st.s.collect(ctx, scan, w); err != nil {
 			return chains.StoreError(err, "read the indexes of the logs under a prefix")
 		}
 		runs := w.sorted()
@@ -152,7 +152,7 @@ func (st *prefixStream) fillWindow(ctx context.Context) error {
 }
 
 // collect adds all runs of a window to it.
-func (scan *prefixScan) collect(ctx context.Context, w *window) error {
+func (s *Service) collect(ctx context.Context, scan *prefixScan, w *window) error {
 	to := w.to
 	for _, id := range scan.visits {
 		w.add(foundRun{key: rowKey{Log: id, Attachment: math.MaxUint64}}) // after the log's rows
@@ -163,20 +163,37 @@ func (scan *prefixScan) collect(ctx context.Context, w *window) error {
 		}
 	}
 	var mu sync.Mutex
-	reads, ctx := errgroup.WithContext(ctx)
+	endingEarly := make(map[*fragment.Index]*scannedChain)
+	reads, reading := errgroup.WithContext(ctx)
 	reads.SetLimit(indexReadsMax)
 	for _, x := range scan.indexes {
 		for _, blocks := range scan.blocksBetween(x, w.from, to) {
 			reads.Go(func() error {
-				return x.Read(ctx, blocks.from, blocks.to, func(block *fragment.Index) {
+				return x.Read(reading, blocks.from, blocks.to, func(block *fragment.Index) {
 					mu.Lock()
 					defer mu.Unlock()
 					scan.addBlock(w, x.chain, block)
+					if block.EndsEarly {
+						endingEarly[block] = x.chain
+					}
 				})
 			})
 		}
 	}
-	return reads.Wait()
+	if err := reads.Wait(); err != nil {
+		return err
+	}
+	for x, c := range endingEarly {
+		for _, id := range scan.logs {
+			if id < w.from.Log || id > w.to.Log {
+				continue
+			}
+			if err := s.addRestOfExtents(ctx, w, c, x, id); unlessDeleted(err) != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (scan *prefixScan) addBlock(w *window, c *scannedChain, block *fragment.Index) {

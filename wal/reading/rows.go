@@ -52,11 +52,14 @@ func (s *Service) rows(ctx context.Context, l *Log, lsn fragment.LSN, most int) 
 	if err == nil && len(rows) > 0 && rows[0].Lost && to == 0 {
 		err = s.unlessAttachedAgain(ctx, at)
 	}
+	if last, _ := m.Last(); len(rows) == 0 && to == 0 && at.view.Sealed != nil {
+		to = last.End // not 0 if the log was detached, and all before it was durable then
+	}
 	switch {
 	case err != nil:
 		return place{}, nil, chains.StoreError(err, "look up LSN %d of log %d", lsn, l.id)
 	case len(rows) == 0 && to > lsn:
-		// The chain is sealed, and the log went on behind these LSNs.
+		// The chain is sealed, and the log has reached beyond these LSNs.
 		rows = []fragment.Row{{First: lsn, Count: uint64(to - lsn), Lost: true}}
 	case len(rows) > 0 && rows[0].Lost && to > lsn && rows[0].End() > to:
 		// The states that bound a hole may be those of a later attachment on the same chain.

@@ -40,6 +40,9 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 		return lines
 	}) {
 		name, keys, _ := strings.Cut(line, ": ")
+		if strings.HasPrefix(name, "examples/") { // their files are no interface of wpd
+			continue
+		}
 		want := slices.DeleteFunc(strings.Fields(keys), func(key string) bool { return slices.Contains(neverTrue, key) })
 		fewest := want
 		for _, have := range structs {
