@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/wal/streams"
 )
 
-// errLogClosed refuses a batch for a log that was closed over HTTP.
-var errLogClosed = fmt.Errorf("%w (Stream-Closed), and takes no more entries", api.ErrLogClosed)
+// errLogClosed refuses a batch for a log that was closed.
+var errLogClosed = fmt.Errorf("%w, and takes no more entries", api.ErrLogClosed)
 
 // streamWriter serves the logs that this node writes, and those without a writer.
 type streamWriter struct{ s *Service }

@@ -4,7 +4,11 @@ inputs:
   - directory: ../../rpc/proto
     paths:
       - ../../rpc/proto/wpd/log/v1/cursor.proto
+      - ../../rpc/proto/wpd/log/v1/fence.proto
+      - ../../rpc/proto/wpd/log/v1/filter.proto
+      - ../../rpc/proto/wpd/log/v1/fork.proto
       - ../../rpc/proto/wpd/log/v1/prefix.proto
+      - ../../rpc/proto/wpd/log/v1/retention.proto
       - ../../rpc/proto/wpd/log/v1/transaction.proto
       - ../../rpc/proto/wpd/log/v1/transfer.proto
 plugins:

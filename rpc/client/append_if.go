@@ -16,8 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
-// AppendIf implements logservice.Appends. Like a broken read, it goes on at any node for up to
-// two minutes.
+// AppendIf implements logservice.Appends.
 func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragment.LogID, api.Ack, error) {
 	if err := r.Check(); err != nil {
 		return 0, api.Ack{}, err
@@ -27,16 +26,8 @@ func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragm
 		return 0, api.Ack{}, &api.LimitError{What: "request bytes", Limit: rpc.MessageBytesMax, Value: uint64(size)}
 	}
 	var a *logv1.AppendIfResponse
-	doubt := false
-	err := s.pool.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
-		err := n.call(ctx, deduplicated, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
-			a, err = logv1.NewEntryServiceClient(c.ClientConn).AppendIf(ctx, q, opts...)
-			return err
-		})
-		if errors.Is(err, api.ErrUncertain) {
-			doubt = true
-			return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
-		}
+	doubt, err := s.pool.callDeduplicated(ctx, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		a, err = logv1.NewEntryServiceClient(c.ClientConn).AppendIf(ctx, q, opts...)
 		return err
 	})
 	if doubt {
@@ -49,6 +40,20 @@ func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragm
 		From: fragment.LSN(a.GetFromLsn()), To: fragment.LSN(a.GetToLsn()),
 		Time: fragment.Micros(a.GetTimeMicros()), Durability: api.Durability(a.GetDurability()),
 	}, nil
+}
+
+// callDeduplicated makes a call that takes effect once, however often it is sent. Like a broken read, it goes on at any
+// node for up to two minutes. doubt says that an attempt has ended without a known outcome.
+func (p *pool) callDeduplicated(ctx context.Context, f request) (doubt bool, err error) {
+	err = p.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
+		err := n.call(ctx, deduplicated, f)
+		if errors.Is(err, api.ErrUncertain) {
+			doubt = true
+			return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+		}
+		return err
+	})
+	return doubt, err
 }
 
 // appendIfTo returns the message of a request. They share the entries' bytes.

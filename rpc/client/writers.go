@@ -2,8 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"unicode/utf8"
+
+	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -22,6 +25,20 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
 	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.ReleaseExclusiveRequest{LogId: uint64(log)}, logv1.LogServiceClient.ReleaseExclusive)
 	return err
+}
+
+// CloseLog implements logservice.Appends.
+func (s *Service) CloseLog(ctx context.Context, log fragment.LogID, g fragment.Generation) (fragment.LSN, error) {
+	q := &logv1.CloseLogRequest{LogId: uint64(log), Generation: uint64(g)}
+	var a *logv1.CloseLogResponse
+	doubt, err := s.pool.callDeduplicated(ctx, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		a, err = c.log.CloseLog(ctx, q, opts...)
+		return err
+	})
+	if doubt && err != nil && !errors.Is(err, api.ErrDeleted) {
+		return 0, fmt.Errorf("%w: the log may be closed: %v", api.ErrUncertain, err)
+	}
+	return fragment.LSN(a.GetTailLsn()), err
 }
 
 // DeleteProducer implements logservice.Appends. It is not repeated after a broken connection,

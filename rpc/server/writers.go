@@ -17,6 +17,12 @@ func (l *logService) ReleaseExclusive(ctx context.Context, r *logv1.ReleaseExclu
 	return &logv1.ReleaseExclusiveResponse{}, l.logs().ReleaseExclusive(ctx, fragment.LogID(r.GetLogId()))
 }
 
+func (l *logService) CloseLog(ctx context.Context, r *logv1.CloseLogRequest) (*logv1.CloseLogResponse, error) {
+	auth.From(ctx).Audit("close", true)
+	tail, err := l.logs().CloseLog(ctx, fragment.LogID(r.GetLogId()), fragment.Generation(r.GetGeneration()))
+	return &logv1.CloseLogResponse{TailLsn: uint64(tail)}, err
+}
+
 func (l *logService) DeleteProducer(ctx context.Context, r *logv1.DeleteProducerRequest) (*logv1.DeleteProducerResponse, error) {
 	auth.From(ctx).Audit("name", r.GetName()) // a deletion can explain later duplicates
 	return &logv1.DeleteProducerResponse{}, l.logs().DeleteProducer(ctx, fragment.LogID(r.GetLogId()), r.GetName())

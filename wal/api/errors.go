@@ -38,7 +38,7 @@ var (
 	ErrStored = errors.New("already stored")
 	// ErrInvalid means that the call itself is malformed; the message says how.
 	ErrInvalid = errors.New("invalid")
-	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and accepts no more entries. It also matches
+	// ErrLogClosed: the log was closed, and accepts no more entries. It also matches
 	// ErrInvalid.
 	ErrLogClosed error = &sentinel{"the log was closed", ErrInvalid}
 	// ErrKey means that the node cannot get the key of an encrypted log until an operator acts. The text says why: the

@@ -98,7 +98,7 @@ type LogInfo struct {
 	// follow the source, as NAME=VALUE. Only partition 0 has them.
 	MirrorStopped   string
 	MirrorOverrides []string
-	// Closed says that the log was closed over HTTP, and accepts no more entries.
+	// Closed says that the log was closed, and accepts no more entries.
 	Closed bool
 	// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
 	// Zero means never.

@@ -122,6 +122,9 @@ type Appends interface {
 	// ReleaseExclusive fences the log's exclusive writer and admits ordinary writers
 	// again. It does nothing to a log that is not exclusive. Errors: ErrDeleted.
 	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
+	// CloseLog makes a log refuse all further entries, and returns its final tail. g is that of the log's exclusive writer,
+	// or 0. It is safe to repeat. Errors: *FencedError, ErrDeleted, ErrUnavailable, ErrUncertain.
+	CloseLog(ctx context.Context, log fragment.LogID, g fragment.Generation) (fragment.LSN, error)
 	// DeleteProducer removes a named producer, and returns once that is durable. Its later batches get
 	// ErrUnknownProducer, and so do retries of stored ones. Opening the name again makes a new producer.
 	// Errors: ErrNotFound, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.

@@ -107,7 +107,7 @@ func (s *ProtocolState) Apply(record *fragment.LogState) (e ProtocolEffects) {
 	return e
 }
 
-// Closed reports whether the log was closed over HTTP.
+// Closed reports whether the log was closed.
 func (s *ProtocolState) Closed() bool { return s.stream != nil && s.stream.Closed != 0 }
 
 // Renewed returns the last stored renewal of the stream's time to live; 0 if there is none.

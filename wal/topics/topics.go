@@ -51,7 +51,7 @@ type Service interface {
 	//	*api.SequenceError  the batch does not continue the producer's sequence
 	//	*api.FencedError    What is "producer epoch", or "generation" if the log has an exclusive writer
 	//	*api.LimitError     the batch is too large
-	//	api.ErrInvalid      the batch is malformed, or the log was closed over HTTP
+	//	api.ErrInvalid      the batch is malformed, or the log was closed
 	Append(ctx context.Context, b Batch, done func(api.Ack, error))
 	// Watch returns a new Watcher, which the caller must close.
 	Watch() Watcher

@@ -55,6 +55,9 @@ var methodCalls = []logCall{
 	{name: "Client.CreateOrOpen", by: byName, ownLog: true, except: takesFreeName, method: func(c goCall) error {
 		return errOf(c.client.CreateOrOpen(c.ctx, c.name, wpd.LogConfig{}))
 	}},
+	{name: "Client.CloseLog", by: byName, ownLog: true, method: func(c goCall) error {
+		return c.client.CloseLog(c.ctx, c.name)
+	}},
 	{name: "Client.Delete", by: byName, ownLog: true, method: func(c goCall) error {
 		return c.client.Delete(c.ctx, c.name)
 	}},

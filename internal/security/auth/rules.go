@@ -17,6 +17,7 @@ var rules = map[string]rule{
 	"wpd.log.v1.LogService/GetLog":           onLog(Any, "name", "id"),
 	"wpd.log.v1.LogService/ListLogs":         inHandler,
 	"wpd.log.v1.LogService/ConfigureLog":     onLog(Admin, "log_id"),
+	"wpd.log.v1.LogService/CloseLog":         onLog(Append, "log_id"),
 	"wpd.log.v1.LogService/DeleteLog":        onLog(Delete, "log_id"),
 	"wpd.log.v1.LogService/TrimLog":          onLog(Trim, "log_id"),
 	"wpd.log.v1.LogService/GetWriter":        onLog(Any, "log_id"),

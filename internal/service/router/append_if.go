@@ -18,8 +18,8 @@ import (
 	"github.com/wpd-io/wpd/wal/streams"
 )
 
-// appendIfTimeout bounds a call with all its attempts. It outlasts a take-over by far.
-const appendIfTimeout = 30 * time.Second
+// postTimeout bounds a call with all its attempts. It outlasts a take-over by far.
+const postTimeout = 30 * time.Second
 
 var errNotEncrypted = fmt.Errorf("%w: only a new log can be encrypted", api.ErrInvalid)
 
@@ -28,7 +28,7 @@ func (s *Router) AppendIf(ctx context.Context, r logservice.Conditional) (_ frag
 	if err := r.Check(); err != nil {
 		return 0, api.Ack{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, appendIfTimeout)
+	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
 	if _, err := s.AwaitLocal(ctx); err != nil {
 		return 0, api.Ack{}, err

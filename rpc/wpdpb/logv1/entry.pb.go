@@ -470,14 +470,18 @@ func (*AppendStreamRequest_Batch) isAppendStreamRequest_Kind() {}
 
 // StreamOpen opens a producer or, with resume, continues one.
 //
-// Without resume it fences every earlier stream and writer of that producer. Repeat it if its answer
+// Without resume it fences every earlier stream and writer of a named producer. Repeat it if its answer
 // is lost. Rarely the lost one arrives later and fences the repeat, unless that has a higher term.
 type StreamOpen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	// If log is set too, the open fails with DELETED unless this log has that name.
 	LogId uint64 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	// The producer's name, of 1 to 255 bytes. The log remembers its last sequence under it.
+	// The producer's name, of at most 255 bytes. The log remembers its last sequence under it.
+	//
+	// If it is empty, the producer is anonymous: it begins at sequence 1, fences no other, and leaves nothing
+	// behind. Closing your side of the stream gives it back to the log, so wait for all answers first, and do not
+	// resume after that. A node of an earlier release refuses the empty name with INVALID.
 	Producer string `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
 	// Fence all other writers of the log too.
 	Exclusive bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
@@ -725,7 +729,11 @@ type StreamOpened struct {
 	// For the calls that only the present exclusive writer may make, such as TrimLogFenced.
 	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	// For StreamOpen. It is opaque, and no secret.
-	Resume        string `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	Resume string `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	// For FenceService.CheckFences. They are 0 for an anonymous producer, and from a node of an earlier release.
+	// The epoch may be higher after a refusal.
+	ProducerId    uint64 `protobuf:"varint,7,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	Epoch         uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -800,6 +808,20 @@ func (x *StreamOpened) GetResume() string {
 		return x.Resume
 	}
 	return ""
+}
+
+func (x *StreamOpened) GetProducerId() uint64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *StreamOpened) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 // StreamAppended says that a batch is durable, and has the LSNs [from_lsn, to_lsn).
@@ -1084,7 +1106,8 @@ type ReadEntriesRequest struct {
 	From  ReadFrom               `protobuf:"varint,3,opt,name=from,proto3,enum=wpd.log.v1.ReadFrom" json:"from,omitempty"`
 	// For READ_FROM_LSN and READ_FROM_LAST.
 	Value uint64 `protobuf:"varint,4,opt,name=value,proto3" json:"value,omitempty"`
-	// For READ_FROM_TIME.
+	// For READ_FROM_TIME. With READ_FROM_LSN, earlier entries are skipped: a read from a future
+	// time resumes that way.
 	TimeMicros int64 `protobuf:"varint,5,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	// End before this LSN; 0: no.
 	ToLsn uint64 `protobuf:"varint,6,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
@@ -1092,7 +1115,7 @@ type ReadEntriesRequest struct {
 	UntilMicros int64 `protobuf:"varint,7,opt,name=until_micros,json=untilMicros,proto3" json:"until_micros,omitempty"`
 	// End after so many entries; 0: no.
 	Limit uint64 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Wait at the tail for more.
+	// Wait at the tail for more. After the last entry of a closed log, the call ends with the status OK.
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// Return each large value as one entry with value_bytes, and leave out its chunks, whose LSNs are then
@@ -1108,9 +1131,11 @@ type ReadEntriesRequest struct {
 	TombstonesFrom uint64 `protobuf:"varint,13,opt,name=tombstones_from,json=tombstonesFrom,proto3" json:"tombstones_from,omitempty"`
 	// Fail with INVALID if the log is one of several partitions, as after a topic has grown. Set it if log_id came
 	// from a name without "~". A strict read whose log is such a name has it anyway.
-	WholeTopic    bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WholeTopic bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	// Set caught_up in the responses. The node first gets the log's tail, as GetTail does.
+	ReportCaughtUp bool `protobuf:"varint,30,opt,name=report_caught_up,json=reportCaughtUp,proto3" json:"report_caught_up,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadEntriesRequest) Reset() {
@@ -1241,6 +1266,13 @@ func (x *ReadEntriesRequest) GetWholeTopic() bool {
 	return false
 }
 
+func (x *ReadEntriesRequest) GetReportCaughtUp() bool {
+	if x != nil {
+		return x.ReportCaughtUp
+	}
+	return false
+}
+
 // ReadEntriesResponse has about 64 KiB of entries at most, or a single larger one.
 type ReadEntriesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1262,7 +1294,12 @@ type ReadEntriesResponse struct {
 	// or inside this response. A node of an earlier release leaves it absent.
 	TombstonesFrom *uint64 `protobuf:"varint,8,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
 	// Pass the last one that was not empty in Level when you resume.
-	History       string `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
+	History string `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
+	// With report_caught_up: this response and the earlier ones have all entries that were acknowledged when
+	// the call began, or with allow_stale those that the node knew. A node of an earlier release leaves it absent.
+	CaughtUp *bool `protobuf:"varint,30,opt,name=caught_up,json=caughtUp,proto3,oneof" json:"caught_up,omitempty"`
+	// The log is closed, and has no more entries. Only a follower gets it, in its last response.
+	Closed        bool `protobuf:"varint,31,opt,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1360,6 +1397,20 @@ func (x *ReadEntriesResponse) GetHistory() string {
 	return ""
 }
 
+func (x *ReadEntriesResponse) GetCaughtUp() bool {
+	if x != nil && x.CaughtUp != nil {
+		return *x.CaughtUp
+	}
+	return false
+}
+
+func (x *ReadEntriesResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
 var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_entry_proto_rawDesc = "" +
@@ -1420,7 +1471,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x14AppendStreamResponse\x122\n" +
 	"\x06opened\x18\x01 \x01(\v2\x18.wpd.log.v1.StreamOpenedH\x00R\x06opened\x128\n" +
 	"\bappended\x18\x02 \x01(\v2\x1a.wpd.log.v1.StreamAppendedH\x00R\bappendedB\x06\n" +
-	"\x04kind\"\xb8\x01\n" +
+	"\x04kind\"\xef\x01\n" +
 	"\fStreamOpened\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12\x19\n" +
@@ -1429,7 +1480,10 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12\x16\n" +
-	"\x06resume\x18\x06 \x01(\tR\x06resume\"\xb7\x01\n" +
+	"\x06resume\x18\x06 \x01(\tR\x06resume\x12\x1f\n" +
+	"\vproducer_id\x18\a \x01(\x04R\n" +
+	"producerId\x12\x14\n" +
+	"\x05epoch\x18\b \x01(\x04R\x05epoch\"\xb7\x01\n" +
 	"\x0eStreamAppended\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\bfrom_lsn\x18\x02 \x01(\x04R\afromLsn\x12\x15\n" +
@@ -1456,7 +1510,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x15\n" +
-	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xc4\x03\n" +
+	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xee\x03\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -1474,8 +1528,9 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x06strict\x18\f \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
 	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFrom\x12\x1f\n" +
 	"\vwhole_topic\x18\x0e \x01(\bR\n" +
-	"wholeTopicB\t\n" +
-	"\a_strict\"\xe3\x02\n" +
+	"wholeTopic\x12(\n" +
+	"\x10report_caught_up\x18\x1e \x01(\bR\x0ereportCaughtUpB\t\n" +
+	"\a_strict\"\xab\x03\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -1485,8 +1540,12 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\flarge_values\x18\x06 \x01(\bR\vlargeValues\x12\x15\n" +
 	"\x06log_id\x18\a \x01(\x04R\x05logId\x12,\n" +
 	"\x0ftombstones_from\x18\b \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
-	"\ahistory\x18\t \x01(\tR\ahistoryB\x12\n" +
-	"\x10_tombstones_from2\xd4\x02\n" +
+	"\ahistory\x18\t \x01(\tR\ahistory\x12 \n" +
+	"\tcaught_up\x18\x1e \x01(\bH\x01R\bcaughtUp\x88\x01\x01\x12\x16\n" +
+	"\x06closed\x18\x1f \x01(\bR\x06closedB\x12\n" +
+	"\x10_tombstones_fromB\f\n" +
+	"\n" +
+	"_caught_up2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.wpd.log.v1.AppendStreamRequest\x1a .wpd.log.v1.AppendStreamResponse(\x010\x01\x12E\n" +

@@ -58,10 +58,14 @@ type EntryServiceClient interface {
 	// open or the stream, and leaves the outcome open. If a stream breaks just as a refusal is on its
 	// way, the resume may fail with FENCED.
 	//
-	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
+	// Over: any other end with a reason, such as FENCED. An idle stream gets that too, within about a second.
 	// Do not resume. After FENCED nothing more is stored, but a batch after last_sequence that you also
 	// sent on an earlier stream may have been. SEQUENCE means that you have miscounted or, if its last
 	// is below an answered sequence, that an operator has accepted the loss of entries.
+	//
+	// Forgotten: the reason is UNKNOWN_PRODUCER, and the error has resume. The log has forgotten an anonymous
+	// producer, as it does after ten idle minutes, and resume stands for a new one. Go on as after a refusal.
+	// But a batch after last_sequence that you also sent on an earlier stream may be stored, so leave it out.
 	//
 	// Never conclude from a missing answer that a batch is not stored. The node sends its answers
 	// before the error, but some libraries, such as grpc-js, drop those that you have not read yet.
@@ -185,10 +189,14 @@ type EntryServiceServer interface {
 	// open or the stream, and leaves the outcome open. If a stream breaks just as a refusal is on its
 	// way, the resume may fail with FENCED.
 	//
-	// Over: any other reason, such as FENCED. An idle stream gets that too, within about a second.
+	// Over: any other end with a reason, such as FENCED. An idle stream gets that too, within about a second.
 	// Do not resume. After FENCED nothing more is stored, but a batch after last_sequence that you also
 	// sent on an earlier stream may have been. SEQUENCE means that you have miscounted or, if its last
 	// is below an answered sequence, that an operator has accepted the loss of entries.
+	//
+	// Forgotten: the reason is UNKNOWN_PRODUCER, and the error has resume. The log has forgotten an anonymous
+	// producer, as it does after ten idle minutes, and resume stands for a new one. Go on as after a refusal.
+	// But a batch after last_sequence that you also sent on an earlier stream may be stored, so leave it out.
 	//
 	// Never conclude from a missing answer that a batch is not stored. The node sends its answers
 	// before the error, but some libraries, such as grpc-js, drop those that you have not read yet.

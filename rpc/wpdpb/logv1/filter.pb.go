@@ -38,7 +38,7 @@ type FilterEntriesRequest struct {
 	UntilMicros int64 `protobuf:"varint,7,opt,name=until_micros,json=untilMicros,proto3" json:"until_micros,omitempty"`
 	// End after so many matches; 0: no.
 	Limit uint64 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Wait at the tail for more.
+	// As in ReadEntriesRequest.
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
 	// A CEL expression over variables such as key, headers and json, of at most 4 KiB: see
@@ -53,7 +53,11 @@ type FilterEntriesRequest struct {
 	// As in ReadRequest. A strict read has it anyway.
 	WholeLog bool `protobuf:"varint,15,opt,name=whole_log,json=wholeLog,proto3" json:"whole_log,omitempty"`
 	// As in ReadEntriesRequest.
-	WholeTopic    bool `protobuf:"varint,16,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	WholeTopic bool `protobuf:"varint,16,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	// As in ReadEntriesRequest.
+	ReportCaughtUp bool `protobuf:"varint,30,opt,name=report_caught_up,json=reportCaughtUp,proto3" json:"report_caught_up,omitempty"`
+	// As in ReadEntriesRequest. Without it, a large value that matches where comes as its final entry is stored.
+	LargeValues   bool `protobuf:"varint,31,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,6 +204,20 @@ func (x *FilterEntriesRequest) GetWholeTopic() bool {
 	return false
 }
 
+func (x *FilterEntriesRequest) GetReportCaughtUp() bool {
+	if x != nil {
+		return x.ReportCaughtUp
+	}
+	return false
+}
+
+func (x *FilterEntriesRequest) GetLargeValues() bool {
+	if x != nil {
+		return x.LargeValues
+	}
+	return false
+}
+
 // FilterEntriesResponse has about 64 KiB of entries at most, or a single larger one.
 type FilterEntriesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -225,7 +243,13 @@ type FilterEntriesResponse struct {
 	// As in ReadEntriesResponse.
 	TombstonesFrom *uint64 `protobuf:"varint,10,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
 	// Pass the last one that was not empty in Level when you resume.
-	History       string `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`
+	History string `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`
+	// As in ReadEntriesResponse.
+	CaughtUp *bool `protobuf:"varint,30,opt,name=caught_up,json=caughtUp,proto3,oneof" json:"caught_up,omitempty"`
+	// As in ReadEntriesResponse.
+	Closed bool `protobuf:"varint,31,opt,name=closed,proto3" json:"closed,omitempty"`
+	// As in ReadEntriesResponse.
+	LargeValues   bool `protobuf:"varint,32,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +361,27 @@ func (x *FilterEntriesResponse) GetHistory() string {
 	return ""
 }
 
+func (x *FilterEntriesResponse) GetCaughtUp() bool {
+	if x != nil && x.CaughtUp != nil {
+		return *x.CaughtUp
+	}
+	return false
+}
+
+func (x *FilterEntriesResponse) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *FilterEntriesResponse) GetLargeValues() bool {
+	if x != nil {
+		return x.LargeValues
+	}
+	return false
+}
+
 // FilterCounts says what became of the scanned entries. Each is in at most one of matched,
 // missing_field, not_json and failed. For the rest, the expression was false.
 type FilterCounts struct {
@@ -432,7 +477,7 @@ var File_wpd_log_v1_filter_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/filter.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xf5\x03\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xc2\x04\n" +
 	"\x14FilterEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -453,8 +498,10 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\x0ftombstones_from\x18\x0e \x01(\x04R\x0etombstonesFrom\x12\x1b\n" +
 	"\twhole_log\x18\x0f \x01(\bR\bwholeLog\x12\x1f\n" +
 	"\vwhole_topic\x18\x10 \x01(\bR\n" +
-	"wholeTopicB\t\n" +
-	"\a_strict\"\xaf\x03\n" +
+	"wholeTopic\x12(\n" +
+	"\x10report_caught_up\x18\x1e \x01(\bR\x0ereportCaughtUp\x12!\n" +
+	"\flarge_values\x18\x1f \x01(\bR\vlargeValuesB\t\n" +
+	"\a_strict\"\x9a\x04\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -468,8 +515,13 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\x06log_id\x18\t \x01(\x04R\x05logId\x12,\n" +
 	"\x0ftombstones_from\x18\n" +
 	" \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
-	"\ahistory\x18\v \x01(\tR\ahistoryB\x12\n" +
-	"\x10_tombstones_from\"\xbf\x01\n" +
+	"\ahistory\x18\v \x01(\tR\ahistory\x12 \n" +
+	"\tcaught_up\x18\x1e \x01(\bH\x01R\bcaughtUp\x88\x01\x01\x12\x16\n" +
+	"\x06closed\x18\x1f \x01(\bR\x06closed\x12!\n" +
+	"\flarge_values\x18  \x01(\bR\vlargeValuesB\x12\n" +
+	"\x10_tombstones_fromB\f\n" +
+	"\n" +
+	"_caught_up\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +
 	"\ascanned\x18\x01 \x01(\x04R\ascanned\x12#\n" +
 	"\rscanned_bytes\x18\x02 \x01(\x04R\fscannedBytes\x12\x18\n" +

@@ -197,6 +197,8 @@ type HelloResponse struct {
 	KnowsCompaction bool `protobuf:"varint,101,opt,name=knows_compaction,json=knowsCompaction,proto3" json:"knows_compaction,omitempty"`
 	// The node knows LogConfig.producer_expiry_micros. A node that does not ignores it.
 	KnowsProducerExpiry bool `protobuf:"varint,102,opt,name=knows_producer_expiry,json=knowsProducerExpiry,proto3" json:"knows_producer_expiry,omitempty"`
+	// The node knows LogConfig.ttl_micros. A node that does not ignores it.
+	KnowsTtl bool `protobuf:"varint,104,opt,name=knows_ttl,json=knowsTtl,proto3" json:"knows_ttl,omitempty"`
 	// The node's zone; empty: it has none.
 	Zone string `protobuf:"bytes,38,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The zones of the other nodes, by their address.
@@ -324,6 +326,13 @@ func (x *HelloResponse) GetKnowsProducerExpiry() bool {
 	return false
 }
 
+func (x *HelloResponse) GetKnowsTtl() bool {
+	if x != nil {
+		return x.KnowsTtl
+	}
+	return false
+}
+
 func (x *HelloResponse) GetZone() string {
 	if x != nil {
 		return x.Zone
@@ -379,8 +388,11 @@ type LogConfig struct {
 	// otherwise at least a minute. If absent, ConfigureLog and ConfigureTopic keep the present one,
 	// and a fork gets its source's.
 	ProducerExpiryMicros *int64 `protobuf:"varint,102,opt,name=producer_expiry_micros,json=producerExpiryMicros,proto3,oneof" json:"producer_expiry_micros,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The log is deleted after so long without an append or a read, in whole seconds; 0: never. If absent,
+	// ConfigureLog keeps the present one, and a fork has none. A change counts as use, and needs feature level 9.
+	TtlMicros     *int64 `protobuf:"varint,103,opt,name=ttl_micros,json=ttlMicros,proto3,oneof" json:"ttl_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -479,6 +491,13 @@ func (x *LogConfig) GetCompaction() *Compaction {
 func (x *LogConfig) GetProducerExpiryMicros() int64 {
 	if x != nil && x.ProducerExpiryMicros != nil {
 		return *x.ProducerExpiryMicros
+	}
+	return 0
+}
+
+func (x *LogConfig) GetTtlMicros() int64 {
+	if x != nil && x.TtlMicros != nil {
+		return *x.TtlMicros
 	}
 	return 0
 }
@@ -830,7 +849,7 @@ type Log struct {
 	Fork *Fork `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
 	// Time of the newest entry; 0: the log has none of its own in store.
 	LastAppendMicros int64 `protobuf:"varint,70,opt,name=last_append_micros,json=lastAppendMicros,proto3" json:"last_append_micros,omitempty"`
-	// The log was closed over HTTP, and takes no more entries.
+	// The log was closed, and takes no more entries.
 	Closed bool `protobuf:"varint,71,opt,name=closed,proto3" json:"closed,omitempty"`
 	// The log is deleted at that time, or after so long without use; 0: never.
 	ExpiresAtMicros int64  `protobuf:"varint,72,opt,name=expires_at_micros,json=expiresAtMicros,proto3" json:"expires_at_micros,omitempty"`
@@ -1370,9 +1389,13 @@ func (x *Fork) GetSharedBytes() uint64 {
 }
 
 type CreateLogRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Config        *LogConfig             `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Config *LogConfig             `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	// If the log exists, return it. That needs any permission on it, and not create. It keeps its own settings,
+	// but must be encrypted if config asks for that. The call is then safe to repeat. A node of an earlier
+	// release ignores the field.
+	ExistOk       bool `protobuf:"varint,3,opt,name=exist_ok,json=existOk,proto3" json:"exist_ok,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1421,9 +1444,17 @@ func (x *CreateLogRequest) GetConfig() *LogConfig {
 	return nil
 }
 
+func (x *CreateLogRequest) GetExistOk() bool {
+	if x != nil {
+		return x.ExistOk
+	}
+	return false
+}
+
 type CreateLogResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Log           *Log                   `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With exist_ok, it has only name and id.
+	Log           *Log `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1851,6 +1882,104 @@ func (x *ConfigureLogResponse) GetLog() *Log {
 	return nil
 }
 
+type CloseLogRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// Of the log's exclusive writer; 0: none. An exclusive log refuses any other with ERROR_REASON_FENCED.
+	Generation    uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CloseLogRequest) Reset() {
+	*x = CloseLogRequest{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CloseLogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CloseLogRequest) ProtoMessage() {}
+
+func (x *CloseLogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CloseLogRequest.ProtoReflect.Descriptor instead.
+func (*CloseLogRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *CloseLogRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *CloseLogRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+type CloseLogResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The log's final tail.
+	TailLsn       uint64 `protobuf:"varint,1,opt,name=tail_lsn,json=tailLsn,proto3" json:"tail_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CloseLogResponse) Reset() {
+	*x = CloseLogResponse{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CloseLogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CloseLogResponse) ProtoMessage() {}
+
+func (x *CloseLogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CloseLogResponse.ProtoReflect.Descriptor instead.
+func (*CloseLogResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CloseLogResponse) GetTailLsn() uint64 {
+	if x != nil {
+		return x.TailLsn
+	}
+	return 0
+}
+
 type DeleteLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
@@ -1864,7 +1993,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2005,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2018,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteLogRequest) GetLogId() uint64 {
@@ -1921,7 +2050,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2062,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2075,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 type TrimLogRequest struct {
@@ -1961,7 +2090,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2102,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2115,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TrimLogRequest) GetLogId() uint64 {
@@ -2018,7 +2147,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2159,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2172,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 type GetWriterRequest struct {
@@ -2055,7 +2184,7 @@ type GetWriterRequest struct {
 
 func (x *GetWriterRequest) Reset() {
 	*x = GetWriterRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2196,7 @@ func (x *GetWriterRequest) String() string {
 func (*GetWriterRequest) ProtoMessage() {}
 
 func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2209,7 @@ func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterRequest.ProtoReflect.Descriptor instead.
 func (*GetWriterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetWriterRequest) GetLogId() uint64 {
@@ -2100,7 +2229,7 @@ type GetWriterResponse struct {
 
 func (x *GetWriterResponse) Reset() {
 	*x = GetWriterResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2241,7 @@ func (x *GetWriterResponse) String() string {
 func (*GetWriterResponse) ProtoMessage() {}
 
 func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2254,7 @@ func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterResponse.ProtoReflect.Descriptor instead.
 func (*GetWriterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetWriterResponse) GetAddr() string {
@@ -2172,7 +2301,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2313,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2326,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Level) GetAtLeastLsn() uint64 {
@@ -2273,7 +2402,7 @@ type GetTailRequest struct {
 
 func (x *GetTailRequest) Reset() {
 	*x = GetTailRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2414,7 @@ func (x *GetTailRequest) String() string {
 func (*GetTailRequest) ProtoMessage() {}
 
 func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2427,7 @@ func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailRequest.ProtoReflect.Descriptor instead.
 func (*GetTailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetTailRequest) GetLogId() uint64 {
@@ -2326,7 +2455,7 @@ type GetTailResponse struct {
 
 func (x *GetTailResponse) Reset() {
 	*x = GetTailResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2467,7 @@ func (x *GetTailResponse) String() string {
 func (*GetTailResponse) ProtoMessage() {}
 
 func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2480,7 @@ func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailResponse.ProtoReflect.Descriptor instead.
 func (*GetTailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetTailResponse) GetTailLsn() uint64 {
@@ -2399,7 +2528,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2540,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2553,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OpenProducerRequest) GetLogId() uint64 {
@@ -2520,7 +2649,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2661,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2674,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -2644,7 +2773,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2785,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2798,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CloseProducerRequest) GetLogId() uint64 {
@@ -2701,7 +2830,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2842,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2855,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 type ReleaseExclusiveRequest struct {
@@ -2738,7 +2867,7 @@ type ReleaseExclusiveRequest struct {
 
 func (x *ReleaseExclusiveRequest) Reset() {
 	*x = ReleaseExclusiveRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2879,7 @@ func (x *ReleaseExclusiveRequest) String() string {
 func (*ReleaseExclusiveRequest) ProtoMessage() {}
 
 func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2892,7 @@ func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReleaseExclusiveRequest) GetLogId() uint64 {
@@ -2781,7 +2910,7 @@ type ReleaseExclusiveResponse struct {
 
 func (x *ReleaseExclusiveResponse) Reset() {
 	*x = ReleaseExclusiveResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +2922,7 @@ func (x *ReleaseExclusiveResponse) String() string {
 func (*ReleaseExclusiveResponse) ProtoMessage() {}
 
 func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +2935,7 @@ func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 // Producer tells about a named producer.
@@ -2825,7 +2954,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2966,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +2979,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Producer) GetName() string {
@@ -2905,7 +3034,7 @@ type GetProducerRequest struct {
 
 func (x *GetProducerRequest) Reset() {
 	*x = GetProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2917,7 +3046,7 @@ func (x *GetProducerRequest) String() string {
 func (*GetProducerRequest) ProtoMessage() {}
 
 func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +3059,7 @@ func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerRequest.ProtoReflect.Descriptor instead.
 func (*GetProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetProducerRequest) GetLogId() uint64 {
@@ -2956,7 +3085,7 @@ type GetProducerResponse struct {
 
 func (x *GetProducerResponse) Reset() {
 	*x = GetProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2968,7 +3097,7 @@ func (x *GetProducerResponse) String() string {
 func (*GetProducerResponse) ProtoMessage() {}
 
 func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2981,7 +3110,7 @@ func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerResponse.ProtoReflect.Descriptor instead.
 func (*GetProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetProducerResponse) GetProducer() *Producer {
@@ -3004,7 +3133,7 @@ type ListProducersRequest struct {
 
 func (x *ListProducersRequest) Reset() {
 	*x = ListProducersRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3145,7 @@ func (x *ListProducersRequest) String() string {
 func (*ListProducersRequest) ProtoMessage() {}
 
 func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3158,7 @@ func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersRequest.ProtoReflect.Descriptor instead.
 func (*ListProducersRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListProducersRequest) GetLogId() uint64 {
@@ -3063,7 +3192,7 @@ type ListProducersResponse struct {
 
 func (x *ListProducersResponse) Reset() {
 	*x = ListProducersResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3204,7 @@ func (x *ListProducersResponse) String() string {
 func (*ListProducersResponse) ProtoMessage() {}
 
 func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3217,7 @@ func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersResponse.ProtoReflect.Descriptor instead.
 func (*ListProducersResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListProducersResponse) GetProducers() []*Producer {
@@ -3108,7 +3237,7 @@ type DeleteProducerRequest struct {
 
 func (x *DeleteProducerRequest) Reset() {
 	*x = DeleteProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3249,7 @@ func (x *DeleteProducerRequest) String() string {
 func (*DeleteProducerRequest) ProtoMessage() {}
 
 func (x *DeleteProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3262,7 @@ func (x *DeleteProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteProducerRequest.ProtoReflect.Descriptor instead.
 func (*DeleteProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteProducerRequest) GetLogId() uint64 {
@@ -3158,7 +3287,7 @@ type DeleteProducerResponse struct {
 
 func (x *DeleteProducerResponse) Reset() {
 	*x = DeleteProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3299,7 @@ func (x *DeleteProducerResponse) String() string {
 func (*DeleteProducerResponse) ProtoMessage() {}
 
 func (x *DeleteProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3312,7 @@ func (x *DeleteProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteProducerResponse.ProtoReflect.Descriptor instead.
 func (*DeleteProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 // AppendRequest is a piece of the stream of batches that a client sends: parts
@@ -3197,7 +3326,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3338,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3351,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -3263,7 +3392,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3404,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3417,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -3373,7 +3502,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3514,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3527,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -3427,7 +3556,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3568,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3581,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -3487,7 +3616,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3628,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3641,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -3599,7 +3728,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3740,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3753,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -3743,7 +3872,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3755,7 +3884,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3768,7 +3897,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -3863,7 +3992,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +4004,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +4017,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -3948,7 +4077,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4089,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[49]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4102,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -4039,7 +4168,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4180,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[50]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4193,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CleanedPart) GetToLsn() uint64 {
@@ -4087,7 +4216,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\x99\x05\n" +
+	"\fHelloRequest\"\xb6\x05\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4104,7 +4233,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\x12)\n" +
 	"\x10knows_encryption\x18d \x01(\bR\x0fknowsEncryption\x12)\n" +
 	"\x10knows_compaction\x18e \x01(\bR\x0fknowsCompaction\x122\n" +
-	"\x15knows_producer_expiry\x18f \x01(\bR\x13knowsProducerExpiry\x12\x12\n" +
+	"\x15knows_producer_expiry\x18f \x01(\bR\x13knowsProducerExpiry\x12\x1b\n" +
+	"\tknows_ttl\x18h \x01(\bR\bknowsTtl\x12\x12\n" +
 	"\x04zone\x18& \x01(\tR\x04zone\x12J\n" +
 	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
 	"otherZones\x12 \n" +
@@ -4112,7 +4242,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x04sick\x18\xdc\x01 \x01(\bR\x04sick\x1a=\n" +
 	"\x0fOtherZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x04\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -4127,11 +4257,14 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"compaction\x18e \x01(\v2\x16.wpd.log.v1.CompactionR\n" +
 	"compaction\x129\n" +
-	"\x16producer_expiry_micros\x18f \x01(\x03H\x03R\x14producerExpiryMicros\x88\x01\x01B\x17\n" +
+	"\x16producer_expiry_micros\x18f \x01(\x03H\x03R\x14producerExpiryMicros\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"ttl_micros\x18g \x01(\x03H\x04R\tttlMicros\x88\x01\x01B\x17\n" +
 	"\x15_retention_age_microsB\x12\n" +
 	"\x10_retention_bytesB\r\n" +
 	"\v_durabilityB\x19\n" +
-	"\x17_producer_expiry_micros\"\xc5\x01\n" +
+	"\x17_producer_expiry_microsB\r\n" +
+	"\v_ttl_micros\"\xc5\x01\n" +
 	"\n" +
 	"Compaction\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x120\n" +
@@ -4222,10 +4355,11 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +
 	"\x06at_lsn\x18\x03 \x01(\x04R\x05atLsn\x12!\n" +
-	"\fshared_bytes\x18\x04 \x01(\x04R\vsharedBytes\"U\n" +
+	"\fshared_bytes\x18\x04 \x01(\x04R\vsharedBytes\"p\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
-	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
+	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\x12\x19\n" +
+	"\bexist_ok\x18\x03 \x01(\bR\aexistOk\"6\n" +
 	"\x11CreateLogResponse\x12!\n" +
 	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"x\n" +
 	"\rGetLogRequest\x12\x14\n" +
@@ -4252,7 +4386,14 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0econfig_version\x18\x02 \x01(\x04R\rconfigVersion\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"9\n" +
 	"\x14ConfigureLogResponse\x12!\n" +
-	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"a\n" +
+	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"H\n" +
+	"\x0fCloseLogRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\"-\n" +
+	"\x10CloseLogResponse\x12\x19\n" +
+	"\btail_lsn\x18\x01 \x01(\x04R\atailLsn\"a\n" +
 	"\x10DeleteLogRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x14\n" +
 	"\x05erase\x18d \x01(\bR\x05erase\x12 \n" +
@@ -4443,7 +4584,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eREAD_FROM_TAIL\x10\x02\x12\x11\n" +
 	"\rREAD_FROM_LSN\x10\x03\x12\x12\n" +
 	"\x0eREAD_FROM_LAST\x10\x04\x12\x12\n" +
-	"\x0eREAD_FROM_TIME\x10\x052\x94\n" +
+	"\x0eREAD_FROM_TIME\x10\x052\xdb\n" +
 	"\n" +
 	"\n" +
 	"LogService\x12<\n" +
@@ -4451,7 +4592,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\tCreateLog\x12\x1c.wpd.log.v1.CreateLogRequest\x1a\x1d.wpd.log.v1.CreateLogResponse\x12?\n" +
 	"\x06GetLog\x12\x19.wpd.log.v1.GetLogRequest\x1a\x1a.wpd.log.v1.GetLogResponse\x12E\n" +
 	"\bListLogs\x12\x1b.wpd.log.v1.ListLogsRequest\x1a\x1c.wpd.log.v1.ListLogsResponse\x12Q\n" +
-	"\fConfigureLog\x12\x1f.wpd.log.v1.ConfigureLogRequest\x1a .wpd.log.v1.ConfigureLogResponse\x12H\n" +
+	"\fConfigureLog\x12\x1f.wpd.log.v1.ConfigureLogRequest\x1a .wpd.log.v1.ConfigureLogResponse\x12E\n" +
+	"\bCloseLog\x12\x1b.wpd.log.v1.CloseLogRequest\x1a\x1c.wpd.log.v1.CloseLogResponse\x12H\n" +
 	"\tDeleteLog\x12\x1c.wpd.log.v1.DeleteLogRequest\x1a\x1d.wpd.log.v1.DeleteLogResponse\x12B\n" +
 	"\aTrimLog\x12\x1a.wpd.log.v1.TrimLogRequest\x1a\x1b.wpd.log.v1.TrimLogResponse\x12H\n" +
 	"\tGetWriter\x12\x1c.wpd.log.v1.GetWriterRequest\x1a\x1d.wpd.log.v1.GetWriterResponse\x12B\n" +
@@ -4478,7 +4620,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -4501,43 +4643,45 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*ListLogsResponse)(nil),         // 18: wpd.log.v1.ListLogsResponse
 	(*ConfigureLogRequest)(nil),      // 19: wpd.log.v1.ConfigureLogRequest
 	(*ConfigureLogResponse)(nil),     // 20: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),         // 21: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),        // 22: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),           // 23: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),          // 24: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),         // 25: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),        // 26: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                    // 27: wpd.log.v1.Level
-	(*GetTailRequest)(nil),           // 28: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),          // 29: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),      // 30: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),     // 31: wpd.log.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),     // 32: wpd.log.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),    // 33: wpd.log.v1.CloseProducerResponse
-	(*ReleaseExclusiveRequest)(nil),  // 34: wpd.log.v1.ReleaseExclusiveRequest
-	(*ReleaseExclusiveResponse)(nil), // 35: wpd.log.v1.ReleaseExclusiveResponse
-	(*Producer)(nil),                 // 36: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),       // 37: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),      // 38: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),     // 39: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil),    // 40: wpd.log.v1.ListProducersResponse
-	(*DeleteProducerRequest)(nil),    // 41: wpd.log.v1.DeleteProducerRequest
-	(*DeleteProducerResponse)(nil),   // 42: wpd.log.v1.DeleteProducerResponse
-	(*AppendRequest)(nil),            // 43: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),               // 44: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),           // 45: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),               // 46: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),             // 47: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),              // 48: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),             // 49: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),                // 50: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),                // 51: wpd.log.v1.ReadChunk
-	(*CleanedPart)(nil),              // 52: wpd.log.v1.CleanedPart
-	nil,                              // 53: wpd.log.v1.HelloResponse.OtherZonesEntry
-	(*Error)(nil),                    // 54: wpd.log.v1.Error
+	(*CloseLogRequest)(nil),          // 21: wpd.log.v1.CloseLogRequest
+	(*CloseLogResponse)(nil),         // 22: wpd.log.v1.CloseLogResponse
+	(*DeleteLogRequest)(nil),         // 23: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),        // 24: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),           // 25: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),          // 26: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),         // 27: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),        // 28: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                    // 29: wpd.log.v1.Level
+	(*GetTailRequest)(nil),           // 30: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),          // 31: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),      // 32: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),     // 33: wpd.log.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),     // 34: wpd.log.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),    // 35: wpd.log.v1.CloseProducerResponse
+	(*ReleaseExclusiveRequest)(nil),  // 36: wpd.log.v1.ReleaseExclusiveRequest
+	(*ReleaseExclusiveResponse)(nil), // 37: wpd.log.v1.ReleaseExclusiveResponse
+	(*Producer)(nil),                 // 38: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),       // 39: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),      // 40: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),     // 41: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil),    // 42: wpd.log.v1.ListProducersResponse
+	(*DeleteProducerRequest)(nil),    // 43: wpd.log.v1.DeleteProducerRequest
+	(*DeleteProducerResponse)(nil),   // 44: wpd.log.v1.DeleteProducerResponse
+	(*AppendRequest)(nil),            // 45: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 46: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 47: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 48: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 49: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 50: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 51: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 52: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 53: wpd.log.v1.ReadChunk
+	(*CleanedPart)(nil),              // 54: wpd.log.v1.CleanedPart
+	nil,                              // 55: wpd.log.v1.HelloResponse.OtherZonesEntry
+	(*Error)(nil),                    // 56: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	53, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
+	55, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
 	0,  // 1: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
 	5,  // 2: wpd.log.v1.LogConfig.compaction:type_name -> wpd.log.v1.Compaction
 	4,  // 3: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
@@ -4553,56 +4697,58 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	9,  // 13: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
 	4,  // 14: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
 	9,  // 15: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	27, // 16: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	36, // 17: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	36, // 18: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	44, // 19: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	47, // 20: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	46, // 21: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	54, // 22: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	29, // 16: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	38, // 17: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	38, // 18: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	46, // 19: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	49, // 20: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	48, // 21: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	56, // 22: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
 	0,  // 23: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
 	1,  // 24: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	27, // 25: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	50, // 26: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	51, // 27: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	54, // 28: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	52, // 29: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
+	29, // 25: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	52, // 26: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	53, // 27: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	56, // 28: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	54, // 29: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
 	2,  // 30: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
 	13, // 31: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
 	15, // 32: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
 	17, // 33: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
 	19, // 34: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	21, // 35: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	23, // 36: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	25, // 37: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	28, // 38: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	30, // 39: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	32, // 40: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	34, // 41: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	37, // 42: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	39, // 43: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	41, // 44: wpd.log.v1.LogService.DeleteProducer:input_type -> wpd.log.v1.DeleteProducerRequest
-	43, // 45: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	48, // 46: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 47: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	14, // 48: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	16, // 49: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	18, // 50: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	20, // 51: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	22, // 52: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	24, // 53: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	26, // 54: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	29, // 55: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	31, // 56: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	33, // 57: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	35, // 58: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	38, // 59: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	40, // 60: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	42, // 61: wpd.log.v1.LogService.DeleteProducer:output_type -> wpd.log.v1.DeleteProducerResponse
-	45, // 62: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	49, // 63: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	47, // [47:64] is the sub-list for method output_type
-	30, // [30:47] is the sub-list for method input_type
+	21, // 35: wpd.log.v1.LogService.CloseLog:input_type -> wpd.log.v1.CloseLogRequest
+	23, // 36: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	25, // 37: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	27, // 38: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	30, // 39: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	32, // 40: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	34, // 41: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	36, // 42: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	39, // 43: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	41, // 44: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	43, // 45: wpd.log.v1.LogService.DeleteProducer:input_type -> wpd.log.v1.DeleteProducerRequest
+	45, // 46: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	50, // 47: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 48: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	14, // 49: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	16, // 50: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	18, // 51: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	20, // 52: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	22, // 53: wpd.log.v1.LogService.CloseLog:output_type -> wpd.log.v1.CloseLogResponse
+	24, // 54: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	26, // 55: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	28, // 56: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	31, // 57: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	33, // 58: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	35, // 59: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	37, // 60: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	40, // 61: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	42, // 62: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	44, // 63: wpd.log.v1.LogService.DeleteProducer:output_type -> wpd.log.v1.DeleteProducerResponse
+	47, // 64: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	51, // 65: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	48, // [48:66] is the sub-list for method output_type
+	30, // [30:48] is the sub-list for method input_type
 	30, // [30:30] is the sub-list for extension type_name
 	30, // [30:30] is the sub-list for extension extendee
 	0,  // [0:30] is the sub-list for field type_name
@@ -4619,7 +4765,7 @@ func file_wpd_log_v1_log_proto_init() {
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[47].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[49].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -4631,7 +4777,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	LogService_GetLog_FullMethodName           = "/wpd.log.v1.LogService/GetLog"
 	LogService_ListLogs_FullMethodName         = "/wpd.log.v1.LogService/ListLogs"
 	LogService_ConfigureLog_FullMethodName     = "/wpd.log.v1.LogService/ConfigureLog"
+	LogService_CloseLog_FullMethodName         = "/wpd.log.v1.LogService/CloseLog"
 	LogService_DeleteLog_FullMethodName        = "/wpd.log.v1.LogService/DeleteLog"
 	LogService_TrimLog_FullMethodName          = "/wpd.log.v1.LogService/TrimLog"
 	LogService_GetWriter_FullMethodName        = "/wpd.log.v1.LogService/GetWriter"
@@ -75,6 +76,10 @@ type LogServiceClient interface {
 	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
 	// ConfigureLog replaces a log's configuration, if it is at a version.
 	ConfigureLog(ctx context.Context, in *ConfigureLogRequest, opts ...grpc.CallOption) (*ConfigureLogResponse, error)
+	// CloseLog makes a log refuse all further entries, for ever; durable on return. Its followers end after
+	// the last entry. The call is safe to repeat, and needs the permission append. It fails with
+	// ERROR_REASON_UNAVAILABLE while a transaction is open in the log.
+	CloseLog(ctx context.Context, in *CloseLogRequest, opts ...grpc.CallOption) (*CloseLogResponse, error)
 	// DeleteLog removes a log for ever.
 	DeleteLog(ctx context.Context, in *DeleteLogRequest, opts ...grpc.CallOption) (*DeleteLogResponse, error)
 	// TrimLog drops what lies before an LSN; durable on return.
@@ -163,6 +168,16 @@ func (c *logServiceClient) ConfigureLog(ctx context.Context, in *ConfigureLogReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfigureLogResponse)
 	err := c.cc.Invoke(ctx, LogService_ConfigureLog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logServiceClient) CloseLog(ctx context.Context, in *CloseLogRequest, opts ...grpc.CallOption) (*CloseLogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CloseLogResponse)
+	err := c.cc.Invoke(ctx, LogService_CloseLog_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -338,6 +353,10 @@ type LogServiceServer interface {
 	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
 	// ConfigureLog replaces a log's configuration, if it is at a version.
 	ConfigureLog(context.Context, *ConfigureLogRequest) (*ConfigureLogResponse, error)
+	// CloseLog makes a log refuse all further entries, for ever; durable on return. Its followers end after
+	// the last entry. The call is safe to repeat, and needs the permission append. It fails with
+	// ERROR_REASON_UNAVAILABLE while a transaction is open in the log.
+	CloseLog(context.Context, *CloseLogRequest) (*CloseLogResponse, error)
 	// DeleteLog removes a log for ever.
 	DeleteLog(context.Context, *DeleteLogRequest) (*DeleteLogResponse, error)
 	// TrimLog drops what lies before an LSN; durable on return.
@@ -396,6 +415,9 @@ func (UnimplementedLogServiceServer) ListLogs(context.Context, *ListLogsRequest)
 }
 func (UnimplementedLogServiceServer) ConfigureLog(context.Context, *ConfigureLogRequest) (*ConfigureLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfigureLog not implemented")
+}
+func (UnimplementedLogServiceServer) CloseLog(context.Context, *CloseLogRequest) (*CloseLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CloseLog not implemented")
 }
 func (UnimplementedLogServiceServer) DeleteLog(context.Context, *DeleteLogRequest) (*DeleteLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteLog not implemented")
@@ -540,6 +562,24 @@ func _LogService_ConfigureLog_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LogServiceServer).ConfigureLog(ctx, req.(*ConfigureLogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LogService_CloseLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CloseLogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).CloseLog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_CloseLog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).CloseLog(ctx, req.(*CloseLogRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -768,6 +808,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfigureLog",
 			Handler:    _LogService_ConfigureLog_Handler,
+		},
+		{
+			MethodName: "CloseLog",
+			Handler:    _LogService_CloseLog_Handler,
 		},
 		{
 			MethodName: "DeleteLog",

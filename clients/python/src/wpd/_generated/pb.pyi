@@ -153,7 +153,7 @@ class HelloRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class HelloResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "version", "addr", "other_addrs", "knows_retention", "knows_durability", "knows_forks", "knows_content_type", "knows_encryption", "knows_compaction", "knows_producer_expiry", "zone", "other_zones", "incarnation", "sick")
+    __slots__ = ("cluster_id", "node_id", "version", "addr", "other_addrs", "knows_retention", "knows_durability", "knows_forks", "knows_content_type", "knows_encryption", "knows_compaction", "knows_producer_expiry", "knows_ttl", "zone", "other_zones", "incarnation", "sick")
     class OtherZonesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -173,6 +173,7 @@ class HelloResponse(_message.Message):
     KNOWS_ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
     KNOWS_COMPACTION_FIELD_NUMBER: _ClassVar[int]
     KNOWS_PRODUCER_EXPIRY_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_TTL_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     OTHER_ZONES_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -189,14 +190,15 @@ class HelloResponse(_message.Message):
     knows_encryption: bool
     knows_compaction: bool
     knows_producer_expiry: bool
+    knows_ttl: bool
     zone: str
     other_zones: _containers.ScalarMap[str, str]
     incarnation: int
     sick: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., version: _Optional[str] = ..., addr: _Optional[str] = ..., other_addrs: _Optional[_Iterable[str]] = ..., knows_retention: _Optional[bool] = ..., knows_durability: _Optional[bool] = ..., knows_forks: _Optional[bool] = ..., knows_content_type: _Optional[bool] = ..., knows_encryption: _Optional[bool] = ..., knows_compaction: _Optional[bool] = ..., knows_producer_expiry: _Optional[bool] = ..., zone: _Optional[str] = ..., other_zones: _Optional[_Mapping[str, str]] = ..., incarnation: _Optional[int] = ..., sick: _Optional[bool] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., version: _Optional[str] = ..., addr: _Optional[str] = ..., other_addrs: _Optional[_Iterable[str]] = ..., knows_retention: _Optional[bool] = ..., knows_durability: _Optional[bool] = ..., knows_forks: _Optional[bool] = ..., knows_content_type: _Optional[bool] = ..., knows_encryption: _Optional[bool] = ..., knows_compaction: _Optional[bool] = ..., knows_producer_expiry: _Optional[bool] = ..., knows_ttl: _Optional[bool] = ..., zone: _Optional[str] = ..., other_zones: _Optional[_Mapping[str, str]] = ..., incarnation: _Optional[int] = ..., sick: _Optional[bool] = ...) -> None: ...
 
 class LogConfig(_message.Message):
-    __slots__ = ("entry_bytes_max", "dedicated", "zone", "retention_age_micros", "retention_bytes", "durability", "content_type", "encrypt", "compaction", "producer_expiry_micros")
+    __slots__ = ("entry_bytes_max", "dedicated", "zone", "retention_age_micros", "retention_bytes", "durability", "content_type", "encrypt", "compaction", "producer_expiry_micros", "ttl_micros")
     ENTRY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     DEDICATED_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +209,7 @@ class LogConfig(_message.Message):
     ENCRYPT_FIELD_NUMBER: _ClassVar[int]
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_EXPIRY_MICROS_FIELD_NUMBER: _ClassVar[int]
+    TTL_MICROS_FIELD_NUMBER: _ClassVar[int]
     entry_bytes_max: int
     dedicated: bool
     zone: str
@@ -217,7 +220,8 @@ class LogConfig(_message.Message):
     encrypt: bool
     compaction: Compaction
     producer_expiry_micros: int
-    def __init__(self, entry_bytes_max: _Optional[int] = ..., dedicated: _Optional[bool] = ..., zone: _Optional[str] = ..., retention_age_micros: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., content_type: _Optional[str] = ..., encrypt: _Optional[bool] = ..., compaction: _Optional[_Union[Compaction, _Mapping]] = ..., producer_expiry_micros: _Optional[int] = ...) -> None: ...
+    ttl_micros: int
+    def __init__(self, entry_bytes_max: _Optional[int] = ..., dedicated: _Optional[bool] = ..., zone: _Optional[str] = ..., retention_age_micros: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., content_type: _Optional[str] = ..., encrypt: _Optional[bool] = ..., compaction: _Optional[_Union[Compaction, _Mapping]] = ..., producer_expiry_micros: _Optional[int] = ..., ttl_micros: _Optional[int] = ...) -> None: ...
 
 class Compaction(_message.Message):
     __slots__ = ("enabled", "tombstone_age_micros", "min_lag_micros", "max_lag_micros", "dirty_ratio")
@@ -386,12 +390,14 @@ class Fork(_message.Message):
     def __init__(self, source: _Optional[str] = ..., source_id: _Optional[int] = ..., at_lsn: _Optional[int] = ..., shared_bytes: _Optional[int] = ...) -> None: ...
 
 class CreateLogRequest(_message.Message):
-    __slots__ = ("name", "config")
+    __slots__ = ("name", "config", "exist_ok")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CONFIG_FIELD_NUMBER: _ClassVar[int]
+    EXIST_OK_FIELD_NUMBER: _ClassVar[int]
     name: str
     config: LogConfig
-    def __init__(self, name: _Optional[str] = ..., config: _Optional[_Union[LogConfig, _Mapping]] = ...) -> None: ...
+    exist_ok: bool
+    def __init__(self, name: _Optional[str] = ..., config: _Optional[_Union[LogConfig, _Mapping]] = ..., exist_ok: _Optional[bool] = ...) -> None: ...
 
 class CreateLogResponse(_message.Message):
     __slots__ = ("log",)
@@ -438,6 +444,36 @@ class ListLogsResponse(_message.Message):
     LOGS_FIELD_NUMBER: _ClassVar[int]
     logs: _containers.RepeatedCompositeFieldContainer[Log]
     def __init__(self, logs: _Optional[_Iterable[_Union[Log, _Mapping]]] = ...) -> None: ...
+
+class ConfigureLogRequest(_message.Message):
+    __slots__ = ("log_id", "config_version", "config")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_VERSION_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    config_version: int
+    config: LogConfig
+    def __init__(self, log_id: _Optional[int] = ..., config_version: _Optional[int] = ..., config: _Optional[_Union[LogConfig, _Mapping]] = ...) -> None: ...
+
+class ConfigureLogResponse(_message.Message):
+    __slots__ = ("log",)
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    log: Log
+    def __init__(self, log: _Optional[_Union[Log, _Mapping]] = ...) -> None: ...
+
+class CloseLogRequest(_message.Message):
+    __slots__ = ("log_id", "generation")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    generation: int
+    def __init__(self, log_id: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+
+class CloseLogResponse(_message.Message):
+    __slots__ = ("tail_lsn",)
+    TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
+    tail_lsn: int
+    def __init__(self, tail_lsn: _Optional[int] = ...) -> None: ...
 
 class DeleteLogRequest(_message.Message):
     __slots__ = ("log_id", "erase", "trash_owner")
@@ -504,6 +540,56 @@ class GetTailResponse(_message.Message):
     tail_lsn: int
     age_micros: int
     def __init__(self, tail_lsn: _Optional[int] = ..., age_micros: _Optional[int] = ...) -> None: ...
+
+class OpenProducerRequest(_message.Message):
+    __slots__ = ("log_id", "name", "producer_id", "epoch", "exclusive", "generation", "reuse", "term", "term64")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    REUSE_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    TERM64_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    name: str
+    producer_id: int
+    epoch: int
+    exclusive: bool
+    generation: int
+    reuse: bool
+    term: int
+    term64: int
+    def __init__(self, log_id: _Optional[int] = ..., name: _Optional[str] = ..., producer_id: _Optional[int] = ..., epoch: _Optional[int] = ..., exclusive: _Optional[bool] = ..., generation: _Optional[int] = ..., reuse: _Optional[bool] = ..., term: _Optional[int] = ..., term64: _Optional[int] = ...) -> None: ...
+
+class OpenProducerResponse(_message.Message):
+    __slots__ = ("producer_id", "epoch", "last_sequence", "last_lsn", "generation", "tail_lsn", "entry_bytes_max", "writer_addr", "closable", "codec", "term64", "deep_pipeline")
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    LAST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    LAST_LSN_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    WRITER_ADDR_FIELD_NUMBER: _ClassVar[int]
+    CLOSABLE_FIELD_NUMBER: _ClassVar[int]
+    CODEC_FIELD_NUMBER: _ClassVar[int]
+    TERM64_FIELD_NUMBER: _ClassVar[int]
+    DEEP_PIPELINE_FIELD_NUMBER: _ClassVar[int]
+    producer_id: int
+    epoch: int
+    last_sequence: int
+    last_lsn: int
+    generation: int
+    tail_lsn: int
+    entry_bytes_max: int
+    writer_addr: str
+    closable: bool
+    codec: int
+    term64: int
+    deep_pipeline: bool
+    def __init__(self, producer_id: _Optional[int] = ..., epoch: _Optional[int] = ..., last_sequence: _Optional[int] = ..., last_lsn: _Optional[int] = ..., generation: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., entry_bytes_max: _Optional[int] = ..., writer_addr: _Optional[str] = ..., closable: _Optional[bool] = ..., codec: _Optional[int] = ..., term64: _Optional[int] = ..., deep_pipeline: _Optional[bool] = ...) -> None: ...
 
 class Producer(_message.Message):
     __slots__ = ("name", "id", "epoch", "last_sequence", "last_lsn", "time_micros")
@@ -629,6 +715,26 @@ class CommitCursorResponse(_message.Message):
     cursor: Cursor
     def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ...) -> None: ...
 
+class SetCursorRequest(_message.Message):
+    __slots__ = ("log", "log_id", "name", "to", "hold")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    name: str
+    to: CursorStart
+    hold: bool
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., name: _Optional[str] = ..., to: _Optional[_Union[CursorStart, _Mapping]] = ..., hold: _Optional[bool] = ...) -> None: ...
+
+class SetCursorResponse(_message.Message):
+    __slots__ = ("cursor",)
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    cursor: Cursor
+    def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ...) -> None: ...
+
 class DeleteCursorRequest(_message.Message):
     __slots__ = ("log", "log_id", "name")
     LOG_FIELD_NUMBER: _ClassVar[int]
@@ -659,6 +765,24 @@ class GetCursorResponse(_message.Message):
     cursor: Cursor
     def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ...) -> None: ...
 
+class ListCursorsRequest(_message.Message):
+    __slots__ = ("log", "log_id", "after", "limit")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    after: str
+    limit: int
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListCursorsResponse(_message.Message):
+    __slots__ = ("cursors",)
+    CURSORS_FIELD_NUMBER: _ClassVar[int]
+    cursors: _containers.RepeatedCompositeFieldContainer[Cursor]
+    def __init__(self, cursors: _Optional[_Iterable[_Union[Cursor, _Mapping]]] = ...) -> None: ...
+
 class Entry(_message.Message):
     __slots__ = ("data", "headers", "lsn", "time_micros", "value_bytes")
     DATA_FIELD_NUMBER: _ClassVar[int]
@@ -682,6 +806,18 @@ class Header(_message.Message):
     value: bytes
     binary_key: bytes
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., binary_key: _Optional[bytes] = ...) -> None: ...
+
+class ProducerSequence(_message.Message):
+    __slots__ = ("producer_id", "epoch", "generation", "sequence")
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    producer_id: int
+    epoch: int
+    generation: int
+    sequence: int
+    def __init__(self, producer_id: _Optional[int] = ..., epoch: _Optional[int] = ..., generation: _Optional[int] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class AppendEntriesResponse(_message.Message):
     __slots__ = ("from_lsn", "to_lsn", "time_micros", "durability")
@@ -738,20 +874,24 @@ class AppendStreamResponse(_message.Message):
     def __init__(self, opened: _Optional[_Union[StreamOpened, _Mapping]] = ..., appended: _Optional[_Union[StreamAppended, _Mapping]] = ...) -> None: ...
 
 class StreamOpened(_message.Message):
-    __slots__ = ("log_id", "last_sequence", "last_lsn", "tail_lsn", "generation", "resume")
+    __slots__ = ("log_id", "last_sequence", "last_lsn", "tail_lsn", "generation", "resume", "producer_id", "epoch")
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     LAST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     LAST_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
     log_id: int
     last_sequence: int
     last_lsn: int
     tail_lsn: int
     generation: int
     resume: str
-    def __init__(self, log_id: _Optional[int] = ..., last_sequence: _Optional[int] = ..., last_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., generation: _Optional[int] = ..., resume: _Optional[str] = ...) -> None: ...
+    producer_id: int
+    epoch: int
+    def __init__(self, log_id: _Optional[int] = ..., last_sequence: _Optional[int] = ..., last_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., generation: _Optional[int] = ..., resume: _Optional[str] = ..., producer_id: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
 
 class StreamAppended(_message.Message):
     __slots__ = ("sequence", "from_lsn", "to_lsn", "time_micros", "durability")
@@ -802,7 +942,7 @@ class AppendIfResponse(_message.Message):
     def __init__(self, from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., incarnation: _Optional[int] = ..., log_id: _Optional[int] = ...) -> None: ...
 
 class ReadEntriesRequest(_message.Message):
-    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from", "whole_topic")
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from", "whole_topic", "report_caught_up")
     LOG_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
@@ -817,6 +957,7 @@ class ReadEntriesRequest(_message.Message):
     STRICT_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     WHOLE_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    REPORT_CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     log: str
     log_id: int
     from_: ReadFrom
@@ -831,10 +972,11 @@ class ReadEntriesRequest(_message.Message):
     strict: bool
     tombstones_from: int
     whole_topic: bool
-    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ...) -> None: ...
+    report_caught_up: bool
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
-    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from", "history")
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from", "history", "caught_up", "closed")
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
@@ -844,6 +986,8 @@ class ReadEntriesResponse(_message.Message):
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     next_lsn: int
     tail_lsn: int
@@ -853,7 +997,151 @@ class ReadEntriesResponse(_message.Message):
     log_id: int
     tombstones_from: int
     history: str
-    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ...) -> None: ...
+    caught_up: bool
+    closed: bool
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ...) -> None: ...
+
+class CheckFencesRequest(_message.Message):
+    __slots__ = ("claims", "confirm")
+    CLAIMS_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    claims: _containers.RepeatedCompositeFieldContainer[FenceClaim]
+    confirm: bool
+    def __init__(self, claims: _Optional[_Iterable[_Union[FenceClaim, _Mapping]]] = ..., confirm: _Optional[bool] = ...) -> None: ...
+
+class FenceClaim(_message.Message):
+    __slots__ = ("log_id", "generation", "producer_id", "epoch")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    generation: int
+    producer_id: int
+    epoch: int
+    def __init__(self, log_id: _Optional[int] = ..., generation: _Optional[int] = ..., producer_id: _Optional[int] = ..., epoch: _Optional[int] = ...) -> None: ...
+
+class CheckFencesResponse(_message.Message):
+    __slots__ = ("failures", "incarnation")
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    failures: _containers.RepeatedCompositeFieldContainer[FenceFailure]
+    incarnation: int
+    def __init__(self, failures: _Optional[_Iterable[_Union[FenceFailure, _Mapping]]] = ..., incarnation: _Optional[int] = ...) -> None: ...
+
+class FenceFailure(_message.Message):
+    __slots__ = ("index", "error")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    error: Error
+    def __init__(self, index: _Optional[int] = ..., error: _Optional[_Union[Error, _Mapping]] = ...) -> None: ...
+
+class FilterEntriesRequest(_message.Message):
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "where", "count_only", "strict", "tombstones_from", "whole_log", "whole_topic", "report_caught_up", "large_values")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM__FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    TIME_MICROS_FIELD_NUMBER: _ClassVar[int]
+    TO_LSN_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MICROS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    FOLLOW_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    WHERE_FIELD_NUMBER: _ClassVar[int]
+    COUNT_ONLY_FIELD_NUMBER: _ClassVar[int]
+    STRICT_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_LOG_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    REPORT_CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
+    LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    from_: ReadFrom
+    value: int
+    time_micros: int
+    to_lsn: int
+    until_micros: int
+    limit: int
+    follow: bool
+    level: Level
+    where: str
+    count_only: bool
+    strict: bool
+    tombstones_from: int
+    whole_log: bool
+    whole_topic: bool
+    report_caught_up: bool
+    large_values: bool
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., where: _Optional[str] = ..., count_only: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_log: _Optional[bool] = ..., whole_topic: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
+
+class FilterEntriesResponse(_message.Message):
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "counts", "age_micros", "warnings", "incarnation", "cleaned", "log_id", "tombstones_from", "history", "caught_up", "closed", "large_values")
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
+    TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
+    AGE_MICROS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    CLEANED_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
+    CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
+    LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[Entry]
+    next_lsn: int
+    tail_lsn: int
+    counts: FilterCounts
+    age_micros: int
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    incarnation: int
+    cleaned: CleanedPart
+    log_id: int
+    tombstones_from: int
+    history: str
+    caught_up: bool
+    closed: bool
+    large_values: bool
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., counts: _Optional[_Union[FilterCounts, _Mapping]] = ..., age_micros: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
+
+class FilterCounts(_message.Message):
+    __slots__ = ("scanned", "scanned_bytes", "matched", "missing_field", "not_json", "failed")
+    SCANNED_FIELD_NUMBER: _ClassVar[int]
+    SCANNED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MATCHED_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_FIELD_NUMBER: _ClassVar[int]
+    NOT_JSON_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    scanned: int
+    scanned_bytes: int
+    matched: int
+    missing_field: int
+    not_json: int
+    failed: int
+    def __init__(self, scanned: _Optional[int] = ..., scanned_bytes: _Optional[int] = ..., matched: _Optional[int] = ..., missing_field: _Optional[int] = ..., not_json: _Optional[int] = ..., failed: _Optional[int] = ...) -> None: ...
+
+class ForkLogRequest(_message.Message):
+    __slots__ = ("log_id", "name", "at_lsn", "config")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    AT_LSN_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    name: str
+    at_lsn: int
+    config: LogConfig
+    def __init__(self, log_id: _Optional[int] = ..., name: _Optional[str] = ..., at_lsn: _Optional[int] = ..., config: _Optional[_Union[LogConfig, _Mapping]] = ...) -> None: ...
+
+class ForkLogResponse(_message.Message):
+    __slots__ = ("log",)
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    log: Log
+    def __init__(self, log: _Optional[_Union[Log, _Mapping]] = ...) -> None: ...
 
 class ReadPrefixRequest(_message.Message):
     __slots__ = ("prefix", "from_", "follow", "strict", "allow_stale")
@@ -918,6 +1206,20 @@ class PrefixEntries(_message.Message):
     log_id: int
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ...) -> None: ...
+
+class TrimLogFencedRequest(_message.Message):
+    __slots__ = ("log_id", "generation", "before_lsn")
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_LSN_FIELD_NUMBER: _ClassVar[int]
+    log_id: int
+    generation: int
+    before_lsn: int
+    def __init__(self, log_id: _Optional[int] = ..., generation: _Optional[int] = ..., before_lsn: _Optional[int] = ...) -> None: ...
+
+class TrimLogFencedResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class AppendAtomicRequest(_message.Message):
     __slots__ = ("id", "sequence", "parts")
@@ -1030,6 +1332,32 @@ class ReadSnapshotResponse(_message.Message):
     incarnation: int
     data: bytes
     def __init__(self, snapshot: _Optional[_Union[Snapshot, _Mapping]] = ..., log_id: _Optional[int] = ..., next_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class AppendValueRequest(_message.Message):
+    __slots__ = ("log", "log_id", "headers", "if_tail", "producer", "data", "last")
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    IF_TAIL_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    LAST_FIELD_NUMBER: _ClassVar[int]
+    log: str
+    log_id: int
+    headers: _containers.RepeatedCompositeFieldContainer[Header]
+    if_tail: int
+    producer: ProducerSequence
+    data: bytes
+    last: bool
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., if_tail: _Optional[int] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., data: _Optional[bytes] = ..., last: _Optional[bool] = ...) -> None: ...
+
+class AppendValueResponse(_message.Message):
+    __slots__ = ("lsn", "first_lsn")
+    LSN_FIELD_NUMBER: _ClassVar[int]
+    FIRST_LSN_FIELD_NUMBER: _ClassVar[int]
+    lsn: int
+    first_lsn: int
+    def __init__(self, lsn: _Optional[int] = ..., first_lsn: _Optional[int] = ...) -> None: ...
 
 class ReadValueRequest(_message.Message):
     __slots__ = ("log", "log_id", "lsn", "incarnation")

@@ -77,6 +77,8 @@ export interface StreamOpened {
   tailLsn: bigint;
   generation: bigint;
   resume: string;
+  producerId: bigint;
+  epoch: bigint;
 }
 
 export interface StreamAppended {
@@ -121,6 +123,7 @@ export interface ReadEntriesRequest {
   strict?: boolean | undefined;
   tombstonesFrom: bigint;
   wholeTopic: boolean;
+  reportCaughtUp: boolean;
 }
 
 export interface ReadEntriesResponse {
@@ -133,6 +136,8 @@ export interface ReadEntriesResponse {
   logId: bigint;
   tombstonesFrom?: bigint | undefined;
   history: string;
+  caughtUp?: boolean | undefined;
+  closed: boolean;
 }
 
 function createBaseEntry(): Entry {
@@ -999,7 +1004,16 @@ export const AppendStreamResponse: MessageFns<AppendStreamResponse> = {
 };
 
 function createBaseStreamOpened(): StreamOpened {
-  return { logId: 0n, lastSequence: 0n, lastLsn: 0n, tailLsn: 0n, generation: 0n, resume: "" };
+  return {
+    logId: 0n,
+    lastSequence: 0n,
+    lastLsn: 0n,
+    tailLsn: 0n,
+    generation: 0n,
+    resume: "",
+    producerId: 0n,
+    epoch: 0n,
+  };
 }
 
 export const StreamOpened: MessageFns<StreamOpened> = {
@@ -1036,6 +1050,18 @@ export const StreamOpened: MessageFns<StreamOpened> = {
     }
     if (message.resume !== "") {
       writer.uint32(50).string(message.resume);
+    }
+    if (message.producerId !== 0n) {
+      if (BigInt.asUintN(64, message.producerId) !== message.producerId) {
+        throw new globalThis.Error("value provided for field message.producerId of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.producerId);
+    }
+    if (message.epoch !== 0n) {
+      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
+        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.epoch);
     }
     return writer;
   },
@@ -1101,6 +1127,22 @@ export const StreamOpened: MessageFns<StreamOpened> = {
             message.resume = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.producerId = reader.uint64() as bigint;
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.epoch = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1128,6 +1170,10 @@ export const StreamOpened: MessageFns<StreamOpened> = {
       ? BigInt(object.generation)
       : 0n;
     message.resume = object.resume ?? "";
+    message.producerId = (object.producerId !== undefined && object.producerId !== null)
+      ? BigInt(object.producerId)
+      : 0n;
+    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
     return message;
   },
 };
@@ -1539,6 +1585,7 @@ function createBaseReadEntriesRequest(): ReadEntriesRequest {
     strict: undefined,
     tombstonesFrom: 0n,
     wholeTopic: false,
+    reportCaughtUp: false,
   };
 }
 
@@ -1606,6 +1653,9 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
     }
     if (message.wholeTopic !== false) {
       writer.uint32(112).bool(message.wholeTopic);
+    }
+    if (message.reportCaughtUp !== false) {
+      writer.uint32(240).bool(message.reportCaughtUp);
     }
     return writer;
   },
@@ -1735,6 +1785,14 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
             message.wholeTopic = reader.bool();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.reportCaughtUp = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1772,6 +1830,7 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
       ? BigInt(object.tombstonesFrom)
       : 0n;
     message.wholeTopic = object.wholeTopic ?? false;
+    message.reportCaughtUp = object.reportCaughtUp ?? false;
     return message;
   },
 };
@@ -1787,6 +1846,8 @@ function createBaseReadEntriesResponse(): ReadEntriesResponse {
     logId: 0n,
     tombstonesFrom: undefined,
     history: "",
+    caughtUp: undefined,
+    closed: false,
   };
 }
 
@@ -1833,6 +1894,12 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
     }
     if (message.history !== "") {
       writer.uint32(74).string(message.history);
+    }
+    if (message.caughtUp !== undefined) {
+      writer.uint32(240).bool(message.caughtUp);
+    }
+    if (message.closed !== false) {
+      writer.uint32(248).bool(message.closed);
     }
     return writer;
   },
@@ -1922,6 +1989,22 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
             message.history = reader.string();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.caughtUp = reader.bool();
+            continue;
+          }
+          case 31: {
+            if (tag !== 248) {
+              break;
+            }
+
+            message.closed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1954,6 +2037,8 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
       ? BigInt(object.tombstonesFrom)
       : undefined;
     message.history = object.history ?? "";
+    message.caughtUp = object.caughtUp ?? undefined;
+    message.closed = object.closed ?? false;
     return message;
   },
 };

@@ -41,6 +41,7 @@ export interface HelloResponse {
   knowsEncryption: boolean;
   knowsCompaction: boolean;
   knowsProducerExpiry: boolean;
+  knowsTtl: boolean;
   zone: string;
   otherZones: { [key: string]: string };
   incarnation: bigint;
@@ -63,6 +64,7 @@ export interface LogConfig {
   encrypt: boolean;
   compaction: Compaction | undefined;
   producerExpiryMicros?: bigint | undefined;
+  ttlMicros?: bigint | undefined;
 }
 
 export interface Compaction {
@@ -159,6 +161,7 @@ export interface Fork {
 export interface CreateLogRequest {
   name: string;
   config: LogConfig | undefined;
+  existOk: boolean;
 }
 
 export interface CreateLogResponse {
@@ -197,6 +200,15 @@ export interface ConfigureLogRequest {
 
 export interface ConfigureLogResponse {
   log: Log | undefined;
+}
+
+export interface CloseLogRequest {
+  logId: bigint;
+  generation: bigint;
+}
+
+export interface CloseLogResponse {
+  tailLsn: bigint;
 }
 
 export interface DeleteLogRequest {
@@ -467,6 +479,7 @@ function createBaseHelloResponse(): HelloResponse {
     knowsEncryption: false,
     knowsCompaction: false,
     knowsProducerExpiry: false,
+    knowsTtl: false,
     zone: "",
     otherZones: {},
     incarnation: 0n,
@@ -511,6 +524,9 @@ export const HelloResponse: MessageFns<HelloResponse> = {
     }
     if (message.knowsProducerExpiry !== false) {
       writer.uint32(816).bool(message.knowsProducerExpiry);
+    }
+    if (message.knowsTtl !== false) {
+      writer.uint32(832).bool(message.knowsTtl);
     }
     if (message.zone !== "") {
       writer.uint32(306).string(message.zone);
@@ -639,6 +655,14 @@ export const HelloResponse: MessageFns<HelloResponse> = {
             message.knowsProducerExpiry = reader.bool();
             continue;
           }
+          case 104: {
+            if (tag !== 832) {
+              break;
+            }
+
+            message.knowsTtl = reader.bool();
+            continue;
+          }
           case 38: {
             if (tag !== 306) {
               break;
@@ -703,6 +727,7 @@ export const HelloResponse: MessageFns<HelloResponse> = {
     message.knowsEncryption = object.knowsEncryption ?? false;
     message.knowsCompaction = object.knowsCompaction ?? false;
     message.knowsProducerExpiry = object.knowsProducerExpiry ?? false;
+    message.knowsTtl = object.knowsTtl ?? false;
     message.zone = object.zone ?? "";
     message.otherZones = (globalThis.Object.entries(object.otherZones ?? {}) as [string, string][]).reduce(
       (acc: { [key: string]: string }, [key, value]: [string, string]) => {
@@ -800,6 +825,7 @@ function createBaseLogConfig(): LogConfig {
     encrypt: false,
     compaction: undefined,
     producerExpiryMicros: undefined,
+    ttlMicros: undefined,
   };
 }
 
@@ -843,6 +869,12 @@ export const LogConfig: MessageFns<LogConfig> = {
         throw new globalThis.Error("value provided for field message.producerExpiryMicros of type int64 too large");
       }
       writer.uint32(816).int64(message.producerExpiryMicros);
+    }
+    if (message.ttlMicros !== undefined) {
+      if (BigInt.asIntN(64, message.ttlMicros) !== message.ttlMicros) {
+        throw new globalThis.Error("value provided for field message.ttlMicros of type int64 too large");
+      }
+      writer.uint32(824).int64(message.ttlMicros);
     }
     return writer;
   },
@@ -940,6 +972,14 @@ export const LogConfig: MessageFns<LogConfig> = {
             message.producerExpiryMicros = reader.int64() as bigint;
             continue;
           }
+          case 103: {
+            if (tag !== 824) {
+              break;
+            }
+
+            message.ttlMicros = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -974,6 +1014,9 @@ export const LogConfig: MessageFns<LogConfig> = {
       : undefined;
     message.producerExpiryMicros = (object.producerExpiryMicros !== undefined && object.producerExpiryMicros !== null)
       ? BigInt(object.producerExpiryMicros)
+      : undefined;
+    message.ttlMicros = (object.ttlMicros !== undefined && object.ttlMicros !== null)
+      ? BigInt(object.ttlMicros)
       : undefined;
     return message;
   },
@@ -2338,7 +2381,7 @@ export const Fork: MessageFns<Fork> = {
 };
 
 function createBaseCreateLogRequest(): CreateLogRequest {
-  return { name: "", config: undefined };
+  return { name: "", config: undefined, existOk: false };
 }
 
 export const CreateLogRequest: MessageFns<CreateLogRequest> = {
@@ -2348,6 +2391,9 @@ export const CreateLogRequest: MessageFns<CreateLogRequest> = {
     }
     if (message.config !== undefined) {
       LogConfig.encode(message.config, writer.uint32(18).fork()).join();
+    }
+    if (message.existOk !== false) {
+      writer.uint32(24).bool(message.existOk);
     }
     return writer;
   },
@@ -2381,6 +2427,14 @@ export const CreateLogRequest: MessageFns<CreateLogRequest> = {
             message.config = LogConfig.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.existOk = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2402,6 +2456,7 @@ export const CreateLogRequest: MessageFns<CreateLogRequest> = {
     message.config = (object.config !== undefined && object.config !== null)
       ? LogConfig.fromPartial(object.config)
       : undefined;
+    message.existOk = object.existOk ?? false;
     return message;
   },
 };
@@ -2920,6 +2975,139 @@ export const ConfigureLogResponse: MessageFns<ConfigureLogResponse> = {
   fromPartial(object: DeepPartial<ConfigureLogResponse>): ConfigureLogResponse {
     const message = createBaseConfigureLogResponse();
     message.log = (object.log !== undefined && object.log !== null) ? Log.fromPartial(object.log) : undefined;
+    return message;
+  },
+};
+
+function createBaseCloseLogRequest(): CloseLogRequest {
+  return { logId: 0n, generation: 0n };
+}
+
+export const CloseLogRequest: MessageFns<CloseLogRequest> = {
+  encode(message: CloseLogRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.logId !== 0n) {
+      if (BigInt.asUintN(64, message.logId) !== message.logId) {
+        throw new globalThis.Error("value provided for field message.logId of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.logId);
+    }
+    if (message.generation !== 0n) {
+      if (BigInt.asUintN(64, message.generation) !== message.generation) {
+        throw new globalThis.Error("value provided for field message.generation of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.generation);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CloseLogRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCloseLogRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.logId = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.generation = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CloseLogRequest>): CloseLogRequest {
+    return CloseLogRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CloseLogRequest>): CloseLogRequest {
+    const message = createBaseCloseLogRequest();
+    message.logId = (object.logId !== undefined && object.logId !== null) ? BigInt(object.logId) : 0n;
+    message.generation = (object.generation !== undefined && object.generation !== null)
+      ? BigInt(object.generation)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseCloseLogResponse(): CloseLogResponse {
+  return { tailLsn: 0n };
+}
+
+export const CloseLogResponse: MessageFns<CloseLogResponse> = {
+  encode(message: CloseLogResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.tailLsn !== 0n) {
+      if (BigInt.asUintN(64, message.tailLsn) !== message.tailLsn) {
+        throw new globalThis.Error("value provided for field message.tailLsn of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.tailLsn);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CloseLogResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCloseLogResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.tailLsn = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CloseLogResponse>): CloseLogResponse {
+    return CloseLogResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CloseLogResponse>): CloseLogResponse {
+    const message = createBaseCloseLogResponse();
+    message.tailLsn = (object.tailLsn !== undefined && object.tailLsn !== null) ? BigInt(object.tailLsn) : 0n;
     return message;
   },
 };
@@ -6012,6 +6200,14 @@ export const LogServiceDefinition = {
       requestType: ConfigureLogRequest as typeof ConfigureLogRequest,
       requestStream: false,
       responseType: ConfigureLogResponse as typeof ConfigureLogResponse,
+      responseStream: false,
+      options: {},
+    },
+    closeLog: {
+      name: "CloseLog",
+      requestType: CloseLogRequest as typeof CloseLogRequest,
+      requestStream: false,
+      responseType: CloseLogResponse as typeof CloseLogResponse,
       responseStream: false,
       options: {},
     },
