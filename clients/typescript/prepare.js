@@ -1,7 +1,6 @@
-// Builds dist. npm runs this before it packs the library, and when a project installs the library's folder.
-// In the second case, npm does not install the library's own packages.
+// Builds dist. npm runs this before it packs the library, also in a clone that lacks the library's own packages.
 import { execSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 
 // The output goes to stderr, because scripts read the tarball's name from the stdout of "npm pack".
 const options = { stdio: ["ignore", 2, 2] };
@@ -11,3 +10,6 @@ if (!existsSync("node_modules/@typescript/native")) {
 }
 rmSync("dist", { recursive: true, force: true });
 execSync("node node_modules/@typescript/native/bin/tsc -p tsconfig.build.json", options);
+
+// dist is CommonJS, as grpc-js is. Both import and require load it, and they get the same classes.
+writeFileSync("dist/package.json", `${JSON.stringify({ type: "commonjs" })}\n`);

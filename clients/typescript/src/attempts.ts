@@ -28,6 +28,8 @@ export class Attempts {
   #failures = 0;
   #lastFailure: Failure | undefined;
   #failingSince: number | undefined;
+  /** The program has a response of a download, and has not asked for the next. That time does not count. */
+  #waitsForProgram = false;
 
   /** `what` names the call in errors, for example "trim log orders". */
   constructor(nodes: Nodes, what: string, signal: AbortSignal | undefined, timeoutMs = nodes.timeoutMs) {
@@ -54,6 +56,22 @@ export class Attempts {
     return node;
   }
 
+  /** Makes one attempt of a download. If it is `timed`, each wait for the node counts against the timeout. */
+  async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, timed = true): AsyncGenerator<Response, void> {
+    if (timed) this.startTimer();
+    const node = await this.node();
+    for await (const response of node.download(method, request, this.signal)) {
+      this.#failingSince = undefined;
+      this.#waitsForProgram = true;
+      try {
+        yield response;
+      } finally {
+        this.#waitsForProgram = false;
+      }
+      if (timed) this.startTimer();
+    }
+  }
+
   /** Starts the time within which the call must make progress, unless it runs already. */
   startTimer(): void {
     if (this.#timer || this.signal.aborted) return;
@@ -64,14 +82,10 @@ export class Attempts {
       // Timers run before I/O, so after a late tick the answer may be waiting unread.
       const late = performance.now() - lastTick > 2 * tickMs;
       lastTick = performance.now();
+      if (this.#waitsForProgram) return;
       ticks++;
       if (ticks >= (late ? timeoutTicks + 1 : timeoutTicks)) this.#timeOut();
     }, tickMs);
-  }
-
-  /** Notes that a node serves the call, even if it has nothing new. */
-  answered(): void {
-    this.#failingSince = undefined;
   }
 
   /** Stops the timer, and forgets earlier failures. */
@@ -80,7 +94,7 @@ export class Attempts {
     this.#timer = undefined;
     this.#failures = 0;
     this.#lastFailure = undefined;
-    this.answered();
+    this.#failingSince = undefined;
   }
 
   /** Pauses before the next attempt, or throws the error of a call that has changed nothing. */

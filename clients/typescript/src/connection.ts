@@ -15,6 +15,9 @@ export const channelOptions: grpc.ChannelOptions = {
   "grpc.max_receive_message_length": 64 << 20,
   "grpc.enable_retries": 0, // the library must know how often it has sent a request
   "grpc.enable_channelz": 0,
+  "grpc.enable_http_proxy": 0, // as the command; a proxy would get even the loopback's calls, with their token
+  "grpc.dns_min_time_between_resolutions_ms": 1000, // a node may return at another address, and the default is 30 s
+  "grpc.service_config_disable_resolution": 1, // a TXT record must not change these settings
   "grpc.use_local_subchannel_pool": 1, // so that closing the channel closes its connection
   "grpc-node.flow_control_window": 2 << 20, // the default of 64 KiB limits a read to that much per round trip
 };
@@ -55,10 +58,11 @@ export class Connection {
     try {
       await this.unary(logService.hello, {}, signal, { deadline });
     } catch (thrown) {
+      if (!(thrown instanceof Failure)) throw thrown;
       // grpc-js would wait for this handshake for ever, even if the node's host is gone.
-      const stuck = Date.now() >= deadline && client === this.#channel && !this.connected;
+      const stuck = thrown.code === grpc.status.DEADLINE_EXCEEDED && client === this.#channel && !this.connected;
       if (stuck) this.close();
-      if (thrown instanceof Failure) thrown.inDoubt = false;
+      thrown.inDoubt = false;
       throw thrown;
     }
   }

@@ -16,6 +16,7 @@ const tlsAdvice: [RegExp, string][] = [
 
 /** The end of one attempt of a call at one node. Users get it only as the cause of another error. */
 export class Failure extends Error {
+  readonly code: status;
   readonly details: Details;
   /** As in the trailer wpd-reason. It is UNSPECIFIED if the error is from gRPC or a proxy, or has a newer reason. */
   readonly reason: string;
@@ -29,6 +30,7 @@ export class Failure extends Error {
     const [encoded] = end.metadata.get("wpd-error-bin");
     const details = encoded instanceof Buffer ? Details.decode(encoded) : Details.create();
     super(`${address}: ${details.message || describe(end)}`);
+    this.code = end.code;
     this.details = details;
     this.reason = reasonOf(details, end.code);
     this.#text = details.message || this.message;

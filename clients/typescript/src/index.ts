@@ -1,3 +1,5 @@
+/// <reference types="node" preserve="true" />
+/// <reference lib="esnext.disposable" preserve="true" />
 export { connect } from "./client.js";
 export type { Client, CreateLogOptions, ListLogsOptions } from "./client.js";
 export type { CallOptions, FreshOptions } from "./arguments.js";

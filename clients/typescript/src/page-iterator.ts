@@ -1,4 +1,5 @@
-import { ignore, onAbort } from "./abort.js";
+import { abortable, ignore, onAbort } from "./abort.js";
+import { type CallOptions, checkOptions } from "./arguments.js";
 
 /**
  * Iterates over the items of pages. An async generator would do, but is slow for small items, and its `return` waits
@@ -39,8 +40,9 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   protected goesOnAfter?(error: unknown): boolean;
 
   /** Waits until the position is known. A read from the tail then gets all that any client appends afterwards. */
-  async ready(): Promise<void> {
-    await this.place();
+  async ready(options: CallOptions = {}): Promise<void> {
+    checkOptions(options);
+    await abortable(this.place(), options.signal);
     this.#throwFailure();
   }
 
@@ -52,9 +54,11 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
     }
   }
 
-  async next(): Promise<IteratorResult<Item, undefined>> {
+  /** The signal ends only this wait. The read goes on, and a later call gets the item. */
+  async next(options?: CallOptions): Promise<IteratorResult<Item, undefined>> {
+    if (options !== undefined) checkOptions(options);
     while (this.#index >= this.#page.length || this.#signal?.aborted) {
-      if (!(await this.#advance())) return { done: true, value: undefined };
+      if (!(await this.#advance(options?.signal))) return { done: true, value: undefined };
     }
     const value = this.#page[this.#index++] as Item;
     this.#untouched = false;
@@ -63,9 +67,9 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   }
 
   /** @internal Is like next, but returns all that is left of a page, and does not call onItem. It returns undefined at the end. */
-  protected async takeItems(): Promise<Item[] | undefined> {
+  protected async takeItems(signal: AbortSignal | undefined): Promise<Item[] | undefined> {
     while ((!this.#untouched && this.#index >= this.#page.length) || this.#signal?.aborted) {
-      if (!(await this.#advance())) return undefined;
+      if (!(await this.#advance(signal))) return undefined;
     }
     const items = this.#page.slice(this.#index);
     this.#index = this.#page.length;
@@ -74,7 +78,7 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
   }
 
   /** Waits for a fetch, or throws the error of the last one. It returns false at the end. */
-  async #advance(): Promise<boolean> {
+  async #advance(signal: AbortSignal | undefined): Promise<boolean> {
     if (!this.#closed && this.#signal?.aborted) {
       await this.close();
       throw this.#signal.reason;
@@ -82,7 +86,7 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
     this.#throwFailure();
     if (this.#closed) return false;
     this.#fetching ??= this.#fetch();
-    await this.#fetching;
+    await abortable(this.#fetching, signal);
     return true;
   }
 

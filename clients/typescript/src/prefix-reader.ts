@@ -51,6 +51,8 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   #caughtUp = false;
   /** The page whose last entries the iterator has. It lacks its entries. */
   #ending: PrefixPage | undefined;
+  /** The entries that `pages` has taken of an unfinished page. They outlast a wait that is aborted. */
+  #taken: PrefixEntry[] = [];
 
   /** @internal */
   constructor(nodes: Nodes, prefix: string, options: ReadPrefixOptions) {
@@ -80,9 +82,9 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
    * Iterates over pages instead of entries. A page has its position, and says which unread entries are gone.
    * A loop over entries tells that only in a process warning.
    */
-  pages(): AsyncIterableIterator<PrefixPage, undefined> {
+  pages(): AsyncIterableIterator<PrefixPage, undefined, CallOptions | undefined> {
     return {
-      next: () => this.#nextPage(),
+      next: (options = {}) => this.#nextPage(options),
       return: async () => {
         await this.close();
         return { done: true, value: undefined };
@@ -93,14 +95,15 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     };
   }
 
-  async #nextPage(): Promise<IteratorResult<PrefixPage, undefined>> {
-    const entries: PrefixEntry[] = [];
+  async #nextPage(options: CallOptions): Promise<IteratorResult<PrefixPage, undefined>> {
+    checkOptions(options);
     do {
-      const part = await this.takeItems();
+      const part = await this.takeItems(options.signal);
       if (!part) return { done: true, value: undefined };
-      entries.push(...part);
+      this.#taken.push(...part);
     } while (!this.#ending);
-    const page = { ...this.#ending, entries };
+    const page = { ...this.#ending, entries: this.#taken };
+    this.#taken = [];
     this.#ending = undefined;
     this.#position = page.position;
     return { done: false, value: page };
@@ -139,14 +142,12 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     while (true) {
       let responses = 0;
       try {
-        const node = await attempts.node();
         const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow, allowStale: this.#allowStale, strict: this.#strict };
-        for await (const response of node.download(prefixService.readPrefix, request, attempts.signal)) {
+        for await (const response of attempts.download(prefixService.readPrefix, request, !this.#follow)) {
           responses++;
           const [missedIn] = response.missedDeletions;
           if (this.#strict && missedIn !== undefined) throw missedDeletions(this.#what, `of log ${missedIn}`);
           const items = this.#newItems(response);
-          attempts.answered();
           if (responses > 1 || items.length > 0) attempts.progressed();
           const page = emptyPageOf(response);
           page.caughtUp &&= !this.#caughtUp; // each call says it again
@@ -156,7 +157,6 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
         }
         return;
       } catch (thrown) {
-        if (!this.#follow) attempts.startTimer();
         await attempts.retry(thrown);
       }
     }

@@ -132,9 +132,8 @@ export class Reader extends PageIterator<Entry> {
   }
 
   async *#attempt(attempts: Attempts): AsyncGenerator<Entry[], void> {
-    const node = await attempts.node();
-    for await (const response of node.download(entryService.readEntries, this.#request(), attempts.signal)) {
-      attempts.answered();
+    const timed = !this.#follow && this.#linearizable !== true;
+    for await (const response of attempts.download(entryService.readEntries, this.#request(), timed)) {
       const moved = response.nextLsn > (this.#position?.nextLsn ?? 0n);
       if (moved) attempts.progressed();
       yield* this.#pagesOf(response, attempts.signal);

@@ -159,12 +159,10 @@ async function* download(logId: bigint, attempts: Attempts): AsyncGenerator<wire
   let delivered = 0;
   try {
     while (true) {
-      attempts.startTimer();
       try {
-        const node = await attempts.node();
         const request = { logId, snapshotId: head?.snapshot?.id };
         let received = 0;
-        for await (const response of node.download(transferService.readSnapshot, request, attempts.signal)) {
+        for await (const response of attempts.download(transferService.readSnapshot, request)) {
           const data = response.data.subarray(delivered - received);
           received += response.data.length;
           if (head && data.length === 0) continue;
@@ -175,7 +173,6 @@ async function* download(logId: bigint, attempts: Attempts): AsyncGenerator<wire
         }
         return;
       } catch (thrown) {
-        attempts.startTimer();
         await attempts.retry(thrown);
       }
     }

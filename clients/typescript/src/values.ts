@@ -27,9 +27,9 @@ export async function readValue(nodes: Nodes, source: ValueSource, entry: wire.E
   }
   const value = Buffer.allocUnsafe(Number(valueBytes));
   let furthest = 0;
-  await repeat(nodes, { what, signal }, async (node, attempts) => {
+  await repeat(nodes, { what, signal }, async (_, attempts) => {
     let received = 0;
-    for await (const { data } of node.download(transferService.readValue, { logId, lsn, incarnation }, attempts.signal)) {
+    for await (const { data } of attempts.download(transferService.readValue, { logId, lsn, incarnation })) {
       value.set(data, received);
       received += data.length;
       if (received > furthest) attempts.progressed();

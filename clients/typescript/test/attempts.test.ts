@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
+import { buffer } from "node:stream/consumers";
 import { test, type TestContext } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { Attempts } from "../src/attempts.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
+import type { Client, Log } from "../src/index.js";
 import { Nodes } from "../src/nodes.js";
 import { nodeError, startFake } from "./fake-node.js";
 
@@ -96,4 +98,46 @@ test("a slow consumer does not use up the timeout of a read that has resumed", a
   t.mock.timers.reset();
   call.write(page(2n));
   assert.equal((await reader.next()).value?.lsn, 2n);
+});
+
+const data = Buffer.from("d");
+const stalls: { name: string; handler: string; sent: object[]; run: (log: Log, client: Client) => Promise<unknown> }[] = [
+  { name: "a read, at its start", handler: "readEntries", sent: [], run: (log) => Array.fromAsync(log.read()) },
+  { name: "a read", handler: "readEntries", sent: [{ nextLsn: 2n, entries: [{ lsn: 1n }] }], run: (log) => Array.fromAsync(log.read()) },
+  { name: "a prefix", handler: "readPrefix", sent: [{ position: "p" }, { position: "q" }], run: (_, client) => Array.fromAsync(client.readPrefix("")) },
+  { name: "a value", handler: "readValue", sent: [{ data }], run: (log) => log.read({ follow: true }).next() },
+  { name: "a snapshot", handler: "readSnapshot", sent: [{ snapshot: {} }, { data }], run: async (log) => buffer((await log.readSnapshot()).data ?? assert.fail()) },
+];
+
+for (const { name, handler, sent, run } of stalls) {
+  test(`the timeout ends a call at a node that answers only pings: ${name}`, { timeout: 30_000 }, async (t) => {
+    const clock = setInterval(() => stalled && t.mock.timers.tick(6000), 5);
+    t.after(() => clearInterval(clock));
+    let stalled = false;
+    const { log, client } = await startFake(t, {
+      readEntries: (call: Read) => void call.write({ nextLsn: 2n, entries: [{ lsn: 1n, valueBytes: 2n }] }),
+      [handler](call: Read) {
+        for (const response of sent) call.write(response);
+        stalled = true;
+      },
+    });
+    t.mock.timers.enable({ apis: ["setInterval"] });
+    await assert.rejects(run(log, client), { name: "UnavailableError", message: /no progress for 60000 ms/ });
+    t.mock.timers.reset();
+  });
+}
+
+test("the timeout does not run while the program handles a page without entries", async (t) => {
+  const called = Promise.withResolvers<Read>();
+  const { client } = await startFake(t, { readPrefix: called.resolve });
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const pages = client.readPrefix("").pages();
+  const first = pages.next();
+  const call = await called.promise;
+  call.write({ position: "p1" });
+  await first;
+  t.mock.timers.tick(120_000);
+  t.mock.timers.reset();
+  call.write({ position: "p2" });
+  assert.equal((await pages.next()).value?.position, "p2");
 });

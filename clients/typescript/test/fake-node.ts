@@ -58,16 +58,21 @@ export function always(response: object): grpc.handleUnaryCall<unknown, unknown>
   return (_, done) => done(null, response);
 }
 
-/** Starts a node with the log "orders", and connects to it. Both end with the test. */
-export async function startFake(t: TestContext, handlers: grpc.UntypedServiceImplementation, options?: ConnectOptions) {
+/** Starts a node with the log "orders". It ends with the test. */
+export async function listen(t: TestContext, handlers: grpc.UntypedServiceImplementation, address = "127.0.0.1:0") {
   const server = new grpc.Server();
   const defaults = { hello: always({}), getLog: always({ log: { name: "orders", id: 7n } }), deleteProducer: always({}) };
   for (const service of services) server.addService(grpcDefinition(service), { ...defaults, ...handlers });
-  const port = await promisify(server.bindAsync.bind(server))("127.0.0.1:0", grpc.ServerCredentials.createInsecure());
+  const port = await promisify(server.bindAsync.bind(server))(address, grpc.ServerCredentials.createInsecure());
+  t.after(() => server.forceShutdown());
+  return { server, port };
+}
+
+/** Starts a node, and connects to it. The client ends with the test. */
+export async function startFake(t: TestContext, handlers: grpc.UntypedServiceImplementation, options?: ConnectOptions) {
+  const { port } = await listen(t, handlers);
   const address = `127.0.0.1:${port}`;
   const client = await connect(address, options);
-  t.after(async () => {
-    await client.close({ signal: AbortSignal.abort() }).finally(() => server.forceShutdown());
-  });
+  t.after(() => client.close({ signal: AbortSignal.abort() }));
   return { address, client, log: await client.openLog("orders") };
 }

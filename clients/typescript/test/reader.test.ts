@@ -154,6 +154,20 @@ for (const how of ["break", "close", "signal", "client"]) {
   });
 }
 
+test("a poll that gives up leaves the entry to a later one", async (t) => {
+  const called = Promise.withResolvers<Read>();
+  const { log } = await startFake(t, { readEntries: called.resolve });
+  await using reader = log.read({ follow: true });
+  const poll = new AbortController();
+  const first = reader.next({ signal: poll.signal });
+  const call = await called.promise;
+  poll.abort();
+  call.write(page(3n, 1n, 2n));
+  await assert.rejects(first, { name: "AbortError" });
+  await reader.ready();
+  assert.equal((await reader.next({ signal: new AbortController().signal })).value?.lsn, 1n);
+});
+
 const cleaned = { toLsn: 9n, droppedTombstoneLsn: 5n };
 
 test("a first pass resumes with its tombstonesFrom", async (t) => {
