@@ -6164,12 +6164,14 @@ type Token struct {
 	LogsMax           uint64                 `protobuf:"varint,7,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`                                   // 0: no limit
 	State             uint32                 `protobuf:"varint,8,opt,name=state,proto3" json:"state,omitempty"`                                                      // 0 active, 1 suspended, 2 revoked
 	// Feature level 6.
-	Changes       uint64 `protobuf:"varint,210,opt,name=changes,proto3" json:"changes,omitempty"`
-	Subject       string `protobuf:"bytes,211,opt,name=subject,proto3" json:"subject,omitempty"`                   // a common name, DNS name or URI of client certificates
-	User          string `protobuf:"bytes,212,opt,name=user,proto3" json:"user,omitempty"`                         // logs in with a password
-	Verifier      []byte `protobuf:"bytes,213,opt,name=verifier,proto3" json:"verifier,omitempty"`                 // of that password
-	DecoyKey      []byte `protobuf:"bytes,214,opt,name=decoy_key,json=decoyKey,proto3" json:"decoy_key,omitempty"` // the same in all tokens with a user; makes the salts of unknown users
-	Claim         string `protobuf:"bytes,220,opt,name=claim,proto3" json:"claim,omitempty"`                       // NAME=VALUE, of OIDC tokens
+	Changes  uint64 `protobuf:"varint,210,opt,name=changes,proto3" json:"changes,omitempty"`
+	Subject  string `protobuf:"bytes,211,opt,name=subject,proto3" json:"subject,omitempty"`                   // a common name, DNS name or URI of client certificates
+	User     string `protobuf:"bytes,212,opt,name=user,proto3" json:"user,omitempty"`                         // logs in with a password
+	Verifier []byte `protobuf:"bytes,213,opt,name=verifier,proto3" json:"verifier,omitempty"`                 // of that password
+	DecoyKey []byte `protobuf:"bytes,214,opt,name=decoy_key,json=decoyKey,proto3" json:"decoy_key,omitempty"` // the same in all tokens with a user; makes the salts of unknown users
+	Claim    string `protobuf:"bytes,220,opt,name=claim,proto3" json:"claim,omitempty"`                       // NAME=VALUE, of OIDC tokens
+	// Feature level 9.
+	LinkKey       []byte `protobuf:"bytes,230,opt,name=link_key,json=linkKey,proto3" json:"link_key,omitempty"` // the Ed25519 public key that verifies its signed links; only with a hash
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6300,6 +6302,13 @@ func (x *Token) GetClaim() string {
 		return x.Claim
 	}
 	return ""
+}
+
+func (x *Token) GetLinkKey() []byte {
+	if x != nil {
+		return x.LinkKey
+	}
+	return nil
 }
 
 // Record is one piece of a snapshot. Records come in this order: head, then
@@ -9134,7 +9143,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x04 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x05 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\x06 \x01(\x04R\alogsMax\x12\x1a\n" +
-	"\bverifier\x18\a \x01(\fR\bverifier\"\x92\x03\n" +
+	"\bverifier\x18\a \x01(\fR\bverifier\"\xae\x03\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -9149,7 +9158,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04user\x18\xd4\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\bverifier\x18\xd5\x01 \x01(\fR\bverifier\x12\x1c\n" +
 	"\tdecoy_key\x18\xd6\x01 \x01(\fR\bdecoyKey\x12\x15\n" +
-	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\xb9\b\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\x12\x1a\n" +
+	"\blink_key\x18\xe6\x01 \x01(\fR\alinkKey\"\xb9\b\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +

@@ -180,7 +180,10 @@ type CreateTokenRequest struct {
 	// Per node; 0: no limit.
 	AppendBytesPerSec uint64 `protobuf:"varint,6,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"`
 	// 0: no limit.
-	LogsMax       uint64 `protobuf:"varint,7,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
+	LogsMax uint64 `protobuf:"varint,7,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`
+	// The Ed25519 public key that verifies the token's signed links. Its seed is the HKDF-SHA256 of the secret, without a salt
+	// and with the info "wpd link key v1". If it is empty, or below feature level 9, the token cannot sign links.
+	LinkKey       []byte `protobuf:"bytes,230,opt,name=link_key,json=linkKey,proto3" json:"link_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +265,13 @@ func (x *CreateTokenRequest) GetLogsMax() uint64 {
 		return x.LogsMax
 	}
 	return 0
+}
+
+func (x *CreateTokenRequest) GetLinkKey() []byte {
+	if x != nil {
+		return x.LinkKey
+	}
+	return nil
 }
 
 type CreateTokenResponse struct {
@@ -897,7 +907,7 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\vcertificate\x18\xd2\x01 \x01(\tR\vcertificate\x12\x13\n" +
 	"\x04user\x18\xd3\x01 \x01(\tR\x04user\x12\x19\n" +
 	"\aversion\x18\xd4\x01 \x01(\x04R\aversion\x12\x15\n" +
-	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\x83\x02\n" +
+	"\x05claim\x18\xdc\x01 \x01(\tR\x05claim\"\x9f\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x1f\n" +
@@ -906,7 +916,8 @@ const file_wpd_admin_v1_token_proto_rawDesc = "" +
 	"\x12client_certificate\x18\x04 \x01(\bR\x11clientCertificate\x12'\n" +
 	"\x0flifetime_micros\x18\x05 \x01(\x03R\x0elifetimeMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
-	"\blogs_max\x18\a \x01(\x04R\alogsMax\"@\n" +
+	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x1a\n" +
+	"\blink_key\x18\xe6\x01 \x01(\fR\alinkKey\"@\n" +
 	"\x13CreateTokenResponse\x12)\n" +
 	"\x05token\x18\x01 \x01(\v2\x13.wpd.admin.v1.TokenR\x05token\")\n" +
 	"\x11ListTokensRequest\x12\x14\n" +

@@ -207,7 +207,9 @@ type HelloResponse struct {
 	// 0: the node does not say.
 	Incarnation uint64 `protobuf:"varint,103,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The node is sick for lack of the bucket. It takes calls, but a client that knows other nodes should prefer those.
-	Sick          bool `protobuf:"varint,220,opt,name=sick,proto3" json:"sick,omitempty"`
+	Sick bool `protobuf:"varint,220,opt,name=sick,proto3" json:"sick,omitempty"`
+	// The node accepts the links that the caller signs: its token has a CreateTokenRequest.link_key, or the node checks no tokens.
+	SignsLinks    bool `protobuf:"varint,230,opt,name=signs_links,json=signsLinks,proto3" json:"signs_links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +359,13 @@ func (x *HelloResponse) GetIncarnation() uint64 {
 func (x *HelloResponse) GetSick() bool {
 	if x != nil {
 		return x.Sick
+	}
+	return false
+}
+
+func (x *HelloResponse) GetSignsLinks() bool {
+	if x != nil {
+		return x.SignsLinks
 	}
 	return false
 }
@@ -4216,7 +4225,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xb6\x05\n" +
+	"\fHelloRequest\"\xd8\x05\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4239,7 +4248,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
 	"otherZones\x12 \n" +
 	"\vincarnation\x18g \x01(\x04R\vincarnation\x12\x13\n" +
-	"\x04sick\x18\xdc\x01 \x01(\bR\x04sick\x1a=\n" +
+	"\x04sick\x18\xdc\x01 \x01(\bR\x04sick\x12 \n" +
+	"\vsigns_links\x18\xe6\x01 \x01(\bR\n" +
+	"signsLinks\x1a=\n" +
 	"\x0fOtherZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc1\x04\n" +

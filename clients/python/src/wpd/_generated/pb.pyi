@@ -153,7 +153,7 @@ class HelloRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class HelloResponse(_message.Message):
-    __slots__ = ("cluster_id", "node_id", "version", "addr", "other_addrs", "knows_retention", "knows_durability", "knows_forks", "knows_content_type", "knows_encryption", "knows_compaction", "knows_producer_expiry", "knows_ttl", "zone", "other_zones", "incarnation", "sick")
+    __slots__ = ("cluster_id", "node_id", "version", "addr", "other_addrs", "knows_retention", "knows_durability", "knows_forks", "knows_content_type", "knows_encryption", "knows_compaction", "knows_producer_expiry", "knows_ttl", "zone", "other_zones", "incarnation", "sick", "signs_links")
     class OtherZonesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -178,6 +178,7 @@ class HelloResponse(_message.Message):
     OTHER_ZONES_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SICK_FIELD_NUMBER: _ClassVar[int]
+    SIGNS_LINKS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     node_id: str
     version: str
@@ -195,7 +196,8 @@ class HelloResponse(_message.Message):
     other_zones: _containers.ScalarMap[str, str]
     incarnation: int
     sick: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., version: _Optional[str] = ..., addr: _Optional[str] = ..., other_addrs: _Optional[_Iterable[str]] = ..., knows_retention: _Optional[bool] = ..., knows_durability: _Optional[bool] = ..., knows_forks: _Optional[bool] = ..., knows_content_type: _Optional[bool] = ..., knows_encryption: _Optional[bool] = ..., knows_compaction: _Optional[bool] = ..., knows_producer_expiry: _Optional[bool] = ..., knows_ttl: _Optional[bool] = ..., zone: _Optional[str] = ..., other_zones: _Optional[_Mapping[str, str]] = ..., incarnation: _Optional[int] = ..., sick: _Optional[bool] = ...) -> None: ...
+    signs_links: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., version: _Optional[str] = ..., addr: _Optional[str] = ..., other_addrs: _Optional[_Iterable[str]] = ..., knows_retention: _Optional[bool] = ..., knows_durability: _Optional[bool] = ..., knows_forks: _Optional[bool] = ..., knows_content_type: _Optional[bool] = ..., knows_encryption: _Optional[bool] = ..., knows_compaction: _Optional[bool] = ..., knows_producer_expiry: _Optional[bool] = ..., knows_ttl: _Optional[bool] = ..., zone: _Optional[str] = ..., other_zones: _Optional[_Mapping[str, str]] = ..., incarnation: _Optional[int] = ..., sick: _Optional[bool] = ..., signs_links: _Optional[bool] = ...) -> None: ...
 
 class LogConfig(_message.Message):
     __slots__ = ("entry_bytes_max", "dedicated", "zone", "retention_age_micros", "retention_bytes", "durability", "content_type", "encrypt", "compaction", "producer_expiry_micros", "ttl_micros")

@@ -46,6 +46,7 @@ export interface HelloResponse {
   otherZones: { [key: string]: string };
   incarnation: bigint;
   sick: boolean;
+  signsLinks: boolean;
 }
 
 export interface HelloResponse_OtherZonesEntry {
@@ -484,6 +485,7 @@ function createBaseHelloResponse(): HelloResponse {
     otherZones: {},
     incarnation: 0n,
     sick: false,
+    signsLinks: false,
   };
 }
 
@@ -542,6 +544,9 @@ export const HelloResponse: MessageFns<HelloResponse> = {
     }
     if (message.sick !== false) {
       writer.uint32(1760).bool(message.sick);
+    }
+    if (message.signsLinks !== false) {
+      writer.uint32(1840).bool(message.signsLinks);
     }
     return writer;
   },
@@ -698,6 +703,14 @@ export const HelloResponse: MessageFns<HelloResponse> = {
             message.sick = reader.bool();
             continue;
           }
+          case 230: {
+            if (tag !== 1840) {
+              break;
+            }
+
+            message.signsLinks = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -742,6 +755,7 @@ export const HelloResponse: MessageFns<HelloResponse> = {
       ? BigInt(object.incarnation)
       : 0n;
     message.sick = object.sick ?? false;
+    message.signsLinks = object.signsLinks ?? false;
     return message;
   },
 };
