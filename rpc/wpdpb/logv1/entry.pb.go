@@ -1104,7 +1104,7 @@ type ReadEntriesRequest struct {
 	Log   string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
 	LogId uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	From  ReadFrom               `protobuf:"varint,3,opt,name=from,proto3,enum=wpd.log.v1.ReadFrom" json:"from,omitempty"`
-	// For READ_FROM_LSN and READ_FROM_LAST.
+	// For READ_FROM_LSN and READ_FROM_LAST, which does not count the chunks of large values.
 	Value uint64 `protobuf:"varint,4,opt,name=value,proto3" json:"value,omitempty"`
 	// For READ_FROM_TIME. With READ_FROM_LSN, earlier entries are skipped: a read from a future
 	// time resumes that way.
@@ -1132,6 +1132,16 @@ type ReadEntriesRequest struct {
 	// Fail with INVALID if the log is one of several partitions, as after a topic has grown. Set it if log_id came
 	// from a name without "~". A strict read whose log is such a name has it anyway.
 	WholeTopic bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	// Read towards the log's start, newest first. A position lies between two entries, so READ_FROM_LSN gives
+	// the entries before value. READ_FROM_UNSPECIFIED is the tail. READ_FROM_EARLIEST, READ_FROM_LAST and
+	// follow are INVALID. The read ends with the oldest entry that is left, at limit, or with the entry at
+	// to_lsn or the first one from until_micros on. It fails with TRIMMED only if it starts, stands or is
+	// to end before the oldest entry.
+	//
+	// next_lsn falls. Resume there as a forward read does, or at the lsn of the last entry that you have taken.
+	// After DATA_LOSS, go on at the error's "from". If the first response lacks backward, the node
+	// is of an earlier release and reads forwards: cancel the call.
+	Backward bool `protobuf:"varint,15,opt,name=backward,proto3" json:"backward,omitempty"`
 	// Set caught_up in the responses. The node first gets the log's tail, as GetTail does.
 	ReportCaughtUp bool `protobuf:"varint,30,opt,name=report_caught_up,json=reportCaughtUp,proto3" json:"report_caught_up,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1266,6 +1276,13 @@ func (x *ReadEntriesRequest) GetWholeTopic() bool {
 	return false
 }
 
+func (x *ReadEntriesRequest) GetBackward() bool {
+	if x != nil {
+		return x.Backward
+	}
+	return false
+}
+
 func (x *ReadEntriesRequest) GetReportCaughtUp() bool {
 	if x != nil {
 		return x.ReportCaughtUp
@@ -1295,6 +1312,8 @@ type ReadEntriesResponse struct {
 	TombstonesFrom *uint64 `protobuf:"varint,8,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
 	// Pass the last one that was not empty in Level when you resume.
 	History string `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
+	// As in the request. A node of an earlier release leaves it absent.
+	Backward *bool `protobuf:"varint,10,opt,name=backward,proto3,oneof" json:"backward,omitempty"`
 	// With report_caught_up: this response and the earlier ones have all entries that were acknowledged when
 	// the call began, or with allow_stale those that the node knew. A node of an earlier release leaves it absent.
 	CaughtUp *bool `protobuf:"varint,30,opt,name=caught_up,json=caughtUp,proto3,oneof" json:"caught_up,omitempty"`
@@ -1395,6 +1414,13 @@ func (x *ReadEntriesResponse) GetHistory() string {
 		return x.History
 	}
 	return ""
+}
+
+func (x *ReadEntriesResponse) GetBackward() bool {
+	if x != nil && x.Backward != nil {
+		return *x.Backward
+	}
+	return false
 }
 
 func (x *ReadEntriesResponse) GetCaughtUp() bool {
@@ -1510,7 +1536,7 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
 	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\x12\x15\n" +
-	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\xee\x03\n" +
+	"\x06log_id\x18\x06 \x01(\x04R\x05logId\"\x8a\x04\n" +
 	"\x12ReadEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -1528,9 +1554,10 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x06strict\x18\f \x01(\bH\x00R\x06strict\x88\x01\x01\x12'\n" +
 	"\x0ftombstones_from\x18\r \x01(\x04R\x0etombstonesFrom\x12\x1f\n" +
 	"\vwhole_topic\x18\x0e \x01(\bR\n" +
-	"wholeTopic\x12(\n" +
+	"wholeTopic\x12\x1a\n" +
+	"\bbackward\x18\x0f \x01(\bR\bbackward\x12(\n" +
 	"\x10report_caught_up\x18\x1e \x01(\bR\x0ereportCaughtUpB\t\n" +
-	"\a_strict\"\xab\x03\n" +
+	"\a_strict\"\xd9\x03\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -1540,10 +1567,13 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\flarge_values\x18\x06 \x01(\bR\vlargeValues\x12\x15\n" +
 	"\x06log_id\x18\a \x01(\x04R\x05logId\x12,\n" +
 	"\x0ftombstones_from\x18\b \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
-	"\ahistory\x18\t \x01(\tR\ahistory\x12 \n" +
-	"\tcaught_up\x18\x1e \x01(\bH\x01R\bcaughtUp\x88\x01\x01\x12\x16\n" +
+	"\ahistory\x18\t \x01(\tR\ahistory\x12\x1f\n" +
+	"\bbackward\x18\n" +
+	" \x01(\bH\x01R\bbackward\x88\x01\x01\x12 \n" +
+	"\tcaught_up\x18\x1e \x01(\bH\x02R\bcaughtUp\x88\x01\x01\x12\x16\n" +
 	"\x06closed\x18\x1f \x01(\bR\x06closedB\x12\n" +
-	"\x10_tombstones_fromB\f\n" +
+	"\x10_tombstones_fromB\v\n" +
+	"\t_backwardB\f\n" +
 	"\n" +
 	"_caught_up2\xd4\x02\n" +
 	"\fEntryService\x12T\n" +

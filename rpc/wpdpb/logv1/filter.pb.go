@@ -55,6 +55,8 @@ type FilterEntriesRequest struct {
 	// As in ReadEntriesRequest.
 	WholeTopic bool `protobuf:"varint,16,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
 	// As in ReadEntriesRequest.
+	Backward bool `protobuf:"varint,17,opt,name=backward,proto3" json:"backward,omitempty"`
+	// As in ReadEntriesRequest.
 	ReportCaughtUp bool `protobuf:"varint,30,opt,name=report_caught_up,json=reportCaughtUp,proto3" json:"report_caught_up,omitempty"`
 	// As in ReadEntriesRequest. Without it, a large value that matches where comes as its final entry is stored.
 	LargeValues   bool `protobuf:"varint,31,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
@@ -204,6 +206,13 @@ func (x *FilterEntriesRequest) GetWholeTopic() bool {
 	return false
 }
 
+func (x *FilterEntriesRequest) GetBackward() bool {
+	if x != nil {
+		return x.Backward
+	}
+	return false
+}
+
 func (x *FilterEntriesRequest) GetReportCaughtUp() bool {
 	if x != nil {
 		return x.ReportCaughtUp
@@ -244,6 +253,8 @@ type FilterEntriesResponse struct {
 	TombstonesFrom *uint64 `protobuf:"varint,10,opt,name=tombstones_from,json=tombstonesFrom,proto3,oneof" json:"tombstones_from,omitempty"`
 	// Pass the last one that was not empty in Level when you resume.
 	History string `protobuf:"bytes,11,opt,name=history,proto3" json:"history,omitempty"`
+	// As in ReadEntriesResponse.
+	Backward *bool `protobuf:"varint,12,opt,name=backward,proto3,oneof" json:"backward,omitempty"`
 	// As in ReadEntriesResponse.
 	CaughtUp *bool `protobuf:"varint,30,opt,name=caught_up,json=caughtUp,proto3,oneof" json:"caught_up,omitempty"`
 	// As in ReadEntriesResponse.
@@ -359,6 +370,13 @@ func (x *FilterEntriesResponse) GetHistory() string {
 		return x.History
 	}
 	return ""
+}
+
+func (x *FilterEntriesResponse) GetBackward() bool {
+	if x != nil && x.Backward != nil {
+		return *x.Backward
+	}
+	return false
 }
 
 func (x *FilterEntriesResponse) GetCaughtUp() bool {
@@ -477,7 +495,7 @@ var File_wpd_log_v1_filter_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/filter.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xc2\x04\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\x1a\x14wpd/log/v1/log.proto\"\xde\x04\n" +
 	"\x14FilterEntriesRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12(\n" +
@@ -498,10 +516,11 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\x0ftombstones_from\x18\x0e \x01(\x04R\x0etombstonesFrom\x12\x1b\n" +
 	"\twhole_log\x18\x0f \x01(\bR\bwholeLog\x12\x1f\n" +
 	"\vwhole_topic\x18\x10 \x01(\bR\n" +
-	"wholeTopic\x12(\n" +
+	"wholeTopic\x12\x1a\n" +
+	"\bbackward\x18\x11 \x01(\bR\bbackward\x12(\n" +
 	"\x10report_caught_up\x18\x1e \x01(\bR\x0ereportCaughtUp\x12!\n" +
 	"\flarge_values\x18\x1f \x01(\bR\vlargeValuesB\t\n" +
-	"\a_strict\"\x9a\x04\n" +
+	"\a_strict\"\xc8\x04\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -515,11 +534,13 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\x06log_id\x18\t \x01(\x04R\x05logId\x12,\n" +
 	"\x0ftombstones_from\x18\n" +
 	" \x01(\x04H\x00R\x0etombstonesFrom\x88\x01\x01\x12\x18\n" +
-	"\ahistory\x18\v \x01(\tR\ahistory\x12 \n" +
-	"\tcaught_up\x18\x1e \x01(\bH\x01R\bcaughtUp\x88\x01\x01\x12\x16\n" +
+	"\ahistory\x18\v \x01(\tR\ahistory\x12\x1f\n" +
+	"\bbackward\x18\f \x01(\bH\x01R\bbackward\x88\x01\x01\x12 \n" +
+	"\tcaught_up\x18\x1e \x01(\bH\x02R\bcaughtUp\x88\x01\x01\x12\x16\n" +
 	"\x06closed\x18\x1f \x01(\bR\x06closed\x12!\n" +
 	"\flarge_values\x18  \x01(\bR\vlargeValuesB\x12\n" +
-	"\x10_tombstones_fromB\f\n" +
+	"\x10_tombstones_fromB\v\n" +
+	"\t_backwardB\f\n" +
 	"\n" +
 	"_caught_up\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +

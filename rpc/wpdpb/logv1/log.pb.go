@@ -82,7 +82,8 @@ const (
 	ReadFrom_READ_FROM_TAIL ReadFrom = 2
 	// The LSN that is value.
 	ReadFrom_READ_FROM_LSN ReadFrom = 3
-	// As many entries before the tail as value says, or the first left.
+	// As many entries before the tail as value says, or the first left. Markers, aborted entries and
+	// those that compaction by key has removed do not count.
 	ReadFrom_READ_FROM_LAST ReadFrom = 4
 	// The first entry appended at time_micros or later.
 	ReadFrom_READ_FROM_TIME ReadFrom = 5
@@ -3730,9 +3731,14 @@ type ReadRequest struct {
 	// Without follow, fail with ERROR_REASON_INVALID if the log's restore has not finished.
 	WholeLog bool `protobuf:"varint,13,opt,name=whole_log,json=wholeLog,proto3" json:"whole_log,omitempty"`
 	// As in ReadEntriesRequest.
-	WholeTopic    bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WholeTopic bool `protobuf:"varint,14,opt,name=whole_topic,json=wholeTopic,proto3" json:"whole_topic,omitempty"`
+	// As in ReadEntriesRequest. Each chunk or loss ends where the one before it began. The batches
+	// of a chunk are in ascending order.
+	Backward bool `protobuf:"varint,15,opt,name=backward,proto3" json:"backward,omitempty"`
+	// READ_FROM_LAST does not count the chunks of large values. They are sent all the same.
+	LastOmitsChunks bool `protobuf:"varint,16,opt,name=last_omits_chunks,json=lastOmitsChunks,proto3" json:"last_omits_chunks,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -3859,6 +3865,20 @@ func (x *ReadRequest) GetWholeLog() bool {
 func (x *ReadRequest) GetWholeTopic() bool {
 	if x != nil {
 		return x.WholeTopic
+	}
+	return false
+}
+
+func (x *ReadRequest) GetBackward() bool {
+	if x != nil {
+		return x.Backward
+	}
+	return false
+}
+
+func (x *ReadRequest) GetLastOmitsChunks() bool {
+	if x != nil {
+		return x.LastOmitsChunks
 	}
 	return false
 }
@@ -3994,7 +4014,9 @@ type ReadStart struct {
 	// As in HelloResponse. The read goes on, but another node would probably be faster.
 	Sick bool `protobuf:"varint,4,opt,name=sick,proto3" json:"sick,omitempty"`
 	// As in ReadChunk.
-	History       string `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	History string `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	// As in the request. A node of an earlier release leaves it absent, and ignores last_omits_chunks too.
+	Backward      *bool `protobuf:"varint,6,opt,name=backward,proto3,oneof" json:"backward,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4062,6 +4084,13 @@ func (x *ReadStart) GetHistory() string {
 		return x.History
 	}
 	return ""
+}
+
+func (x *ReadStart) GetBackward() bool {
+	if x != nil && x.Backward != nil {
+		return *x.Backward
+	}
+	return false
 }
 
 // ReadChunk begins a run of batches. The first may begin before from_lsn, the
@@ -4541,7 +4570,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
 	"durability\x12 \n" +
-	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xb3\x03\n" +
+	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xfb\x03\n" +
 	"\vReadRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12(\n" +
 	"\x04from\x18\x02 \x01(\x0e2\x14.wpd.log.v1.ReadFromR\x04from\x12\x14\n" +
@@ -4559,20 +4588,24 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vuncommitted\x18\f \x01(\bR\vuncommitted\x12\x1b\n" +
 	"\twhole_log\x18\r \x01(\bR\bwholeLog\x12\x1f\n" +
 	"\vwhole_topic\x18\x0e \x01(\bR\n" +
-	"wholeTopic\"\xb3\x01\n" +
+	"wholeTopic\x12\x1a\n" +
+	"\bbackward\x18\x0f \x01(\bR\bbackward\x12*\n" +
+	"\x11last_omits_chunks\x18\x10 \x01(\bR\x0flastOmitsChunks\"\xb3\x01\n" +
 	"\fReadResponse\x12-\n" +
 	"\x05start\x18\x01 \x01(\v2\x15.wpd.log.v1.ReadStartH\x00R\x05start\x12-\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.wpd.log.v1.ReadChunkH\x00R\x05chunk\x12\x14\n" +
 	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12'\n" +
 	"\x04loss\x18\x04 \x01(\v2\x11.wpd.log.v1.ErrorH\x00R\x04lossB\x06\n" +
-	"\x04kind\"\x98\x01\n" +
+	"\x04kind\"\xc6\x01\n" +
 	"\tReadStart\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vwriter_addr\x18\x02 \x01(\tR\n" +
 	"writerAddr\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04sick\x18\x04 \x01(\bR\x04sick\x12\x18\n" +
-	"\ahistory\x18\x05 \x01(\tR\ahistory\"\xda\x01\n" +
+	"\ahistory\x18\x05 \x01(\tR\ahistory\x12\x1f\n" +
+	"\bbackward\x18\x06 \x01(\bH\x00R\bbackward\x88\x01\x01B\v\n" +
+	"\t_backward\"\xda\x01\n" +
 	"\tReadChunk\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x19\n" +
@@ -4782,6 +4815,7 @@ func file_wpd_log_v1_log_proto_init() {
 		(*ReadResponse_Data)(nil),
 		(*ReadResponse_Loss)(nil),
 	}
+	file_wpd_log_v1_log_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

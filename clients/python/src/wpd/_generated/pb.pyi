@@ -944,7 +944,7 @@ class AppendIfResponse(_message.Message):
     def __init__(self, from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., incarnation: _Optional[int] = ..., log_id: _Optional[int] = ...) -> None: ...
 
 class ReadEntriesRequest(_message.Message):
-    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from", "whole_topic", "report_caught_up")
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "large_values", "strict", "tombstones_from", "whole_topic", "backward", "report_caught_up")
     LOG_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
@@ -959,6 +959,7 @@ class ReadEntriesRequest(_message.Message):
     STRICT_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     WHOLE_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    BACKWARD_FIELD_NUMBER: _ClassVar[int]
     REPORT_CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     log: str
     log_id: int
@@ -974,11 +975,12 @@ class ReadEntriesRequest(_message.Message):
     strict: bool
     tombstones_from: int
     whole_topic: bool
+    backward: bool
     report_caught_up: bool
-    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ...) -> None: ...
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., large_values: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_topic: _Optional[bool] = ..., backward: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ...) -> None: ...
 
 class ReadEntriesResponse(_message.Message):
-    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from", "history", "caught_up", "closed")
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "incarnation", "cleaned", "large_values", "log_id", "tombstones_from", "history", "backward", "caught_up", "closed")
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
@@ -988,6 +990,7 @@ class ReadEntriesResponse(_message.Message):
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    BACKWARD_FIELD_NUMBER: _ClassVar[int]
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
@@ -999,9 +1002,10 @@ class ReadEntriesResponse(_message.Message):
     log_id: int
     tombstones_from: int
     history: str
+    backward: bool
     caught_up: bool
     closed: bool
-    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., large_values: _Optional[bool] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., backward: _Optional[bool] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ...) -> None: ...
 
 class CheckFencesRequest(_message.Message):
     __slots__ = ("claims", "confirm")
@@ -1040,7 +1044,7 @@ class FenceFailure(_message.Message):
     def __init__(self, index: _Optional[int] = ..., error: _Optional[_Union[Error, _Mapping]] = ...) -> None: ...
 
 class FilterEntriesRequest(_message.Message):
-    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "where", "count_only", "strict", "tombstones_from", "whole_log", "whole_topic", "report_caught_up", "large_values")
+    __slots__ = ("log", "log_id", "from_", "value", "time_micros", "to_lsn", "until_micros", "limit", "follow", "level", "where", "count_only", "strict", "tombstones_from", "whole_log", "whole_topic", "backward", "report_caught_up", "large_values")
     LOG_FIELD_NUMBER: _ClassVar[int]
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
@@ -1057,6 +1061,7 @@ class FilterEntriesRequest(_message.Message):
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     WHOLE_LOG_FIELD_NUMBER: _ClassVar[int]
     WHOLE_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    BACKWARD_FIELD_NUMBER: _ClassVar[int]
     REPORT_CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
     log: str
@@ -1075,12 +1080,13 @@ class FilterEntriesRequest(_message.Message):
     tombstones_from: int
     whole_log: bool
     whole_topic: bool
+    backward: bool
     report_caught_up: bool
     large_values: bool
-    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., where: _Optional[str] = ..., count_only: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_log: _Optional[bool] = ..., whole_topic: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
+    def __init__(self, log: _Optional[str] = ..., log_id: _Optional[int] = ..., from_: _Optional[_Union[ReadFrom, str]] = ..., value: _Optional[int] = ..., time_micros: _Optional[int] = ..., to_lsn: _Optional[int] = ..., until_micros: _Optional[int] = ..., limit: _Optional[int] = ..., follow: _Optional[bool] = ..., level: _Optional[_Union[Level, _Mapping]] = ..., where: _Optional[str] = ..., count_only: _Optional[bool] = ..., strict: _Optional[bool] = ..., tombstones_from: _Optional[int] = ..., whole_log: _Optional[bool] = ..., whole_topic: _Optional[bool] = ..., backward: _Optional[bool] = ..., report_caught_up: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
 
 class FilterEntriesResponse(_message.Message):
-    __slots__ = ("entries", "next_lsn", "tail_lsn", "counts", "age_micros", "warnings", "incarnation", "cleaned", "log_id", "tombstones_from", "history", "caught_up", "closed", "large_values")
+    __slots__ = ("entries", "next_lsn", "tail_lsn", "counts", "age_micros", "warnings", "incarnation", "cleaned", "log_id", "tombstones_from", "history", "backward", "caught_up", "closed", "large_values")
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
     TAIL_LSN_FIELD_NUMBER: _ClassVar[int]
@@ -1092,6 +1098,7 @@ class FilterEntriesResponse(_message.Message):
     LOG_ID_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONES_FROM_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    BACKWARD_FIELD_NUMBER: _ClassVar[int]
     CAUGHT_UP_FIELD_NUMBER: _ClassVar[int]
     CLOSED_FIELD_NUMBER: _ClassVar[int]
     LARGE_VALUES_FIELD_NUMBER: _ClassVar[int]
@@ -1106,10 +1113,11 @@ class FilterEntriesResponse(_message.Message):
     log_id: int
     tombstones_from: int
     history: str
+    backward: bool
     caught_up: bool
     closed: bool
     large_values: bool
-    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., counts: _Optional[_Union[FilterCounts, _Mapping]] = ..., age_micros: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
+    def __init__(self, entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., next_lsn: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., counts: _Optional[_Union[FilterCounts, _Mapping]] = ..., age_micros: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., cleaned: _Optional[_Union[CleanedPart, _Mapping]] = ..., log_id: _Optional[int] = ..., tombstones_from: _Optional[int] = ..., history: _Optional[str] = ..., backward: _Optional[bool] = ..., caught_up: _Optional[bool] = ..., closed: _Optional[bool] = ..., large_values: _Optional[bool] = ...) -> None: ...
 
 class FilterCounts(_message.Message):
     __slots__ = ("scanned", "scanned_bytes", "matched", "missing_field", "not_json", "failed")

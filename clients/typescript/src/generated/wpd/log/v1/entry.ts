@@ -123,6 +123,7 @@ export interface ReadEntriesRequest {
   strict?: boolean | undefined;
   tombstonesFrom: bigint;
   wholeTopic: boolean;
+  backward: boolean;
   reportCaughtUp: boolean;
 }
 
@@ -136,6 +137,7 @@ export interface ReadEntriesResponse {
   logId: bigint;
   tombstonesFrom?: bigint | undefined;
   history: string;
+  backward?: boolean | undefined;
   caughtUp?: boolean | undefined;
   closed: boolean;
 }
@@ -1585,6 +1587,7 @@ function createBaseReadEntriesRequest(): ReadEntriesRequest {
     strict: undefined,
     tombstonesFrom: 0n,
     wholeTopic: false,
+    backward: false,
     reportCaughtUp: false,
   };
 }
@@ -1653,6 +1656,9 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
     }
     if (message.wholeTopic !== false) {
       writer.uint32(112).bool(message.wholeTopic);
+    }
+    if (message.backward !== false) {
+      writer.uint32(120).bool(message.backward);
     }
     if (message.reportCaughtUp !== false) {
       writer.uint32(240).bool(message.reportCaughtUp);
@@ -1785,6 +1791,14 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
             message.wholeTopic = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -1830,6 +1844,7 @@ export const ReadEntriesRequest: MessageFns<ReadEntriesRequest> = {
       ? BigInt(object.tombstonesFrom)
       : 0n;
     message.wholeTopic = object.wholeTopic ?? false;
+    message.backward = object.backward ?? false;
     message.reportCaughtUp = object.reportCaughtUp ?? false;
     return message;
   },
@@ -1846,6 +1861,7 @@ function createBaseReadEntriesResponse(): ReadEntriesResponse {
     logId: 0n,
     tombstonesFrom: undefined,
     history: "",
+    backward: undefined,
     caughtUp: undefined,
     closed: false,
   };
@@ -1894,6 +1910,9 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
     }
     if (message.history !== "") {
       writer.uint32(74).string(message.history);
+    }
+    if (message.backward !== undefined) {
+      writer.uint32(80).bool(message.backward);
     }
     if (message.caughtUp !== undefined) {
       writer.uint32(240).bool(message.caughtUp);
@@ -1989,6 +2008,14 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
             message.history = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -2037,6 +2064,7 @@ export const ReadEntriesResponse: MessageFns<ReadEntriesResponse> = {
       ? BigInt(object.tombstonesFrom)
       : undefined;
     message.history = object.history ?? "";
+    message.backward = object.backward ?? undefined;
     message.caughtUp = object.caughtUp ?? undefined;
     message.closed = object.closed ?? false;
     return message;

@@ -27,6 +27,7 @@ export interface FilterEntriesRequest {
   tombstonesFrom: bigint;
   wholeLog: boolean;
   wholeTopic: boolean;
+  backward: boolean;
   reportCaughtUp: boolean;
   largeValues: boolean;
 }
@@ -43,6 +44,7 @@ export interface FilterEntriesResponse {
   logId: bigint;
   tombstonesFrom?: bigint | undefined;
   history: string;
+  backward?: boolean | undefined;
   caughtUp?: boolean | undefined;
   closed: boolean;
   largeValues: boolean;
@@ -75,6 +77,7 @@ function createBaseFilterEntriesRequest(): FilterEntriesRequest {
     tombstonesFrom: 0n,
     wholeLog: false,
     wholeTopic: false,
+    backward: false,
     reportCaughtUp: false,
     largeValues: false,
   };
@@ -150,6 +153,9 @@ export const FilterEntriesRequest: MessageFns<FilterEntriesRequest> = {
     }
     if (message.wholeTopic !== false) {
       writer.uint32(128).bool(message.wholeTopic);
+    }
+    if (message.backward !== false) {
+      writer.uint32(136).bool(message.backward);
     }
     if (message.reportCaughtUp !== false) {
       writer.uint32(240).bool(message.reportCaughtUp);
@@ -301,6 +307,14 @@ export const FilterEntriesRequest: MessageFns<FilterEntriesRequest> = {
             message.wholeTopic = reader.bool();
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -356,6 +370,7 @@ export const FilterEntriesRequest: MessageFns<FilterEntriesRequest> = {
       : 0n;
     message.wholeLog = object.wholeLog ?? false;
     message.wholeTopic = object.wholeTopic ?? false;
+    message.backward = object.backward ?? false;
     message.reportCaughtUp = object.reportCaughtUp ?? false;
     message.largeValues = object.largeValues ?? false;
     return message;
@@ -375,6 +390,7 @@ function createBaseFilterEntriesResponse(): FilterEntriesResponse {
     logId: 0n,
     tombstonesFrom: undefined,
     history: "",
+    backward: undefined,
     caughtUp: undefined,
     closed: false,
     largeValues: false,
@@ -433,6 +449,9 @@ export const FilterEntriesResponse: MessageFns<FilterEntriesResponse> = {
     }
     if (message.history !== "") {
       writer.uint32(90).string(message.history);
+    }
+    if (message.backward !== undefined) {
+      writer.uint32(96).bool(message.backward);
     }
     if (message.caughtUp !== undefined) {
       writer.uint32(240).bool(message.caughtUp);
@@ -547,6 +566,14 @@ export const FilterEntriesResponse: MessageFns<FilterEntriesResponse> = {
             message.history = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
           case 30: {
             if (tag !== 240) {
               break;
@@ -607,6 +634,7 @@ export const FilterEntriesResponse: MessageFns<FilterEntriesResponse> = {
       ? BigInt(object.tombstonesFrom)
       : undefined;
     message.history = object.history ?? "";
+    message.backward = object.backward ?? undefined;
     message.caughtUp = object.caughtUp ?? undefined;
     message.closed = object.closed ?? false;
     message.largeValues = object.largeValues ?? false;

@@ -391,6 +391,8 @@ export interface ReadRequest {
   uncommitted: boolean;
   wholeLog: boolean;
   wholeTopic: boolean;
+  backward: boolean;
+  lastOmitsChunks: boolean;
 }
 
 export interface ReadResponse {
@@ -406,6 +408,7 @@ export interface ReadStart {
   incarnation: bigint;
   sick: boolean;
   history: string;
+  backward?: boolean | undefined;
 }
 
 export interface ReadChunk {
@@ -5518,6 +5521,8 @@ function createBaseReadRequest(): ReadRequest {
     uncommitted: false,
     wholeLog: false,
     wholeTopic: false,
+    backward: false,
+    lastOmitsChunks: false,
   };
 }
 
@@ -5582,6 +5587,12 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     }
     if (message.wholeTopic !== false) {
       writer.uint32(112).bool(message.wholeTopic);
+    }
+    if (message.backward !== false) {
+      writer.uint32(120).bool(message.backward);
+    }
+    if (message.lastOmitsChunks !== false) {
+      writer.uint32(128).bool(message.lastOmitsChunks);
     }
     return writer;
   },
@@ -5711,6 +5722,22 @@ export const ReadRequest: MessageFns<ReadRequest> = {
             message.wholeTopic = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.lastOmitsChunks = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5746,6 +5773,8 @@ export const ReadRequest: MessageFns<ReadRequest> = {
     message.uncommitted = object.uncommitted ?? false;
     message.wholeLog = object.wholeLog ?? false;
     message.wholeTopic = object.wholeTopic ?? false;
+    message.backward = object.backward ?? false;
+    message.lastOmitsChunks = object.lastOmitsChunks ?? false;
     return message;
   },
 };
@@ -5846,7 +5875,7 @@ export const ReadResponse: MessageFns<ReadResponse> = {
 };
 
 function createBaseReadStart(): ReadStart {
-  return { position: 0n, writerAddr: "", incarnation: 0n, sick: false, history: "" };
+  return { position: 0n, writerAddr: "", incarnation: 0n, sick: false, history: "", backward: undefined };
 }
 
 export const ReadStart: MessageFns<ReadStart> = {
@@ -5871,6 +5900,9 @@ export const ReadStart: MessageFns<ReadStart> = {
     }
     if (message.history !== "") {
       writer.uint32(42).string(message.history);
+    }
+    if (message.backward !== undefined) {
+      writer.uint32(48).bool(message.backward);
     }
     return writer;
   },
@@ -5928,6 +5960,14 @@ export const ReadStart: MessageFns<ReadStart> = {
             message.history = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.backward = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5952,6 +5992,7 @@ export const ReadStart: MessageFns<ReadStart> = {
       : 0n;
     message.sick = object.sick ?? false;
     message.history = object.history ?? "";
+    message.backward = object.backward ?? undefined;
     return message;
   },
 };
