@@ -119,7 +119,7 @@ export class AppendSession {
         this.end(thrown as Error);
       }
     };
-    const stream = node.duplex(entryService.appendStream, receive, this.#attempts.signal);
+    const stream = node.duplex(entryService.appendStream, receive, this.#attempts);
     const open = { log: "", logId: log.id, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume };
     stream.send(entryService.appendStream.encode({ open }));
     const end = await stream.ended;

@@ -43,8 +43,8 @@ export class AtomicAppender {
     const policy = { what: "append atomically", signal, after, conclusive: ["TAIL"] };
     try {
       const response = await repeat(this.#nodes, policy, async (node, attempts) => {
-        if (size <= unaryBytesMax) return node.unary(transactionService.appendAtomic, request, attempts.signal);
-        const { appended } = await node.upload(transactionService.appendAtomicStream, piecesOf(request), attempts.signal);
+        if (size <= unaryBytesMax) return node.unary(transactionService.appendAtomic, request, attempts);
+        const { appended } = await node.upload(transactionService.appendAtomicStream, piecesOf(request), attempts);
         return required(appended, "the LSNs");
       });
       return response.parts.map(({ fromLsn, toLsn }) => ({ fromLsn, toLsn }));

@@ -18,6 +18,8 @@ const warnAfterMs = 10_000;
 
 /** The attempts of one call. Its owner must end it, or declare it with `using`. */
 export class Attempts {
+  /** Of the present attempt. */
+  token: string | undefined;
   readonly #nodes: Nodes;
   readonly #what: string;
   readonly #timeoutMs: number;
@@ -48,19 +50,27 @@ export class Attempts {
   async node(kind: "stream" | "short call" = "stream"): Promise<Connection> {
     this.signal.throwIfAborted();
     this.#node?.streams.delete(this);
+    this.#node = undefined;
+    if (this.#nodes.token) this.token = await this.askForToken();
     const node = kind === "stream" ? this.#nodes.withRoom() : this.#nodes.current;
     if (kind === "stream") node.streams.add(this);
     this.#node = node;
-    if (!node.connected) await node.connect(this.signal);
+    if (!node.connected) await node.hello(this);
     this.signal.throwIfAborted();
     return node;
+  }
+
+  async askForToken(): Promise<string | undefined> {
+    const token = await abortable(Promise.resolve(this.#nodes.token?.()), this.signal);
+    this.signal.throwIfAborted();
+    return token;
   }
 
   /** Makes one attempt of a download. If it is `timed`, each wait for the node counts against the timeout. */
   async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, timed = true): AsyncGenerator<Response, void> {
     if (timed) this.startTimer();
     const node = await this.node();
-    for await (const response of node.download(method, request, this.signal)) {
+    for await (const response of node.download(method, request, this)) {
       this.#failingSince = undefined;
       this.#waitsForProgram = true;
       try {
@@ -101,7 +111,8 @@ export class Attempts {
   async retry(thrown: unknown): Promise<void> {
     this.signal.throwIfAborted();
     if (!(thrown instanceof Failure)) throw thrown;
-    if (!thrown.temporary) throw thrown.toError(this.#what);
+    const hasNewToken = thrown.reason === "UNAUTHENTICATED" && (await this.askForToken()) !== this.token;
+    if (!thrown.temporary && !hasNewToken) throw thrown.toError(this.#what);
     debug("%s: will try again after: %s", this.#what, thrown.message);
     this.#lastFailure = thrown;
     this.#leaveNode();
@@ -135,7 +146,8 @@ export class Attempts {
 
   #timeOut(): void {
     const cause = this.#lastFailure;
-    const last = cause?.message ?? `${this.#node?.address ?? "the node"} does not answer`;
+    const awaited = this.#nodes.token ? "the token's source or the node" : "the node";
+    const last = cause?.message ?? `${this.#node?.address ?? awaited} does not answer`;
     this.#leaveNode();
     this.end(new UnavailableError(`${this.#what}: no progress for ${this.#timeoutMs} ms: ${last}`, { cause }));
   }
@@ -190,7 +202,7 @@ export function call<Request, Response>(
   request: Fields<Request>,
   policy: Policy,
 ): Promise<Response> {
-  return repeat(nodes, policy, (node, { signal }) => node.unary(method, request, signal));
+  return repeat(nodes, policy, (node, attempts) => node.unary(method, request, attempts));
 }
 
 export function unknownOutcome(what: string, cause: unknown): UnknownOutcomeError {

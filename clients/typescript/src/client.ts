@@ -4,6 +4,7 @@ import { call } from "./attempts.js";
 import type { AppendResult } from "./entries.js";
 import { isRefusal, unlessGone } from "./failure.js";
 import type { LogConfig } from "./generated/wpd/log/v1/log.js";
+import { type LinkOptions, LinkSigner } from "./links.js";
 import { infoOf, Log, type LogInfo } from "./log.js";
 import { type ConnectOptions, Nodes } from "./nodes.js";
 import { PrefixReader, type ReadPrefixOptions } from "./prefix-reader.js";
@@ -46,12 +47,14 @@ export async function connect(addresses: string | readonly string[], options: Co
 export class Client {
   readonly #nodes: Nodes;
   readonly #atomic: AtomicAppender;
+  readonly #links: LinkSigner;
   readonly #writers = new Set<Writer>();
 
   /** @internal */
   constructor(nodes: Nodes) {
     this.#nodes = nodes;
     this.#atomic = new AtomicAppender(nodes);
+    this.#links = new LinkSigner(nodes);
   }
 
   /** Creates a log. Without `existOk`, it rejects with an ExistsError if the name is taken. */
@@ -110,6 +113,16 @@ export class Client {
   /** Returns an iterator over the entries of all logs whose names begin with the prefix. */
   readPrefix(prefix: string, options: ReadPrefixOptions = {}): PrefixReader {
     return new PrefixReader(this.#nodes, prefix, options);
+  }
+
+  /** Returns a URL with which a browser can read one log for a time. `baseUrl` is where the browser reaches the HTTP API. */
+  link(baseUrl: string, name: string, options: LinkOptions = {}): Promise<string> {
+    return this.#links.link(baseUrl, "log", name, options);
+  }
+
+  /** Is like link, for all logs whose names begin with the prefix. */
+  prefixLink(baseUrl: string, prefix: string, options: LinkOptions = {}): Promise<string> {
+    return this.#links.link(baseUrl, "prefix", prefix, options);
   }
 
   /** Closes the open writers as Writer.close does, and then ends all other calls with the reason CLOSED. */

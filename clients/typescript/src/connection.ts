@@ -24,8 +24,12 @@ export const channelOptions: grpc.ChannelOptions = {
 
 export interface Credentials {
   channel: grpc.ChannelCredentials;
-  metadata: grpc.Metadata;
   options: grpc.ChannelOptions;
+}
+
+export interface Attempt {
+  readonly signal: AbortSignal;
+  readonly token: string | undefined;
 }
 
 /** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
@@ -52,11 +56,10 @@ export class Connection {
   }
 
   /** Connects with a call that changes nothing. If that fails, the caller knows that its own request was not sent. */
-  async connect(signal: AbortSignal): Promise<void> {
+  async hello(attempt: Attempt) {
     const client = this.#client;
-    const deadline = Date.now() + connectTimeoutMs;
     try {
-      await this.unary(logService.hello, {}, signal, { deadline });
+      return await this.unary(logService.hello, {}, attempt, { deadline: Date.now() + connectTimeoutMs });
     } catch (thrown) {
       if (!(thrown instanceof Failure)) throw thrown;
       // grpc-js would wait for this handshake for ever, even if the node's host is gone.
@@ -67,17 +70,12 @@ export class Connection {
     }
   }
 
-  async unary<Request, Response>(
-    method: Method<Request, Response>,
-    request: Fields<Request>,
-    signal: AbortSignal,
-    options: grpc.CallOptions = {},
-  ): Promise<Response> {
+  async unary<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt, options = {}): Promise<Response> {
     const { path, encode, decode } = method;
     return new Promise((resolve, reject) => {
       const done = this.#callback(resolve, reject);
-      const call = this.#client.makeUnaryRequest(path, encode, decode, method.create(request), this.#credentials.metadata, options, done);
-      cancelOnAbort(call, signal);
+      const call = this.#client.makeUnaryRequest(path, encode, decode, method.create(request), metadataOf(attempt), options, done);
+      cancelOnAbort(call, attempt.signal);
     });
   }
 
@@ -85,14 +83,10 @@ export class Connection {
    * Yields the responses. It receives at most 16 of them ahead of the caller.
    * An error overtakes those that wait in the connection behind them.
    */
-  async *download<Request, Response>(
-    method: Method<Request, Response>,
-    request: Fields<Request>,
-    signal: AbortSignal,
-  ): AsyncGenerator<Response, void> {
+  async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt): AsyncGenerator<Response, void> {
     const { path, encode, decode } = method;
-    const call = this.#client.makeServerStreamRequest(path, encode, decode, method.create(request), this.#credentials.metadata);
-    const ended = this.#watch(call, signal);
+    const call = this.#client.makeServerStreamRequest(path, encode, decode, method.create(request), metadataOf(attempt));
+    const ended = this.#watch(call, attempt.signal);
     let wake = ignore;
     call.on("readable", () => wake());
     call.on("end", () => wake());
@@ -114,12 +108,12 @@ export class Connection {
   async upload<Request, Response>(
     method: Method<Request, Response>,
     requests: Iterator<Fields<Request>> | AsyncIterator<Fields<Request>>,
-    signal: AbortSignal,
+    attempt: Attempt,
   ): Promise<Response> {
     const { path, encode, decode } = method;
     return new Promise((resolve, reject) => {
-      const call = this.#client.makeClientStreamRequest(path, encode, decode, this.#credentials.metadata, this.#callback(resolve, reject));
-      cancelOnAbort(call, signal);
+      const call = this.#client.makeClientStreamRequest(path, encode, decode, metadataOf(attempt), this.#callback(resolve, reject));
+      cancelOnAbort(call, attempt.signal);
       const ended = new AbortController();
       call.once("status", () => ended.abort());
 
@@ -140,9 +134,9 @@ export class Connection {
   }
 
   /** Opens a stream that takes encoded requests. Responses go to `receive` at once, so that an error rarely overtakes them. */
-  duplex<Request, Response>(method: Method<Request, Response>, receive: (response: Response) => void, signal: AbortSignal) {
-    const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, this.#credentials.metadata);
-    const status = this.#watch(call, signal);
+  duplex<Request, Response>(method: Method<Request, Response>, receive: (response: Response) => void, attempt: Attempt) {
+    const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, metadataOf(attempt));
+    const status = this.#watch(call, attempt.signal);
     call.on("data", receive);
     const drained = new Promise((resolve) => call.once("end", resolve));
     return {
@@ -173,6 +167,12 @@ export class Connection {
       });
     });
   }
+}
+
+function metadataOf({ token }: Attempt): grpc.Metadata {
+  const metadata = new grpc.Metadata();
+  if (token !== undefined) metadata.set("authorization", `Bearer ${token}`);
+  return metadata;
 }
 
 function cancelOnAbort(call: grpc.Call, signal: AbortSignal): void {

@@ -6,6 +6,7 @@ export type { CallOptions, FreshOptions } from "./arguments.js";
 export type { AtomicPart } from "./atomic.js";
 export type { Cursor } from "./cursors.js";
 export type { AppendResult, Bytes, Entry, Header, NewEntry, Position } from "./entries.js";
+export type { LinkOptions } from "./links.js";
 export type { Log, LogInfo } from "./log.js";
 export type { ConnectOptions } from "./nodes.js";
 export type { DeletedLog, PrefixEntry, PrefixPage, PrefixTrim } from "./prefix-page.js";

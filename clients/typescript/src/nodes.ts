@@ -6,10 +6,13 @@ import { Connection, type Credentials } from "./connection.js";
 import type { Bytes } from "./entries.js";
 import { RefusedError } from "./errors.js";
 import { TailStarts } from "./tail-starts.js";
+import { type TokenSource, tokenSourceOf } from "./tokens.js";
 
 export interface ConnectOptions extends CallOptions {
-  /** A token's secret. Without TLS, it is sent only to the loopback. */
-  token?: string | undefined;
+  /** A token's secret, or a function that is asked for it before each attempt of a call. Without TLS, it is sent only to the loopback. */
+  token?: string | TokenSource | undefined;
+  /** The path of a file with the token. It is read again for each attempt. */
+  tokenFile?: string | undefined;
   /** `true` trusts the authorities that Node.js trusts. `ca`, `cert` and `key` are PEM text, not paths. */
   tls?: boolean | { ca?: Bytes | undefined; cert?: Bytes | undefined; key?: Bytes | undefined; serverName?: string | undefined } | undefined;
   /** How long a call is repeated without progress before it fails. The default is a minute. */
@@ -23,6 +26,7 @@ const warningIntervalMs = 60_000;
 /** The nodes of a client. All calls go to one of them until it fails. */
 export class Nodes {
   readonly timeoutMs: number;
+  readonly token: TokenSource | undefined;
   readonly tailStarts = new TailStarts();
   readonly #credentials: Credentials;
   /** For each node, its first connection and those that further streams have needed. */
@@ -32,12 +36,13 @@ export class Nodes {
   #warnedAt = -Infinity;
 
   constructor(addresses: string | readonly string[], options: ConnectOptions) {
-    checkOptions(options, "token", "tls", "timeoutMs");
+    checkOptions(options, "token", "tokenFile", "tls", "timeoutMs");
     this.timeoutMs = checkInteger("timeoutMs", options.timeoutMs ?? 60_000, 1, 2 ** 31 - 1);
     const list = parseAddresses(addresses);
+    this.token = tokenSourceOf(options);
     this.#credentials = credentialsOf(options);
     const remote = list.find((address) => !isLoopback(address));
-    if (options.token !== undefined && !options.tls && remote !== undefined) {
+    if (this.token && !options.tls && remote !== undefined) {
       throw new TypeError(`a token for ${remote} needs the option tls: without it, tokens are sent only to the loopback`);
     }
     this.#connections = list.map((address) => [new Connection(address, this.#credentials)]);
@@ -103,15 +108,8 @@ function isLoopback(address: string): boolean {
   return host === "localhost" || host === "[::1]" || (isIPv4(host) && host.startsWith("127."));
 }
 
-function credentialsOf({ token, tls = false }: ConnectOptions): Credentials {
-  const metadata = new grpc.Metadata();
-  if (token !== undefined) {
-    // The message does not show the value, which is a secret.
-    const secret = typeof token === "string" ? token.trim() : "";
-    if (!/^[!-~]+$/.test(secret)) throw new TypeError("token must be a string of printable ASCII characters, without spaces");
-    metadata.set("authorization", `Bearer ${secret}`);
-  }
-  if (tls === false) return { channel: grpc.credentials.createInsecure(), metadata, options: {} };
+function credentialsOf({ tls = false }: ConnectOptions): Credentials {
+  if (tls === false) return { channel: grpc.credentials.createInsecure(), options: {} };
 
   const settings = tls === true ? {} : tls;
   checkFields("tls", settings, ["ca", "cert", "key", "serverName"]);
@@ -121,7 +119,7 @@ function credentialsOf({ token, tls = false }: ConnectOptions): Credentials {
   if (serverName !== undefined) options["grpc.ssl_target_name_override"] = checkString("tls.serverName", serverName);
   const channel = grpc.credentials.createSsl(pem("tls.ca", ca), pem("tls.key", key), pem("tls.cert", cert));
   mendHandshakes(channel);
-  return { channel, metadata, options };
+  return { channel, options };
 }
 
 /** Corrects two things in the TLS handshakes of grpc-js, for which it has no options. */

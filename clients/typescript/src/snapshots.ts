@@ -67,7 +67,7 @@ export async function saveSnapshot(nodes: Nodes, log: LogRef, source: SnapshotSo
     }
     const pending = requests();
     try {
-      await node.upload(transferService.writeSnapshot, pending, attempts.signal);
+      await node.upload(transferService.writeSnapshot, pending, attempts);
     } catch (thrown) {
       if (thrown instanceof Failure) {
         thrown.inDoubt &&= upload.complete; // an upload without its last message never counts

@@ -79,7 +79,7 @@ test("a worker thread appends and ends, beside one that is terminated", async (t
 test("a handler of SIGTERM that closes the client gets the last answers, and the program ends", async (t) => {
   async function afterSignal() {
     running.child.kill("SIGTERM");
-    await once(running.child.stdout as NodeJS.ReadableStream, "data");
+    await once(running.child.stdout ?? assert.fail(), "data");
   }
   const { address } = await startFake(t, { appendStream: appendStream(afterSignal), readEntries: () => undefined });
   const program = `
