@@ -6,6 +6,9 @@ dependencies:
   - grpcio=1.78.1
   - grpcio-tools=1.78.1
   - protobuf=6.33.5
+  - pyjwt=2.15.1
+  - cryptography=50.0.1
+  - gevent=25.9.1
   - pip
   - python-build=1.4.0
   - hatchling=1.29.0
