@@ -78,10 +78,10 @@ const (
 )
 
 // CreateToken creates a token, and returns it with its secret. The secret is generated in this
-// process and only its hash is sent, so it cannot be shown again. The secret is empty if the token
-// is for a client certificate, a claim or a user. For a user, only a salted verifier of the
-// password is sent. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError. After ErrUncertain,
-// revoke the name and try again.
+// process and only its hash and the public key of its links are sent, so it cannot be shown again.
+// The secret is empty if the token is for a client certificate, a claim or a user. For a user,
+// only a salted verifier of the password is sent. Errors: ErrExists, ErrInvalid, *LimitError,
+// *LevelError. After ErrUncertain, revoke the name and try again.
 func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfig) (Token, string, error) {
 	if config.Certificate != "" || config.User != "" || config.Password != "" || config.Claim != "" {
 		t, err := c.createLogin(ctx, name, config)
@@ -91,12 +91,17 @@ func (c *Client) CreateToken(ctx context.Context, name string, config TokenConfi
 		return Token{}, "", err
 	}
 	var text string
-	var hash []byte
+	var hash, linkKey []byte
 	if !config.ClientCertificate {
 		text = secret.New()
 		hash = []byte(secret.Hash(text))
+		key, err := secret.NewLinkKey(text)
+		if err != nil {
+			return Token{}, "", err
+		}
+		linkKey = key.Public()
 	}
-	t, err := c.service.CreateToken(ctx, name, hash, config)
+	t, err := c.service.CreateToken(ctx, name, hash, linkKey, config)
 	if err != nil {
 		return Token{}, "", err
 	}

@@ -28,6 +28,8 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.DeleteLog.time_micros":        LevelDeletedLogs,
 	"wpd.fsm.v1.PurgeTrash.deletions_through": LevelDeletedLogs,
+
+	"wpd.fsm.v1.Token.link_key": LevelLinks,
 }
 
 // LevelError refuses a command before it is proposed: a node may not know it yet, and

@@ -14,11 +14,15 @@ import (
 const (
 	TokensMax      = 10_000 // of a cluster
 	tokenHashBytes = 32
+	linkKeyBytes   = 32
 
 	// A token must fit into recordBytesMax. From level 9 on, there is space for the permission cursor in 64 grants.
 	tokenAllowBytesMaxBelow9 = 3 << 10
 	tokenAllowBytesMax       = tokenAllowBytesMaxBelow9 + 512
 )
+
+// LevelLinks is the feature level from which a token can have a LinkKey.
+const LevelLinks uint64 = 9
 
 // TokenState says whether a token is valid, apart from its expiry.
 type TokenState uint32
@@ -65,6 +69,9 @@ type Token struct {
 	DecoyKey string
 	// Claim is the NAME=VALUE of the OIDC tokens that the token stands for. The state machine does not interpret it.
 	Claim string
+	// LinkKey is the Ed25519 public key that verifies the token's signed links, as raw bytes. Only a token with a
+	// Hash can have one, and no two tokens have the same.
+	LinkKey string
 }
 
 // QuotaError refuses a log whose creator has as many as it may, or a token or a snapshot's metadata if the cluster has.
@@ -119,7 +126,7 @@ func (s *State) createToken(t *Token) error {
 		switch {
 		case sameSecret && x.Name == t.Name && x.State == TokenActive:
 			return nil
-		case sameSecret:
+		case sameSecret, t.LinkKey != "" && x.LinkKey == t.LinkKey:
 			return &InvalidError{Field: "secret", Reason: fmt.Sprintf("is that of token %q", x.Name)}
 		case x.State != TokenRevoked && x.Name == t.Name:
 			return fmt.Errorf("token %q %w", t.Name, ErrExists)
@@ -200,6 +207,8 @@ func (t *Token) check() error {
 	switch {
 	case t.Hash != "" && len(t.Hash) != tokenHashBytes:
 		return &InvalidError{Field: "hash", Reason: fmt.Sprintf("has %d bytes, want %d", len(t.Hash), tokenHashBytes)}
+	case t.LinkKey != "" && (len(t.LinkKey) != linkKeyBytes || t.Hash == ""):
+		return &InvalidError{Field: "link key", Reason: fmt.Sprintf("has %d bytes, want %d and a token with a secret", len(t.LinkKey), linkKeyBytes)}
 	case t.State > TokenRevoked:
 		return &InvalidError{Field: "token", Reason: "is in " + t.State.String()}
 	case t.Name == "":
@@ -225,7 +234,7 @@ func (t *Token) proto() *fsmpb.Token {
 		Name: t.Name, Hash: []byte(t.Hash), Allow: t.Allow, CreatedMicros: int64(t.Created), ExpiresMicros: int64(t.Expires),
 		AppendBytesPerSec: t.AppendBytesPerSec, LogsMax: t.LogsMax, State: uint32(t.State),
 		Changes: t.Changes, Subject: t.Subject, User: t.User, Verifier: []byte(t.Verifier), DecoyKey: []byte(t.DecoyKey),
-		Claim: t.Claim,
+		Claim: t.Claim, LinkKey: []byte(t.LinkKey),
 	}
 }
 
@@ -235,6 +244,6 @@ func tokenOf(p *fsmpb.Token) *Token {
 		Created: fragment.Micros(p.GetCreatedMicros()), Expires: fragment.Micros(p.GetExpiresMicros()),
 		AppendBytesPerSec: p.GetAppendBytesPerSec(), LogsMax: p.GetLogsMax(), State: TokenState(p.GetState()),
 		Changes: p.GetChanges(), Subject: p.GetSubject(), User: p.GetUser(), Verifier: string(p.GetVerifier()), DecoyKey: string(p.GetDecoyKey()),
-		Claim: p.GetClaim(),
+		Claim: p.GetClaim(), LinkKey: string(p.GetLinkKey()),
 	}
 }

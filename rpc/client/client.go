@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/logservice"
@@ -14,7 +15,8 @@ import (
 // answers after several attempts. A call that changes something may return ErrUncertain if the connection broke after
 // it was sent.
 type Service struct {
-	pool *pool
+	pool   *pool
+	signer atomic.Pointer[linkSigner] // of the last link; nil: none
 
 	once sync.Once
 	err  error

@@ -16,12 +16,12 @@ func tokensOf(c *conn) adminv1.TokenServiceClient { return adminv1.NewTokenServi
 func sendable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
 // CreateToken implements logservice.Tokens.
-func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
+func (s *Service) CreateToken(ctx context.Context, name string, secretHash, linkKey []byte, c api.TokenConfig) (api.Token, error) {
 	if c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "" {
 		return api.Token{}, fmt.Errorf("%w: a token with a subject, a claim or a user needs CreateLogin", api.ErrInvalid)
 	}
 	r := &adminv1.CreateTokenRequest{
-		Name: sendable(name), Allow: sendableGrants(c.Allow), SecretHash: secretHash, ClientCertificate: c.ClientCertificate,
+		Name: sendable(name), Allow: sendableGrants(c.Allow), SecretHash: secretHash, LinkKey: linkKey, ClientCertificate: c.ClientCertificate,
 		LifetimeMicros: lifetimeMicros(c.Lifetime), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
 	}
 	m, err := ask(ctx, s.pool, nonIdempotent, r, tokensOf, adminv1.TokenServiceClient.CreateToken)

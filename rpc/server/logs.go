@@ -27,7 +27,7 @@ type logService struct {
 
 func (l *logService) logs() logservice.Router { return l.s.logs }
 
-func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
+func (l *logService) Hello(ctx context.Context, _ *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr, Zone: c.Zone}
 	// Clients up to 0.8.0 send no setting unless the node says that it knows it.
@@ -40,6 +40,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	m.KnowsEncryption = true
 	m.Incarnation = l.s.logs.Incarnation()
 	m.Sick = l.s.logs.Withdrawal().ReadFailure() != nil
+	m.SignsLinks = auth.From(ctx).SignsLinks()
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}

@@ -15,7 +15,7 @@ type tokenService struct {
 }
 
 func (s *tokenService) CreateToken(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
-	t, err := s.tokens.CreateToken(ctx, r.GetName(), r.GetSecretHash(), api.TokenConfig{
+	t, err := s.tokens.CreateToken(ctx, r.GetName(), r.GetSecretHash(), r.GetLinkKey(), api.TokenConfig{
 		Allow: r.GetAllow(), ClientCertificate: r.GetClientCertificate(), AppendBytesPerSec: r.GetAppendBytesPerSec(), LogsMax: r.GetLogsMax(),
 		Lifetime: lifetimeFrom(r.GetLifetimeMicros()),
 	})

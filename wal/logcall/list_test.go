@@ -56,6 +56,7 @@ func (g grants) Tokens() ([]auth.Token, bool) {
 func (grants) LogName(fragment.LogID) (string, bool)        { return "", false }
 func (grants) Confirm(context.Context) error                { return nil }
 func (grants) Confirmed() time.Time                         { return time.Time{} }
+func (grants) ClusterID() string                            { return "" }
 func (grants) SnapshotLogs(fragment.LogID) ([]string, bool) { return nil, false }
 
 func TestListFillsEachPageWithWhatTheCallerMaySee(t *testing.T) {

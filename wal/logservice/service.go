@@ -271,9 +271,9 @@ type Collector interface {
 // Tokens is the management of tokens. A password is never passed on. It is replaced by its verifier, which
 // token.proto describes.
 type Tokens interface {
-	// CreateToken stores a token with the SHA-256 of its secret, which is nil for a client
-	// certificate. Errors: ErrExists, ErrInvalid, *LimitError.
-	CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error)
+	// CreateToken stores a token with the SHA-256 of its secret and the public key of its links. Both are nil
+	// for a client certificate. The key is dropped below feature level 9. Errors: ErrExists, ErrInvalid, *LimitError.
+	CreateToken(ctx context.Context, name string, secretHash, linkKey []byte, c api.TokenConfig) (api.Token, error)
 	// ListTokens returns some of the tokens whose names come after the given one, by name.
 	// An empty page is the end.
 	ListTokens(ctx context.Context, after string) ([]api.Token, error)

@@ -204,7 +204,8 @@ func TestRestoreSuspendsTokens(t *testing.T) {
 		w.Start(0)
 
 		require.NoError(t, w.client(0, w.root()).ResumeToken(w.ctx, "good"))
-		w.client(0, good)
+		_, err = w.client(0, good).Link(w.ctx, linkBase, "a", 0)
+		require.NoError(t, err, "the token has kept the key of its links")
 		_, err = w.dial(0, wpd.WithToken(leaked))
 		require.ErrorIs(t, err, wpd.ErrUnauthenticated)
 		require.ErrorContains(t, err, "suspended")

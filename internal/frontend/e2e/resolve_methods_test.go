@@ -15,6 +15,7 @@ var methodsWithoutLog = map[string][]string{
 	"it calls no service": {"Client.Close", "Client.Service", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
 	"it takes a prefix":   {"Client.Logs", "Client.KnownLogs", "Client.ReadPrefix", "Client.Trash", "Client.KnownTrash", "Client.Usage"},
 	"it names a token":    {"Client.CreateToken", "Client.Tokens", "Client.RevokeToken", "Client.ResumeToken", "Client.SetToken"},
+	"it signs a name":     {"Client.Link", "Client.PrefixLink"},
 	"it is about the cluster": {
 		"Client.GCStatus", "Client.SetGCPaused", "Client.RunGC", "Client.StartGC", "Client.PlanGC", "Client.ResumeRetention",
 		"Client.EmptyTrash", "Client.TrashWindow", "Client.SetTrashWindow",

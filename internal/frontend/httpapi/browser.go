@@ -88,7 +88,8 @@ func (s *Server) checkBrowser(h http.Header, r *http.Request) error {
 	}
 	switch origin := r.Header.Get("Origin"); {
 	case origin == "", origin == originOf(r):
-	case slices.Contains(s.cfg.Origins, origin), slices.Contains(s.cfg.Origins, AnyOrigin):
+	case slices.Contains(s.cfg.Origins, origin), slices.Contains(s.cfg.Origins, AnyOrigin),
+		s.mux.GoesByLink(r): // the page brings its only credential, so its origin decides nothing
 		h.Set("Access-Control-Allow-Origin", origin)
 		h.Set("Access-Control-Expose-Headers", exposedHeaders)
 	default: // with tokens too: a browser sends a client certificate on any page's behalf

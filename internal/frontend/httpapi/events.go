@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/streams"
 )
@@ -48,7 +49,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 		return out.Flush() == nil
 	}
 	f := s.follow(st, state)
-	defer f.stop()
+	defer f.stop(st)
 	for end := time.Now().Add(eventsTimeMax); err == nil; {
 		at, began := c.to, time.Now()
 		sent := send(func() { writeEvents(w, st, c, text, state, cursor) })
@@ -76,12 +77,21 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 			err = errShutdown
 		}
 	}
-	// The client reconnects, and gets the status then. The comment is for people.
-	if !errors.Is(err, api.ErrClosed) {
-		_, why := s.describe(r, err)
+	switch code, why := s.describe(r, err); {
+	case code == http.StatusUnauthorized, code == http.StatusForbidden:
+		send(func() { writeRefusal(w, code, why) })
+	case !errors.Is(err, api.ErrClosed): // the client reconnects, and gets the status then. The comment is for people
 		send(func() { _, _ = fmt.Fprintf(w, ": %q\n\n", why) })
 	}
 	return nil
+}
+
+// writeRefusal tells a follower that its link or token has ended, because an EventSource does not show a status.
+// The event has no id, so the last one stays the place to go on from.
+func writeRefusal(w io.Writer, code int, why string) {
+	_, _ = io.WriteString(w, "event: error\ndata:")
+	_ = jsonlines.NewEncoder(w).Encode(prefixFailure{Error: why, Status: code})
+	_, _ = io.WriteString(w, "\n")
 }
 
 // writeEvents writes a data event for each piece of a chunk, and a control event behind each.

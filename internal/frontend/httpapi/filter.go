@@ -57,7 +57,7 @@ func (s *Server) poll(ctx context.Context, st stream, state streams.Result, q ge
 		return c, state, err
 	}
 	f := s.follow(st, state)
-	defer f.stop()
+	defer f.stop(st)
 	for from, end, over := c.from, time.Now().Add(longPollWait), false; waits() && !over; {
 		at := c.to
 		c.release()

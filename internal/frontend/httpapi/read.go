@@ -171,7 +171,7 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		// endOfRead parses the tag.
 		tag := fmt.Sprintf(`"%s%d:%d:%.1s%.1s%s"`, st.readTagPrefix(), c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed), q.filterTag)
 		h.Set("ETag", tag)
-		h.Set("Cache-Control", s.cacheControl(st, atEnd || held))
+		h.Set("Cache-Control", s.cacheControl(r, st, atEnd || held))
 		if match := r.Header.Get("If-None-Match"); match == "*" || strings.Contains(match, tag) {
 			w.WriteHeader(http.StatusNotModified)
 			return
@@ -185,9 +185,11 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 
 // cacheControl lets caches keep only what cannot change. A response that ends at the tail or at
 // an open transaction is revalidated, and so is one that renews or outlives a time to live.
-func (s *Server) cacheControl(st stream, atEnd bool) string {
+func (s *Server) cacheControl(r *http.Request, st stream, atEnd bool) string {
 	switch {
 	case st.Encrypted: // a cache would keep plain text, also after an erasure
+		return "no-store"
+	case s.mux.GoesByLink(r): // a cache would keep the link, and answer it after its end
 		return "no-store"
 	case atEnd, st.Expiry(1) != 0:
 		return "private, no-cache"

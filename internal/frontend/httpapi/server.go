@@ -175,6 +175,7 @@ func (s *Server) unlessSick(w http.ResponseWriter, r *http.Request, h func(http.
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r = auth.MoveLink(r)
 	next, check := http.Handler(s.mux), s.checkBrowser
 	console := s.cfg.Console != nil && (r.URL.Path == "/ui" || strings.HasPrefix(r.URL.Path, "/ui/"))
 	if console {
@@ -214,6 +215,8 @@ var errShutdown = fmt.Errorf("%w: the node is shutting down", api.ErrUnavailable
 type stream struct {
 	streams.Log
 	name string
+	// renews says that the request renews the log's time to live. A signed link does not.
+	renews bool
 }
 
 // asOf returns the stream with the partitions that its writer knows. This node's metadata may be older.
@@ -249,7 +252,7 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 		if err != nil {
 			return err
 		}
-		st := stream{log, name}
+		st := stream{Log: log, name: name, renews: log.TTL != nil && !auth.From(calling).ByLink()}
 		err = f(calling, st)
 		mayBeReplaced := errors.Is(err, api.ErrDeleted) || errors.Is(err, errOtherLife) || errors.Is(err, errOtherWriter)
 		if fresh || !mayBeReplaced {
@@ -261,7 +264,7 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 // open returns a log and its state as of the call. A read renews its time to live.
 func (s *Server) open(ctx context.Context, name string, read bool) (st stream, state streams.Result, err error) {
 	err = s.on(ctx, name, func(ctx context.Context, found stream) (err error) {
-		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: found.ID, Renew: read && found.TTL != nil})
+		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: found.ID, Renew: read && found.renews})
 		st = found.asOf(state)
 		return err
 	})

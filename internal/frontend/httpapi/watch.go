@@ -17,11 +17,12 @@ const (
 // idle reader so holds no reader of the log, and causes no request to the bucket.
 // Guarded by Server.mu.
 type watch struct {
-	s       *Server
-	readers int
-	state   streams.Result
-	err     error         // final
-	changed chan struct{} // closed and replaced when state or err changes
+	s        *Server
+	readers  int
+	renewers int // the readers that renew the log's time to live
+	state    streams.Result
+	err      error         // final
+	changed  chan struct{} // closed and replaced when state or err changes
 }
 
 // follow joins the watch of a log that was seen in a state. stop must follow.
@@ -37,14 +38,20 @@ func (s *Server) follow(st stream, seen streams.Result) *watch {
 		}
 	}
 	w.readers++
+	if st.renews {
+		w.renewers++
+	}
 	return w
 }
 
-// stop leaves the watch. Its call is not cancelled: a long-polling client is back soon.
-func (w *watch) stop() {
+// stop leaves the watch that st has joined. Its call is not cancelled: a long-polling client is back soon.
+func (w *watch) stop(st stream) {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
 	w.readers--
+	if st.renews {
+		w.renewers--
+	}
 }
 
 func (w *watch) run(st stream, state streams.Result) {
@@ -57,8 +64,11 @@ func (w *watch) run(st stream, state streams.Result) {
 		if st.TTL != nil { // in time to renew it
 			wait = min(wait, max(time.Duration(*st.TTL)*time.Second/3, watchWaitMin))
 		}
+		s.mu.Lock()
+		renew := w.renewers > 0
+		s.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.ctx, wait+callTimeout)
-		next, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil, Wait: wait, Tail: state.Tail})
+		next, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: renew, Wait: wait, Tail: state.Tail})
 		cancel()
 		switch {
 		case err == nil:

@@ -161,6 +161,7 @@ func (m oneToken) Tokens() ([]auth.Token, bool) {
 func (oneToken) LogName(fragment.LogID) (string, bool)        { return "orders", false }
 func (oneToken) Confirm(context.Context) error                { return nil }
 func (oneToken) Confirmed() time.Time                         { return time.Time{} }
+func (oneToken) ClusterID() string                            { return "" }
 func (oneToken) SnapshotLogs(fragment.LogID) ([]string, bool) { return nil, false }
 
 func TestAnUploadFailsIfItsTokenExpiresBeforeItsEnd(t *testing.T) {

@@ -48,6 +48,9 @@ func (c *Call) auditLocked(err error) {
 		Who: c.who.name, Credential: c.who.kind, Action: c.action, Peer: c.peer, Forwarded: c.forwarded,
 		Log: clip(c.target.name), LogID: c.target.id, Request: c.request, Result: "ok",
 	}
+	if c.link != nil {
+		line.Credential = byLink
+	}
 	if c.target.prefix {
 		line.Log += "*"
 	}

@@ -35,6 +35,7 @@ func (m *oneToken) Tokens() ([]Token, bool) {
 }
 func (*oneToken) Confirmed() time.Time { return time.Time{} }
 
+func (*oneToken) ClusterID() string                            { return "" }
 func (*oneToken) SnapshotLogs(fragment.LogID) ([]string, bool) { return nil, false }
 
 func (*oneToken) LogName(fragment.LogID) (string, bool) { return "orders/a", false }

@@ -57,6 +57,8 @@ type Config struct {
 type Metadata interface {
 	// Tokens returns the stored tokens if they have changed since the last call. Calls do not overlap.
 	Tokens() (all []Token, changed bool)
+	// ClusterID returns the cluster's UUID.
+	ClusterID() string
 	// LogName finds a log by id. If there is none, deleted says whether there was one.
 	LogName(id fragment.LogID) (name string, deleted bool)
 	// Confirm returns nil once the metadata has all that was committed before the call.
@@ -82,6 +84,8 @@ type Authorizer struct {
 	meta   Metadata             // nil until Attach
 	roots  map[string]*identity // by hash
 	stored map[string]*identity // by Token.key
+	// linkSigners has the stored tokens that can sign links, by Token.LinkKey.
+	linkSigners map[string]*identity
 	// jwts has the callers with an OIDC token, by its hash. The pointers are weak: an entry gets the changes of the
 	// stored tokens for as long as any call uses it, and is dropped after that, however many subjects there are.
 	jwts     map[string]weak.Pointer[identity]

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/security/auth/secret"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,6 +25,7 @@ type Call struct {
 	action      string
 	rule        rule
 	who         *identity
+	link        *secret.Link // narrows what who may do; nil: the call has none
 	peer        string
 	forwarded   bool
 	certExpires time.Time     // of the client certificate that who stands for; zero: there is none
@@ -73,7 +76,12 @@ func (a *Authorizer) Begin(ctx context.Context, action string, cred Credentials)
 		return nil, nil
 	}
 	c := &Call{a: a, action: action, rule: r, peer: cred.Peer, forwarded: cred.Forwarded}
-	if c.who, err = a.authenticate(ctx, cred); err != nil || c.who == anonymous {
+	if jwt, ok := a.linkIn(cred.Authorization); ok {
+		err = c.beginByLink(ctx, jwt)
+	} else {
+		c.who, err = a.authenticate(ctx, cred)
+	}
+	if err != nil || c.who == anonymous {
 		a.metrics.countFailure(cred, err)
 		return c, err
 	}
@@ -104,6 +112,9 @@ func (c *Call) Valid() error {
 // checkCredentials takes no lock.
 func (c *Call) checkCredentials() error {
 	now := time.Now()
+	if c.linkHasExpired(now) {
+		return errLinkExpired
+	}
 	if !c.certExpires.IsZero() && now.After(c.certExpires.Add(c.grace)) {
 		return fmt.Errorf("%w: the client %s expired at %s", api.ErrUnauthenticated, c.who, c.certExpires.UTC().Format(time.RFC3339))
 	}
@@ -222,7 +233,7 @@ func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, er
 }
 
 func (c *Call) allow(have grants, need Permission, t target) error {
-	err := c.Valid()
+	err := cmp.Or(c.Valid(), c.checkLinkScope(t))
 	if err == nil && !have.allowTarget(need, t) {
 		err = c.lacks(need, t)
 	}
@@ -255,10 +266,14 @@ func (c *Call) lacks(need Permission, t target) error {
 }
 
 // Sees reports whether the caller may know of a log.
-func (c *Call) Sees(name string) bool { return c == nil || c.who.grants().allow(Any, name) }
+func (c *Call) Sees(name string) bool {
+	return c == nil || c.who.grants().allow(Any, name) && c.checkLinkScope(target{name: name}) == nil
+}
 
 // IsAdmin reports whether the caller may see everything, such as texts that may name any log.
-func (c *Call) IsAdmin() bool { return c == nil || c.who.grants().allowEverywhere(Admin) }
+func (c *Call) IsAdmin() bool {
+	return c == nil || c.link == nil && c.who.grants().allowEverywhere(Admin)
+}
 
 // Creator returns the token whose quota a new log counts against; empty: none.
 func (c *Call) Creator() string {

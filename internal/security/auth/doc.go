@@ -16,6 +16,8 @@
 //
 // An OIDC token has the grants of the stored tokens that stand for its claims. Package oidc verifies it.
 //
+// A signed link stands for the token that has signed it, but only for reading one log or prefix over HTTP, and only until it expires.
+//
 // A node accepts stored tokens only while a leader has recently confirmed its metadata. So a
 // revocation or a change takes effect everywhere within 5 s, also at a node that is cut off.
 package auth

@@ -27,5 +27,5 @@ func (c *Call) Item() *Call {
 	if c == nil {
 		return nil
 	}
-	return &Call{a: c.a, action: c.action, rule: c.rule, who: c.who, peer: c.peer, forwarded: c.forwarded, certExpires: c.certExpires, grace: c.grace}
+	return &Call{a: c.a, action: c.action, rule: c.rule, who: c.who, link: c.link, peer: c.peer, forwarded: c.forwarded, certExpires: c.certExpires, grace: c.grace}
 }

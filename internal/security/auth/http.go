@@ -36,7 +36,7 @@ func (m *Mux) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern,
 // Handler is that of http.ServeMux.
 func (m *Mux) Handler(r *http.Request) (h http.Handler, pattern string) { return m.mux.Handler(r) }
 
-func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) { m.mux.ServeHTTP(w, r) }
+func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) { m.mux.ServeHTTP(w, MoveLink(r)) }
 
 // CredentialsOf returns what a request arrived with.
 func CredentialsOf(r *http.Request) Credentials {
@@ -68,7 +68,8 @@ func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *ht
 		w = &resultWriter{w, &err}
 	}
 	h.ServeHTTP(w, r.WithContext(ctx))
-	if cause := context.Cause(ctx); errors.Is(cause, api.ErrNotAllowed) {
+	// A link's expiry is the usual end of its follower, and no denial for the audit log.
+	if cause := context.Cause(ctx); errors.Is(cause, api.ErrNotAllowed) && !errors.Is(cause, errLinkExpired) {
 		err = cause
 	}
 }

@@ -32,6 +32,7 @@ func (c Credentials) OnlyCertificate() bool {
 type Token struct {
 	api.Token
 	Hash     string          // of the secret; empty if there is none
+	LinkKey  string          // the public key of its signed links; empty if there is none
 	Verifier secret.Verifier // of the user's password
 	DecoyKey string          // makes the salts of unknown users
 }
@@ -74,6 +75,7 @@ const (
 	byCertificate = "certificate"
 	byPassword    = "password"
 	byOIDC        = "oidc"
+	byLink        = "link"
 	byNode        = "node"
 )
 
@@ -81,6 +83,7 @@ const (
 type identity struct {
 	kind, name string
 	created    time.Time
+	linkKey    string          // see Token.LinkKey
 	verifier   secret.Verifier // a new password makes a new identity
 	rotated    time.Time       // when this node saw that password replace another; zero: it did not
 	revoked    bool            // guarded by Authorizer.mu
@@ -198,6 +201,8 @@ func (a *Authorizer) bearer(ctx context.Context, header string) (*identity, erro
 	switch {
 	case root != nil:
 		return root, nil
+	case isJWT(token) && secret.IsLink(token):
+		return refusedLink, errLinkAsBearer
 	case isJWT(token):
 		return a.jwtBearer(ctx, token, hash)
 	case !strings.HasPrefix(token, secret.Prefix):
@@ -246,6 +251,7 @@ func (a *Authorizer) syncLocked() {
 		return
 	}
 	next := make(map[string]*identity, len(tokens))
+	a.linkSigners = make(map[string]*identity)
 	for _, t := range tokens {
 		if t.DecoyKey != "" {
 			a.decoyKey = t.DecoyKey
@@ -257,7 +263,7 @@ func (a *Authorizer) syncLocked() {
 		id := a.stored[t.key()]
 		sameToken := id != nil && id.name == t.Name && id.created.Equal(t.Created)
 		if !sameToken || id.verifier != t.Verifier {
-			id = &identity{kind: t.kind(), name: t.Name, created: t.Created, verifier: t.Verifier}
+			id = &identity{kind: t.kind(), name: t.Name, created: t.Created, linkKey: t.LinkKey, verifier: t.Verifier}
 			if sameToken {
 				id.rotated = time.Now()
 			}
@@ -273,6 +279,9 @@ func (a *Authorizer) syncLocked() {
 		}
 		a.updateAccess(id, t)
 		next[t.key()] = id
+		if t.LinkKey != "" {
+			a.linkSigners[t.LinkKey] = id
+		}
 	}
 	for key, id := range a.stored {
 		switch now := next[key]; {

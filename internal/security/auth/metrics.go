@@ -2,6 +2,7 @@ package auth
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -16,8 +17,8 @@ type metrics struct {
 
 func newMetrics() *metrics {
 	m := &metrics{set: telemetry.Metrics{Prefix: "wpd_auth_"}}
-	m.failures = m.set.CounterVec("failures_total", "Logins and calls that were refused for their credential: token (also OIDC), password, certificate, or none if it was missing or unusable. The audit log has the details.", "credential")
-	for _, credential := range []string{byToken, byPassword, byCertificate, byNothing} {
+	m.failures = m.set.CounterVec("failures_total", "Logins and calls that were refused for their credential: token (also OIDC), password, certificate, link, or none if it was missing or unusable. The audit log has the details.", "credential")
+	for _, credential := range []string{byToken, byPassword, byCertificate, byLink, byNothing} {
 		m.failures.WithLabelValues(credential) // from the start, so that the first one shows as a rise
 	}
 	return m
@@ -30,6 +31,8 @@ func (m *metrics) countFailure(c Credentials, err error) {
 	}
 	credential := byNothing
 	switch {
+	case strings.HasPrefix(c.Authorization, linkScheme):
+		credential = byLink
 	case c.Authorization != "":
 		credential = byToken
 	case c.Password != nil:

@@ -165,12 +165,12 @@ var rules = map[string]rule{
 
 	"PUT /v1/stream/{name...}":    onLog(Create, "name"), // and append for content, read for a fork's source
 	"POST /v1/stream/{name...}":   onLog(Append, "name"),
-	"GET /v1/stream/{name...}":    onLog(Read, "name"),
+	"GET /v1/stream/{name...}":    onLog(Read, "name").orLink(),
 	"DELETE /v1/stream/{name...}": onLog(Delete, "name"),
 
-	"GET /v1/entries/{name...}":  onLog(Read, "name"),
+	"GET /v1/entries/{name...}":  onLog(Read, "name").orLink(),
 	"POST /v1/entries/{name...}": onLog(Append, "name"),
-	"GET /v1/entries":            onPrefix(Read, "prefix"),
+	"GET /v1/entries":            onPrefix(Read, "prefix").orLink(),
 	"GET /v1/logs":               inHandler,
 
 	"POST /v1/writer/{name...}": onLog(Append, "name"),
@@ -188,7 +188,7 @@ var rules = map[string]rule{
 	"DELETE /v1/snapshot/{name...}": onLog(Trim, "name"),
 	"GET /v1/snapshots/{name...}":   onLog(Any, "name"),
 	"POST /v1/value/{name...}":      onLog(Append, "name"),
-	"GET /v1/value/{name...}":       onLog(Read, "name"),
+	"GET /v1/value/{name...}":       onLog(Read, "name").orLink(),
 
 	// The console's own calls. Its other calls are RPCs, and have the rules above.
 	"console/TopicRecords":  inHandler,
@@ -228,6 +228,7 @@ type rule struct {
 	fields []string   // that may name the log
 	prefix bool       // the field has a prefix of names: see onPrefix
 	waits  bool
+	links  bool // see orLink
 }
 
 type ruleKind int
@@ -267,6 +268,12 @@ func onCluster(need Permission) rule { return rule{kind: kindCluster, need: need
 // ends when its token does. Other unary calls run to their end, so that their outcome is known.
 func (r rule) waiting() rule {
 	r.waits = true
+	return r
+}
+
+// orLink opens an HTTP read to signed links. Its handler must change nothing for them: see Call.ByLink.
+func (r rule) orLink() rule {
+	r.links = true
 	return r
 }
 

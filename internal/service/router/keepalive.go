@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/logservice"
@@ -22,7 +23,7 @@ func (s *Router) KeepAlive(log fragment.LogID) { s.alive.Touch(log) }
 
 // keepingAlive returns a stream that renews its log's time to live until it is closed.
 func (s *Router) keepingAlive(ctx context.Context, log fragment.LogID, stream api.Stream) api.Stream {
-	if rpc.Forwarded(ctx) { // the client's node does it
+	if !readRenews(ctx) {
 		return stream
 	}
 	release := s.alive.Hold(ctx, log)
@@ -35,6 +36,10 @@ func (s *Router) keepingAlive(ctx context.Context, log fragment.LogID, stream ap
 	}
 	return read
 }
+
+// readRenews reports whether a read renews times to live. A forwarded one leaves that to the client's node, and a signed
+// link changes nothing.
+func readRenews(ctx context.Context) bool { return !rpc.Forwarded(ctx) && !auth.From(ctx).ByLink() }
 
 type renewingRead struct {
 	api.Stream

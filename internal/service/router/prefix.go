@@ -17,6 +17,9 @@ func (s *Router) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.Prefi
 		if err != nil {
 			return nil, err
 		}
+		if !readRenews(ctx) {
+			return stream, nil
+		}
 		return renewingPrefixRead{PrefixStream: stream, release: s.alive.HoldPrefix(ctx, r.Prefix)}, nil
 	})
 }

@@ -1,4 +1,4 @@
-// Package secret makes and hashes the secrets of tokens, and salts passwords. Clients and nodes share it.
+// Package secret makes and hashes the secrets of tokens, signs links, and salts passwords. Clients and nodes share it.
 package secret
 
 import (

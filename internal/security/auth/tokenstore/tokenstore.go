@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/internal/security/auth/secret"
 	"github.com/wpd-io/wpd/wal/api"
@@ -66,9 +67,15 @@ func (s *Store) Tokens() (all []auth.Token, changed bool) {
 		if readHasCursor {
 			token.Allow = strings.Fields(fsm.WithCursorPermission(t.Allow))
 		}
-		all = append(all, auth.Token{Token: token, Hash: t.Hash, Verifier: secret.Verifier(t.Verifier), DecoyKey: t.DecoyKey})
+		all = append(all, auth.Token{Token: token, Hash: t.Hash, LinkKey: t.LinkKey, Verifier: secret.Verifier(t.Verifier), DecoyKey: t.DecoyKey})
 	}
 	return all, true
+}
+
+// ClusterID implements auth.Metadata.
+func (s *Store) ClusterID() (id string) {
+	s.member.View(func(st *fsm.State) { id = st.Cluster().ID.String() })
+	return id
 }
 
 // LogName implements auth.Metadata.
@@ -109,14 +116,20 @@ func (s *Store) Confirm(ctx context.Context) error { return s.member.Confirm(ctx
 func (s *Store) Confirmed() time.Time { return s.member.Following().Confirmed }
 
 // CreateToken implements logservice.Tokens.
-func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
+func (s *Store) CreateToken(ctx context.Context, name string, secretHash, linkKey []byte, c api.TokenConfig) (api.Token, error) {
 	switch {
 	case c.Certificate != "" || c.User != "" || c.Password != "" || c.Claim != "":
 		return api.Token{}, fmt.Errorf("%w: a token with a subject, a claim or a user needs CreateLogin", api.ErrInvalid)
 	case c.ClientCertificate && len(secretHash) != 0, !c.ClientCertificate && len(secretHash) != sha256.Size:
 		return api.Token{}, fmt.Errorf("%w: a token has either the SHA-256 of a secret or a client certificate", api.ErrInvalid)
 	}
-	return s.create(ctx, fsm.Token{Name: name, Hash: string(secretHash)}, c)
+	t := fsm.Token{Name: name, Hash: string(secretHash), LinkKey: string(linkKey)}
+	created, err := s.create(ctx, t, c)
+	if t.LinkKey != "" && errs.Has[*api.LevelError](err) { // clients always send a key, and the token is of use without it
+		t.LinkKey = ""
+		return s.create(ctx, t, c)
+	}
+	return created, err
 }
 
 // create stores a token that has its name and its credential, with the grants and limits of c.
@@ -142,7 +155,11 @@ func (s *Store) create(ctx context.Context, t fsm.Token, c api.TokenConfig) (api
 	t.Expires = expiryOf(now, c.Lifetime)
 	t.AppendBytesPerSec = c.AppendBytesPerSec
 	t.LogsMax = c.LogsMax
-	if err := s.propose(ctx, t.Name, fsm.NewCreateToken(t), levelOf(grants)); err != nil {
+	level := levelOf(grants)
+	if t.LinkKey != "" {
+		level = max(level, fsm.LevelLinks)
+	}
+	if err := s.propose(ctx, t.Name, fsm.NewCreateToken(t), level); err != nil {
 		return api.Token{}, err
 	}
 	// A token that takes the name of a revoked one continues its versions.

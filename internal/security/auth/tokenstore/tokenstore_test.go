@@ -52,7 +52,7 @@ func newStore(t *testing.T) (*Store, *member) {
 	_, err := m.Propose(t.Context(), fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	require.NoError(t, err)
 	s := New(m)
-	_, err = s.CreateToken(t.Context(), "app", hashOf("app"), readOrders)
+	_, err = s.CreateToken(t.Context(), "app", hashOf("app"), nil, readOrders)
 	require.NoError(t, err)
 	return s, m
 }
@@ -87,13 +87,13 @@ func TestCreateTokenRefusals(t *testing.T) {
 		"is negative":             {"a", api.TokenConfig{Allow: readOrders.Allow, Lifetime: -time.Second}},
 		"either the SHA-256":      {"a", api.TokenConfig{Allow: readOrders.Allow, ClientCertificate: true}},
 	} {
-		_, err := s.CreateToken(t.Context(), c.name, hashOf("a"), c.config)
+		_, err := s.CreateToken(t.Context(), c.name, hashOf("a"), nil, c.config)
 		require.ErrorIs(t, err, api.ErrInvalid, says)
 		require.ErrorContains(t, err, says)
 	}
-	_, err := s.CreateToken(t.Context(), "app", hashOf("a"), readOrders)
+	_, err := s.CreateToken(t.Context(), "app", hashOf("a"), nil, readOrders)
 	require.ErrorIs(t, err, api.ErrExists)
-	_, err = s.CreateToken(t.Context(), "a", hashOf("a"), api.TokenConfig{Allow: slices.Repeat(readOrders.Allow, grantsMax+1)})
+	_, err = s.CreateToken(t.Context(), "a", hashOf("a"), nil, api.TokenConfig{Allow: slices.Repeat(readOrders.Allow, grantsMax+1)})
 	require.ErrorAs(t, err, new(*api.LimitError))
 }
 
@@ -163,7 +163,7 @@ func TestListTokensInPages(t *testing.T) {
 	s, _ := newStore(t)
 	for i := range pageMax {
 		name := fmt.Sprintf("t%03d", i)
-		_, err := s.CreateToken(t.Context(), name, hashOf(name), readOrders)
+		_, err := s.CreateToken(t.Context(), name, hashOf(name), nil, readOrders)
 		require.NoError(t, err)
 	}
 	first, err := s.ListTokens(t.Context(), "")
