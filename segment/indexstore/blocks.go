@@ -139,7 +139,8 @@ type rowSplitter struct {
 // rowBlocks splits the rows and the ends of x. The rows of one log may fill many blocks, and each of those has its end.
 func rowBlocks(x *fragment.Index, limit int) []*rowBlock {
 	s := &rowSplitter{whole: x, limit: limit}
-	logs, states, dropped := x.Logs, x.States, x.Dropped
+	logs, states := x.Logs, x.States
+	dropped := x.Dropped
 	for len(logs) > 0 || len(states) > 0 || len(dropped) > 0 {
 		log := fragment.LogID(math.MaxUint64)
 		if len(logs) > 0 {

@@ -40,10 +40,9 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 		return lines
 	}) {
 		name, keys, _ := strings.Cut(line, ": ")
-		if strings.HasPrefix(name, "examples/") { // their files are no interface of wpd
-			continue
-		}
-		want := slices.DeleteFunc(strings.Fields(keys), func(key string) bool { return slices.Contains(neverTrue, key) })
+		want := slices.DeleteFunc(strings.Fields(keys), func(key string) bool {
+			return slices.Contains(neverTrue, key) || key == "lsn" && slices.Contains(withoutLSN, name)
+		})
 		fewest := want
 		for _, have := range structs {
 			missing := slices.DeleteFunc(slices.Clone(want), func(key string) bool { return slices.Contains(have, key) })
@@ -59,6 +58,9 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 
 // neverTrue are released keys that appeared only if they were true, which they cannot be at the levels that nodes serve.
 var neverTrue = []string{"trash_off", "trash_turned_off"}
+
+// withoutLSN are released structs of an example's own file, which needs no table of LSNs with exact positions.
+var withoutLSN = []string{"examples/eventstore.account", "examples/eventstore.loaded"}
 
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{
