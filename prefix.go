@@ -21,6 +21,8 @@ type PrefixOptions struct {
 	// AllowIncomplete goes on where a read would fail with a *MissedDeletionsError or a *PrefixTrimError: see
 	// PrefixPage.MissedDeletions and PrefixPage.Trimmed.
 	AllowIncomplete bool
+	// PageEndAfter, unless 0, makes a page end after so many entries, so that a program that wants no more gets a position there.
+	PageEndAfter uint64
 }
 
 // PrefixEntry is an entry and its log. A large value has no Data, as in a read with LargeValues: see Entry.LargeValue.
@@ -130,7 +132,9 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	stream, err := c.service.ReadPrefix(ctx, api.PrefixRequest{Prefix: prefix, From: o.From, Follow: o.Follow, AllowStale: o.AllowStale, AllowIncomplete: o.AllowIncomplete})
+	stream, err := c.service.ReadPrefix(ctx, api.PrefixRequest{
+		Prefix: prefix, From: o.From, Follow: o.Follow, AllowStale: o.AllowStale, AllowIncomplete: o.AllowIncomplete, PageEndAfter: o.PageEndAfter,
+	})
 	if err != nil {
 		return nil, c.explain(err)
 	}

@@ -57,6 +57,7 @@ func (st *prefixStream) open(ctx context.Context, n *node) error {
 func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, *logv1.ReadPrefixResponse, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, api.MetadataValueHeaders, "1")
 	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, AllowStale: st.r.AllowStale, Strict: new(!st.r.AllowIncomplete)}
+	request.PageEndAfter = st.r.PageEndAfter
 	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
 		return nil, nil, err
@@ -119,6 +120,9 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error
 	page.CaughtUp = page.CaughtUp && !st.caughtUp
 	st.outage = outage{}
 	st.r.From = page.Position
+	for _, run := range page.Runs {
+		st.r.PageEndAfter -= min(st.r.PageEndAfter, uint64(len(run.Entries)))
+	}
 	st.caughtUp = st.caughtUp || page.CaughtUp
 	return page, nil
 }

@@ -25,6 +25,7 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
 		request := api.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
 		request.AllowStale = m.GetAllowStale()
+		request.PageEndAfter = m.GetPageEndAfter()
 		source, err := x.s.logs.ReadPrefix(ctx, request)
 		if err != nil {
 			return err

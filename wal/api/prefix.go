@@ -33,6 +33,8 @@ type PrefixRequest struct {
 	// AllowIncomplete sets PrefixPage.MissedDeletions where the read would fail with a *MissedDeletionsError, and
 	// PrefixPage.Trimmed where it would fail with a *PrefixTrimError.
 	AllowIncomplete bool
+	// PageEndAfter, unless 0, makes a page end after so many entries of the stream, so that a position lies there.
+	PageEndAfter uint64
 }
 
 // PrefixReader opens streams.
@@ -144,13 +146,16 @@ func (e *PrefixLossError) Unwrap() error { return e.Loss }
 // A program that only dials must not link package fsm, which defines names. A test compares these with it.
 const nameBytesMax = 255
 
-var prefixPattern = regexp.MustCompile(`^([A-Za-z0-9._-]+/)*([A-Za-z0-9._-]+(~(0|[1-9][0-9]{0,3})?)?)?$`)
+var prefixPattern = regexp.MustCompile(`^([A-Za-z0-9._:@+=-]+/)*([A-Za-z0-9._:@+=-]+(~(0|[1-9][0-9]{0,3})?)?)?$`)
 
 // CheckPrefix returns ErrInvalid unless the name of a log can begin with prefix.
 func CheckPrefix(prefix string) error {
 	hasDotPart := strings.Contains("/"+prefix, "/./") || strings.Contains("/"+prefix, "/../")
 	if len(prefix) <= nameBytesMax && prefixPattern.MatchString(prefix) && !hasDotPart {
 		return nil
+	}
+	if strings.Contains(prefix, " ") {
+		return fmt.Errorf("%w: no log's name begins with %.300q, because none has a space; in the query of a URL, write + as %%2B", ErrInvalid, prefix)
 	}
 	return fmt.Errorf("%w: no log's name begins with %.300q; give the first characters of the names, such as account/, without a wildcard",
 		ErrInvalid, prefix)

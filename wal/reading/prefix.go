@@ -45,6 +45,8 @@ type prefixStream struct {
 	waits  bool         // for open transactions, before it has caught up
 	routed txn.ReadFunc // for that wait
 	strict bool
+	// untilPageEnd counts down api.PrefixRequest.PageEndAfter.
+	untilPageEnd uint64
 
 	mu     sync.Mutex // against idle
 	idle   *time.Timer
@@ -104,6 +106,7 @@ func (s *Service) ReadPrefix(ctx context.Context, r api.PrefixRequest, incarnati
 	}
 	st.waits = !r.Follow && !r.AllowStale
 	st.routed = routed
+	st.untilPageEnd = r.PageEndAfter
 	var err error
 	switch r.From {
 	case "", api.PrefixEarliest:

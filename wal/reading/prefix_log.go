@@ -318,6 +318,11 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 		trimmed, isTrimmed := errors.AsType[*api.TrimmedError](err)
 		switch {
 		case err == nil:
+			endsPage := st.untilPageEnd != 0 && uint64(len(found.Matches)) >= st.untilPageEnd
+			if endsPage {
+				found.Matches = found.Matches[:st.untilPageEnd]
+				found.Next = found.Matches[len(found.Matches)-1].LSN + 1
+			}
 			deletions := st.deletions // they change only if the reader gets the entries
 			// A stream that reads a base again is at LSN 1, although its reader has earlier values.
 			missed := deletions.Observe(max(st.next[id], 2), found.Cleaned)
@@ -343,6 +348,11 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 			}
 			st.advance(id, found.Next)
 			st.notePassed(r.m, lastTombstone(r.m, found))
+			st.untilPageEnd -= min(st.untilPageEnd, uint64(len(found.Matches)))
+			if endsPage {
+				r.closeEntries()
+				page.bytes = max(page.bytes, pageBytes)
+			}
 		case lost:
 			loss.Log = id
 			return false, &api.PrefixLossError{Name: r.m.Name, Loss: loss}
@@ -376,7 +386,8 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 // endsAtPoint reports whether the round's second point says where the reader stands in a log whose part is done. It does
 // not if a transaction holds entries back, or if the reader has passed entries after the point, as in a newer base.
 func (st *prefixStream) endsAtPoint(r *partReader) bool {
-	m, end := r.m, r.last
+	m := r.m
+	end := max(r.last, m.Fork.Start())
 	baseIsNewer := m.Base != nil && m.Base.Log > st.at.To.Base
 	if m.Start() < m.OwnFirst() && !baseIsNewer {
 		end = max(end, m.OwnFirst())

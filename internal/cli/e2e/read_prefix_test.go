@@ -109,15 +109,31 @@ func TestReadPrefix(t *testing.T) {
 	})
 }
 
+func TestReadPrefixInStepsOfItsLimit(t *testing.T) {
+	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
+		appendTo(w, "account/1", "a\nb\nc\n")
+		appendTo(w, "account/2", "d\ne\nf\ng\n")
+		for _, limit := range []int{1, 2, 3} {
+			from := "earliest"
+			for want := range slices.Chunk([]byte("abcdefg"), limit) {
+				code, stdout, stderr := readPrefix(w, "--limit", fmt.Sprint(limit), "--from", from, "--format", "raw")
+				require.Zero(t, code, stderr)
+				require.Equal(t, string(want), stdout)
+				require.NotContains(t, stderr, "come again")
+				from = saidPosition(t, stderr)
+			}
+		}
+	})
+}
+
 func TestReadPrefixNamesNoPositionBeyondItsOutput(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
 		appendTo(w, "account/1", "a\nb\nc\n")
-		code, stdout, stderr := readPrefix(w, "--limit", "2", "-o", "json")
+		code, stdout, stderr := readPrefix(w, "--limit", "1", "--where", "lsn > 1", "-o", "json")
 		require.Zero(t, code, stderr)
-		require.Equal(t, 2, strings.Count(stdout, "\n"))
-		require.NotContains(t, stdout, "position", "a position line covers all entries before it")
-		require.Contains(t, stderr, "2 entries will come again")
-		require.Equal(t, "abc", w.OK("read", "--prefix", "account/", "--from", saidPosition(t, stderr), "--format", "raw"))
+		require.Regexp(t, `"lsn":2,[^\n]*\n$`, stdout, "a position line covers all entries before it")
+		require.Contains(t, stderr, "1 entry will come again")
+		require.Equal(t, "bc", w.OK("read", "--prefix", "account/", "--from", saidPosition(t, stderr), "--format", "raw"))
 
 		_, _, stderr = readPrefix(w, "--limit", "3", "--follow")
 		require.Empty(t, w.OK("read", "--prefix", "account/", "--from", saidPosition(t, stderr)))

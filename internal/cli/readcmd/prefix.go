@@ -23,8 +23,8 @@ at most 20s for open transactions. With --linearizable=false it ends before them
 --from is then earliest, tail, or a position, which the command prints on stderr when it ends.
 With JSON, stdout has a line such as {"position":"…","caught_up":true} after each page of
 entries. Store the two together: a read from the position returns exactly the later entries.
---limit may end inside a page, whose entries then come again. --where is applied by the
-command, so all entries travel.
+--where is applied by the command, so all entries travel, and --limit may then end inside a
+page, whose entries come again.
 
 If unread entries were trimmed, the read fails with exit code 3 and names a position after
 them; --strict=false goes on. Unread entries of a deleted or expired log never stop it. Text

@@ -41,7 +41,8 @@ func readFromPrefix(ctx context.Context, client *wpd.Client, disconnect func() e
 	}
 	// No position lies just behind a value. So a read that resumes must get past a broken one, or it would stop there for ever.
 	p.out.values.skipsLost = from != wpd.PrefixEarliest && from != wpd.PrefixTail
-	if p.reader, err = client.ReadPrefix(ctx, s.Name, wpd.PrefixOptions{From: from, Follow: s.Follow, AllowStale: s.AllowStale, AllowIncomplete: !s.Strict}); err != nil {
+	options := wpd.PrefixOptions{From: from, Follow: s.Follow, AllowStale: s.AllowStale, AllowIncomplete: !s.Strict, PageEndAfter: s.Limit}
+	if p.reader, err = client.ReadPrefix(ctx, s.Name, options); err != nil {
 		return causeIfDone(ctx, err)
 	}
 	defer p.reader.Close() //nolint:errcheck // nothing was written

@@ -35,7 +35,10 @@ type ReadPrefixRequest struct {
 	Strict *bool `protobuf:"varint,4,opt,name=strict,proto3,oneof" json:"strict,omitempty"`
 	// Without follow, end before the transactions that are open. Otherwise the read waits up to 20 s for
 	// them, and then fails with OPEN_TRANSACTION.
-	AllowStale    bool `protobuf:"varint,5,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	AllowStale bool `protobuf:"varint,5,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	// Unless 0, a response ends after so many entries of the call, so that a reader that wants no more gets a
+	// position there. The call goes on.
+	PageEndAfter  uint64 `protobuf:"varint,6,opt,name=page_end_after,json=pageEndAfter,proto3" json:"page_end_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +106,13 @@ func (x *ReadPrefixRequest) GetAllowStale() bool {
 		return x.AllowStale
 	}
 	return false
+}
+
+func (x *ReadPrefixRequest) GetPageEndAfter() uint64 {
+	if x != nil {
+		return x.PageEndAfter
+	}
+	return 0
 }
 
 // ReadPrefixResponse has about 128 KiB of entries at most, or a single larger one. A response without
@@ -414,14 +424,15 @@ var File_wpd_log_v1_prefix_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_prefix_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/prefix.proto\x12\n" +
-	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"\xa0\x01\n" +
+	"wpd.log.v1\x1a\x16wpd/log/v1/entry.proto\"\xc6\x01\n" +
 	"\x11ReadPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
 	"\x06follow\x18\x03 \x01(\bR\x06follow\x12\x1b\n" +
 	"\x06strict\x18\x04 \x01(\bH\x00R\x06strict\x88\x01\x01\x12\x1f\n" +
 	"\vallow_stale\x18\x05 \x01(\bR\n" +
-	"allowStaleB\t\n" +
+	"allowStale\x12$\n" +
+	"\x0epage_end_after\x18\x06 \x01(\x04R\fpageEndAfterB\t\n" +
 	"\a_strict\"\xe1\x02\n" +
 	"\x12ReadPrefixResponse\x12-\n" +
 	"\x04logs\x18\x01 \x03(\v2\x19.wpd.log.v1.PrefixEntriesR\x04logs\x12\x1a\n" +

@@ -1154,18 +1154,20 @@ class ForkLogResponse(_message.Message):
     def __init__(self, log: _Optional[_Union[Log, _Mapping]] = ...) -> None: ...
 
 class ReadPrefixRequest(_message.Message):
-    __slots__ = ("prefix", "from_", "follow", "strict", "allow_stale")
+    __slots__ = ("prefix", "from_", "follow", "strict", "allow_stale", "page_end_after")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     FROM__FIELD_NUMBER: _ClassVar[int]
     FOLLOW_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     ALLOW_STALE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_END_AFTER_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     from_: str
     follow: bool
     strict: bool
     allow_stale: bool
-    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ..., allow_stale: _Optional[bool] = ...) -> None: ...
+    page_end_after: int
+    def __init__(self, prefix: _Optional[str] = ..., from_: _Optional[str] = ..., follow: _Optional[bool] = ..., strict: _Optional[bool] = ..., allow_stale: _Optional[bool] = ..., page_end_after: _Optional[int] = ...) -> None: ...
 
 class ReadPrefixResponse(_message.Message):
     __slots__ = ("logs", "position", "caught_up", "missed_deletions", "deleted_logs", "trimmed", "may_have_missed", "may_repeat")

@@ -15,6 +15,7 @@ export interface ReadPrefixRequest {
   follow: boolean;
   strict?: boolean | undefined;
   allowStale: boolean;
+  pageEndAfter: bigint;
 }
 
 export interface ReadPrefixResponse {
@@ -47,7 +48,7 @@ export interface PrefixEntries {
 }
 
 function createBaseReadPrefixRequest(): ReadPrefixRequest {
-  return { prefix: "", from: "", follow: false, strict: undefined, allowStale: false };
+  return { prefix: "", from: "", follow: false, strict: undefined, allowStale: false, pageEndAfter: 0n };
 }
 
 export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
@@ -66,6 +67,12 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     }
     if (message.allowStale !== false) {
       writer.uint32(40).bool(message.allowStale);
+    }
+    if (message.pageEndAfter !== 0n) {
+      if (BigInt.asUintN(64, message.pageEndAfter) !== message.pageEndAfter) {
+        throw new globalThis.Error("value provided for field message.pageEndAfter of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.pageEndAfter);
     }
     return writer;
   },
@@ -123,6 +130,14 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
             message.allowStale = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.pageEndAfter = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -145,6 +160,9 @@ export const ReadPrefixRequest: MessageFns<ReadPrefixRequest> = {
     message.follow = object.follow ?? false;
     message.strict = object.strict ?? undefined;
     message.allowStale = object.allowStale ?? false;
+    message.pageEndAfter = (object.pageEndAfter !== undefined && object.pageEndAfter !== null)
+      ? BigInt(object.pageEndAfter)
+      : 0n;
     return message;
   },
 };
