@@ -14,7 +14,7 @@ import (
 // The metadata record the deletions of users' logs, so that the reader of a prefix can be told of a log that was
 // deleted with entries that it has not read.
 
-// LevelDeletedLogs is the feature level from which deletions are recorded.
+// LevelDeletedLogs is the feature level from which deletions are recorded, and Log.InheritedFrom.
 const LevelDeletedLogs uint64 = 9
 
 const (
@@ -107,7 +107,7 @@ func NewForgetDeletions(through uint64) *fsmpb.Command {
 
 // recordDeletion records a log that a command has deleted.
 func recordDeletion(s *State, l *Log, c *fsmpb.DeleteLog) {
-	inherited := l.Start() < l.OwnFirst()
+	inherited := l.Start() < l.OwnFirst() || l.InheritedFrom != 0
 	if s.cluster.Feature < LevelDeletedLogs || Internal(l.Name) || len(l.Extents) == 0 && !inherited {
 		return
 	}

@@ -34,7 +34,7 @@ func withFullLog(t *testing.T) (*State, *Log) {
 			{Epoch: 1, Attachment: 3, Previous: 2, First: 20, End: 30},
 			{Epoch: 1, Attachment: 4, Previous: 3, First: 30},
 		},
-		First: 5, Created: 1, Holds: []api.Hold{{Name: "h", From: 6}}, Expired: 2, Creator: "ann", Importer: 3, FormerID: 2,
+		First: 5, Created: 1, Holds: []api.Hold{{Name: "h", From: 6}}, Expired: 2, Creator: "ann", Importer: 3, FormerID: 2, InheritedFrom: 1,
 		Fork: &fragment.Fork{
 			At: 10, Time: 1, Ancestors: []fragment.Ancestor{{Log: 1, Name: "source"}},
 			Shared: []fragment.SharedExtent{{Log: 1, Epoch: 1, Attachment: 1, First: 1, End: 10}},

@@ -66,6 +66,7 @@ func TestLargestRecordsCanBeRead(t *testing.T) {
 			Entries: anyNumber, Bytes: anyNumber, Appended: -1, Time: -1, Tombstones: -1,
 		},
 		FormerID:      anyNumber,
+		InheritedFrom: anyNumber,
 		recoveredEnds: slices.Repeat([]recoveredEnd{{anyNumber, anyNumber, anyNumber}}, recoveredEndsMax),
 	}
 	token := &Token{

@@ -265,6 +265,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Fork:          forkOf(p.GetFork(), nil, nil),
 		Base:          baseOf(p.GetBase()),
 		FormerID:      fragment.LogID(p.GetFormerId()),
+		InheritedFrom: fragment.LSN(p.GetInheritedFrom()),
 		recoveredEnds: recoveredEndsOf(p.GetRecoveredEnds()),
 	}
 	if l.item != nil {

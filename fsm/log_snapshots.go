@@ -263,6 +263,10 @@ func (l *Log) findSnapshot(data fragment.LogID) int {
 // putTrimmed puts next, a changed copy of old, in its place. It takes from next the snapshots that
 // a program cannot read on from, and deletes the internal logs that no log needs any more.
 func (s *State) putTrimmed(old, next *Log) *Log {
+	losesInherited := old.Start() < min(next.Start(), old.Fork.Start())
+	if losesInherited && old.InheritedFrom == 0 && s.cluster.Feature >= LevelDeletedLogs {
+		next.InheritedFrom = old.Start()
+	}
 	next.Snapshots = next.usableSnapshots()
 	next.ValueSpans = spansFrom(next.ValueSpans, next.Start())
 	s.putLog(next)

@@ -121,6 +121,7 @@ func (r *logRecords) ofLog(l *Log, trashTail fragment.LSN) *fsmpb.Record {
 		Base:          baseProto(l.Base),
 		RecoveredEnds: recoveredEndsProto(l.recoveredEnds),
 		FormerId:      uint64(l.FormerID),
+		InheritedFrom: uint64(l.InheritedFrom),
 		TrashTail:     uint64(trashTail),
 	}
 	return r.log

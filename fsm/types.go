@@ -158,6 +158,9 @@ type Log struct {
 	// FormerID is 0, unless the log is partition 0 and was restored under its name after a deletion. Then it is
 	// the id that the log had at first.
 	FormerID fragment.LogID
+	// InheritedFrom is 0, unless the log is a fork that a trim has taken inherited entries from. Then it is where those
+	// began. No index tells the reader of a prefix that it has missed them.
+	InheritedFrom fragment.LSN
 
 	recoveredEnds []recoveredEnd // oldest first; see State.EndAfter
 	packed        extentRuns     // the extents before Extents

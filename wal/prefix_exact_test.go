@@ -174,6 +174,34 @@ func TestPrefixReadReportsOnlyUnreadTrims(t *testing.T) {
 	}
 }
 
+// A fork's inherited entries have no rows of their own.
+func TestPrefixReadReportsInheritedEntriesThatAreGone(t *testing.T) {
+	for _, before := range []fragment.LSN{4, 6} {
+		inPrefixGroup(t, func(g *group) {
+			a, c := g.node("a"), g.node("c")
+			source := g.plainWriter(a, "q/source")
+			source.puts(5)
+			require.NoError(g, a.Trim(g.Context(), logservice.Trim{Log: source.id, Before: 2}))
+			mark := c.bookmark()
+			fork, err := a.Fork(g.Context(), api.ForkRequest{Source: source.id, Name: "p/fork"})
+			require.NoError(g, err)
+			require.NoError(g, a.Trim(g.Context(), logservice.Trim{Log: fork.ID, Before: before}))
+
+			r := c.readPrefix(mark.clone())
+			_, err = r.page()
+			var trim *api.PrefixTrimError
+			require.ErrorAs(g, err, &trim)
+			require.Equal(g, api.PrefixTrim{Name: "p/fork", Log: fork.ID, From: 2, To: before}, trim.Trim)
+			require.Len(g, r.drain().words[fork.ID], int(6-before))
+			require.Zero(g, a.readPrefix(r.clone()).drain().missed)
+			require.Zero(g, a.readPrefix(newReadModel("")).drain().missed)
+
+			require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: fork.ID}))
+			require.Equal(g, []api.DeletedLog{{Name: "p/fork", Log: fork.ID}}, c.readPrefix(mark).drain().missed.DeletedLogs)
+		})
+	}
+}
+
 func TestPrefixReadReportsOnlyUnreadDeletions(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
 		a, c := g.node("a"), g.node("c")

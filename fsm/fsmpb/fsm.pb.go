@@ -7576,12 +7576,13 @@ type Log struct {
 	Released      bool                   `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
 	Import        *Import                `protobuf:"bytes,160,opt,name=import,proto3" json:"import,omitempty"` // feature level 6; absent unless it was created as importing, or is a fork of such a log
 	Importer      uint64                 `protobuf:"varint,161,opt,name=importer,proto3" json:"importer,omitempty"`
-	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`                                         // absent unless it is one
-	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`                                        // absent unless it has a cleaned part
-	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"` // oldest first; feature level 6
-	TrashTail     uint64                 `protobuf:"varint,150,opt,name=trash_tail,json=trashTail,proto3" json:"trash_tail,omitempty"`            // of a log in the trash; see fsm.TrashedLog
-	FormerId      uint64                 `protobuf:"varint,190,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"`               // feature level 6; see fsm.Log
-	Term64        uint64                 `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"`                                   // feature level 7; 0 unless its term is above 32 bits
+	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`                                          // absent unless it is one
+	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`                                         // absent unless it has a cleaned part
+	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"`  // oldest first; feature level 6
+	TrashTail     uint64                 `protobuf:"varint,150,opt,name=trash_tail,json=trashTail,proto3" json:"trash_tail,omitempty"`             // of a log in the trash; see fsm.TrashedLog
+	FormerId      uint64                 `protobuf:"varint,190,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"`                // feature level 6; see fsm.Log
+	Term64        uint64                 `protobuf:"varint,240,opt,name=term64,proto3" json:"term64,omitempty"`                                    // feature level 7; 0 unless its term is above 32 bits
+	InheritedFrom uint64                 `protobuf:"varint,260,opt,name=inherited_from,json=inheritedFrom,proto3" json:"inherited_from,omitempty"` // feature level 9; see fsm.Log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7745,6 +7746,13 @@ func (x *Log) GetFormerId() uint64 {
 func (x *Log) GetTerm64() uint64 {
 	if x != nil {
 		return x.Term64
+	}
+	return 0
+}
+
+func (x *Log) GetInheritedFrom() uint64 {
+	if x != nil {
+		return x.InheritedFrom
 	}
 	return 0
 }
@@ -9280,7 +9288,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\x88\x05\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xb0\x05\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -9305,7 +9313,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"trash_tail\x18\x96\x01 \x01(\x04R\ttrashTail\x12\x1c\n" +
 	"\tformer_id\x18\xbe\x01 \x01(\x04R\bformerId\x12\x17\n" +
-	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\"D\n" +
+	"\x06term64\x18\xf0\x01 \x01(\x04R\x06term64\x12&\n" +
+	"\x0einherited_from\x18\x84\x02 \x01(\x04R\rinheritedFrom\"D\n" +
 	"\fRecoveredEnd\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x10\n" +

@@ -53,7 +53,6 @@ type followedLog struct {
 
 	// These are for prefix_evidence.go.
 	appendedAfter map[wpd.LSN]time.Time // of all committed entries that any client knows of
-	ownFrom       wpd.LSN               // see world.ownFrom
 	silences      map[lsnRange]silence
 	deletion      deletionReport // to the follower that had the most entries
 	finalTail     wpd.LSN        // 0: unknown
@@ -102,7 +101,7 @@ func (a *prefixAudit) logLocked(id wpd.LogID, name string) *followedLog {
 	if a.logs[id] == nil {
 		a.logs[id] = &followedLog{
 			name: name, digests: make(map[wpd.LSN]digest), gaps: make(map[lsnRange]bool), pending: newFindings(),
-			appendedAfter: make(map[wpd.LSN]time.Time), silences: make(map[lsnRange]silence), ownFrom: a.w.ownFrom(id),
+			appendedAfter: make(map[wpd.LSN]time.Time), silences: make(map[lsnRange]silence),
 		}
 	}
 	return a.logs[id]

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/node"
 )
 
 // A follower must be told of each entry that it never gets. No later read can check that, because the entry is gone.
@@ -17,7 +15,6 @@ import (
 // silence is a gap of which a follower was told nothing.
 type silence struct {
 	owedAfter time.Time // the gap may have entries that were appended until then
-	isStart   bool      // the follower had nothing of the log, and begins a fork with what is left of its inherited entries
 	by        string    // which call has found it
 }
 
@@ -25,21 +22,6 @@ type silence struct {
 type deletionReport struct {
 	next wpd.LSN
 	by   string
-}
-
-// ownFrom returns the LSN after a log's inherited entries. If no node shows the log, all may be inherited.
-func (w *world) ownFrom(id wpd.LogID) wpd.LSN {
-	lsn := fsm.NoEnd
-	for _, k := range w.keepers {
-		if up := k.node.Node(); up != nil {
-			node.MemberOf(up).View(func(s *fsm.State) {
-				if l, exists := s.Log(id); exists {
-					lsn = l.Fork.Start()
-				}
-			})
-		}
-	}
-	return lsn
 }
 
 // noteEntry records that a committed entry exists, and was appended after some time.
@@ -84,9 +66,6 @@ func (a *prefixAudit) untold(id wpd.LogID, name string, gap lsnRange, s silence)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	l := a.logLocked(id, name)
-	if s.isStart {
-		gap.from = min(max(gap.from, l.ownFrom), gap.to)
-	}
 	if other, known := l.silences[gap]; !known || s.owedAfter.Before(other.owedAfter) {
 		l.silences[gap] = s
 	}

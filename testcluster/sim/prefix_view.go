@@ -239,7 +239,7 @@ func (c *prefixCall) pass(id wpd.LogID, name string, to wpd.LSN, how string) {
 	if !met && c.view.started.After(owedAfter) {
 		owedAfter = c.view.started
 	}
-	c.audit.untold(id, name, gap, silence{owedAfter: owedAfter, isStart: !met, by: c.describe(how)})
+	c.audit.untold(id, name, gap, silence{owedAfter: owedAfter, by: c.describe(how)})
 }
 
 // skip tells the audit that the log must keep no entry between the last one of the view and an LSN.

@@ -74,7 +74,7 @@ func (l *logLister) listAll() {
 
 func (l *logLister) noteLog(m *fsm.Log) {
 	isNew := m.ID > l.at.From.Log
-	hasEntriesWithoutRows := m.Start() < m.OwnFirst()
+	hasEntriesWithoutRows := m.Start() < m.OwnFirst() || m.InheritedFrom != 0 && !l.inFirstRound()
 	untraced := l.lacksTraces(l.scan, m)
 	if m.ID <= l.newest && (isNew && hasEntriesWithoutRows || m.Base != nil && untraced) {
 		l.scan.visits = append(l.scan.visits, m.ID)

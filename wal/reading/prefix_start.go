@@ -26,7 +26,7 @@ func (st *prefixStream) startOf(ctx context.Context, r *partReader) (start fragm
 	case st.inFirstRound():
 		return m.Start(), false, nil
 	case m.ID > point.Log:
-		return min(m.Start(), cmp.Or(r.first, m.Start())), false, nil
+		return min(m.Start(), cmp.Or(m.InheritedFrom, r.first, m.Start())), false, nil
 	case r.first == 0 && !hasUntracedBase:
 		return 0, false, nil
 	case r.first == 0:

@@ -57,6 +57,7 @@ var table = map[string][4]fate{
 	"Log.Snapshots":     {kept, kept, adapted, kept}, // a restore saves them again
 	"Log.ValueSpans":    {kept, kept, kept, kept},
 	"Log.FormerID":      {cleared, kept, cleared, kept},
+	"Log.InheritedFrom": {cleared, cleared, cleared, kept},
 	"Log.recoveredEnds": {kept, kept, cleared, kept}, // positions from before a recovery have the old log's id
 
 	"LogConfig.EntryBytesMax":  {kept, kept, kept, kept},

@@ -151,7 +151,7 @@ func TestFieldsOfALogFollowTheTable(t *testing.T) {
 					}
 				}
 				// The test of package fsm has those of Log, but not for a restore. That of large values has their spans.
-				require.ElementsMatch(w, []string{"Log.ValueSpans", "Log.Creator", "Log.FormerID", "Log.recoveredEnds", "Log.packed", "LogState.Deleted"}, unchecked)
+				require.ElementsMatch(w, []string{"Log.ValueSpans", "Log.Creator", "Log.FormerID", "Log.InheritedFrom", "Log.recoveredEnds", "Log.packed", "LogState.Deleted"}, unchecked)
 			}, testcluster.WithEncryption())
 		})
 	}
