@@ -253,7 +253,7 @@ func (a acceptedLoss) checkItems(e fragment.Epoch) error {
 }
 
 func (o LostObjects) check(e fragment.Epoch) error {
-	if of, ok := epochOfKey(o.Key); !ok || of != e || len(o.Key) > RefKeyBytesMax || strings.ContainsFunc(o.Key, notKeyRune) {
+	if of, ok := epochOfKey(o.Key); !ok || of != e || len(o.Key) > RefKeyBytesMax || strings.ContainsFunc(o.Key, outside(keyCharacters)) {
 		return fmt.Errorf("%.100q is no key of this chain", o.Key)
 	}
 	countMax := uint64(1)

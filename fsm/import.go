@@ -119,7 +119,7 @@ func (s *State) planImport(c *fsmpb.CreateImport) ([]*Log, error) {
 }
 
 func (s *State) planImportedLogs(c *fsmpb.CreateLog) ([]*Log, error) {
-	if err := CheckName(c.GetName()); err != nil {
+	if err := checkNewName(s, c.GetName()); err != nil {
 		return nil, err
 	}
 	if l, ok := s.Partition(c.GetName(), 0); ok {

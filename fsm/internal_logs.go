@@ -47,11 +47,11 @@ func checkStoredName(name string) error {
 	return CheckLogName(name)
 }
 
-func checkNewName(c *fsmpb.CreateLog) error {
+func checkNameOf(s *State, c *fsmpb.CreateLog) error {
 	if c.GetInternal() {
-		return CheckName(strings.TrimPrefix(c.GetName(), InternalPrefix))
+		return checkNewName(s, strings.TrimPrefix(c.GetName(), InternalPrefix))
 	}
-	return CheckName(c.GetName())
+	return checkNewName(s, c.GetName())
 }
 
 // InUse reports whether a log needs a base or the data log of a snapshot. Logs in the trash count.

@@ -37,7 +37,7 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 
 // checkNewLog returns the configuration of a log that may be created.
 func (s *State) checkNewLog(c *fsmpb.CreateLog) (LogConfig, error) {
-	if err := checkNewName(c); err != nil {
+	if err := checkNameOf(s, c); err != nil {
 		return LogConfig{}, err
 	}
 	config := configOf(c.GetConfig())

@@ -7,25 +7,68 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// CheckName returns a *NameError unless the name may be that of a log: 1 to
-// 255 bytes of [A-Za-z0-9._/-], parted by single slashes into parts that are
-// neither empty nor "." nor "..".
+// LevelNameCharacters is the feature level from which the name of a log may have the laterNameCharacters.
+const LevelNameCharacters uint64 = 9
+
+const (
+	// keyCharacters may be in any name, besides letters and digits. They need no escaping in the key of an object.
+	keyCharacters       = "._/-"
+	laterNameCharacters = ":@+="
+)
+
+// CheckName returns a *NameError unless the name may be that of a log: 1 to 255 bytes of [A-Za-z0-9._/:@+=-], parted by
+// single slashes into parts that are neither empty nor "." nor "..". It must not end as NAME@ID does.
 func CheckName(name string) error {
-	if reason := nameFault(name); reason != "" {
+	if reason := nameFault(name, keyCharacters+laterNameCharacters); reason != "" {
 		return &NameError{Name: name, Reason: reason}
+	}
+	if _, _, isRef := SplitLogID(name); isRef {
+		return &NameError{Name: name, Reason: "ends in @ and digits, which stand for a log's id"}
 	}
 	return nil
 }
 
-func nameFault(name string) string {
+// SplitLogID splits NAME@ID into the name, which may be empty, and the digits.
+func SplitLogID(ref string) (name, digits string, found bool) {
+	name, digits, found = strings.CutLast(ref, "@")
+	if !found || digits == "" || strings.Trim(digits, "0123456789") != "" {
+		return ref, "", false
+	}
+	return name, digits, true
+}
+
+// NameLevel returns the feature level from which all nodes accept a name, or the beginning of names.
+func NameLevel(name string) uint64 {
+	if strings.ContainsAny(name, laterNameCharacters) {
+		return LevelNameCharacters
+	}
+	return 0
+}
+
+// checkNewName is CheckName for a log that a command creates. Earlier releases refuse the later characters, and a Raft log
+// must replay as it ran.
+func checkNewName(s *State, name string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	if err := s.Require(NameLevel(name)); err != nil {
+		return &NameError{Name: name, Reason: fmt.Sprintf("has one of %s, and %v", spaced(laterNameCharacters), err)}
+	}
+	return nil
+}
+
+func spaced(characters string) string { return strings.Join(strings.Split(characters, ""), " ") }
+
+// nameFault allows letters, digits and some other characters.
+func nameFault(name, others string) string {
 	if name == "" {
 		return "is empty"
 	}
 	if len(name) > NameBytesMax {
 		return fmt.Sprintf("has %d bytes, the limit is %d", len(name), NameBytesMax)
 	}
-	if i := strings.IndexFunc(name, notKeyRune); i >= 0 {
-		return fmt.Sprintf("has %q at byte %d, allowed are A-Z a-z 0-9 . _ / -", firstRune(name[i:]), i)
+	if i := strings.IndexFunc(name, outside(others)); i >= 0 {
+		return fmt.Sprintf("has %q at byte %d, allowed are A-Z a-z 0-9 %s", firstRune(name[i:]), i, spaced(others))
 	}
 	for part := range strings.SplitSeq(name, "/") {
 		switch part {
@@ -45,7 +88,7 @@ func CheckNodeName(field, name string) error {
 	if strings.Contains(name, "/") {
 		return &InvalidError{Field: field, Reason: fmt.Sprintf("%q has a slash", name)}
 	}
-	if reason := nameFault(name); reason != "" {
+	if reason := nameFault(name, keyCharacters); reason != "" {
 		return &InvalidError{Field: field, Reason: fmt.Sprintf("%.300q %s", name, reason)}
 	}
 	return nil
@@ -82,7 +125,7 @@ func checkRef(field string, r fragment.IndexRef) error {
 		return &InvalidError{Field: field, Reason: "names no object"}
 	case len(r.Key) > RefKeyBytesMax:
 		return &InvalidError{Field: field, Reason: fmt.Sprintf("the key has %d bytes, the limit is %d", len(r.Key), RefKeyBytesMax)}
-	case strings.ContainsFunc(r.Key, notKeyRune):
+	case strings.ContainsFunc(r.Key, outside(keyCharacters)):
 		return &InvalidError{Field: field, Reason: fmt.Sprintf("the key %q is not one of ours", r.Key)}
 	case r.Size == 0:
 		return &InvalidError{Field: field, Reason: fmt.Sprintf("object %s has no bytes", r.Key)}
@@ -90,9 +133,11 @@ func checkRef(field string, r fragment.IndexRef) error {
 	return nil
 }
 
-func notKeyRune(r rune) bool {
-	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' ||
-		r == '.' || r == '_' || r == '/' || r == '-')
+// outside matches a character that is no ASCII letter, no digit, and none of some others.
+func outside(others string) func(rune) bool {
+	return func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(others, r))
+	}
 }
 
 func firstRune(s string) rune {

@@ -125,7 +125,7 @@ func (s *State) expire(c *fsmpb.Expire) (Result, error) {
 }
 
 func checkHoldName(name string) error {
-	if reason := nameFault(name); reason != "" {
+	if reason := nameFault(name, keyCharacters); reason != "" {
 		return &InvalidError{Field: "hold name", Reason: fmt.Sprintf("%.300q %s", name, reason)}
 	}
 	return nil

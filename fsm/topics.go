@@ -124,7 +124,7 @@ func (s *State) putTopic(logs []*Log, err error) (Result, error) {
 }
 
 func (s *State) planNewTopic(c *fsmpb.CreateLog) ([]*Log, error) {
-	if err := CheckName(c.GetName()); err != nil {
+	if err := checkNewName(s, c.GetName()); err != nil {
 		return nil, err
 	}
 	if l, ok := s.Partition(c.GetName(), 0); ok {

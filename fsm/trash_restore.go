@@ -94,6 +94,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 		l.Created = fragment.Micros(c.GetCreatedMicros())
 		l.Creator = c.GetCreator()
 		l.FormerID = item.formerID(c.GetName(), p)
+		l.InheritedFrom = 0
 		l.Config.Key = key
 		l.Config.Journal = l.Config.Journal && !c.GetNoJournal()
 		l.Config.Topic = item.restoredTopic(s.highestLog + 1)
@@ -111,7 +112,7 @@ func (s *State) planRestore(c *fsmpb.RestoreTrash) ([]*Log, error) {
 
 // CheckRestore returns why an item cannot be restored under a name, apart from its fork points and its key.
 func (s *State) CheckRestore(item *TrashItem, name, creator string) error {
-	if err := cmp.Or(CheckName(name), CheckLogName(item.restoredName(name, len(item.Logs)-1))); err != nil {
+	if err := cmp.Or(checkNewName(s, name), CheckLogName(item.restoredName(name, len(item.Logs)-1))); err != nil {
 		return err
 	}
 	if l, ok := s.Partition(name, 0); ok {

@@ -107,7 +107,7 @@ func TestMalformedPositionWithAChecksumIsRefused(t *testing.T) {
 }
 
 func TestCheckPrefix(t *testing.T) {
-	for _, prefix := range []string{"", "a", "account/", "a/.", "topic~", "topic~1", strings.Repeat("a", 255)} {
+	for _, prefix := range []string{"", "a", "account/", "a/.", "topic~", "topic~1", "user:ann+1@1", strings.Repeat("a", 255)} {
 		require.NoError(t, CheckPrefix(prefix), prefix)
 	}
 	for _, prefix := range []string{"$", "/", "a//", "account/*", "a b", strings.Repeat("a", 256)} {

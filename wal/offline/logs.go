@@ -152,7 +152,7 @@ func (b *Bucket) Logs() []*Log {
 // Find finds a log by name, by name@id, or by @id alone. Of several logs with one name it returns the newest. Errors:
 // api.ErrNotFound, whose text lists the logs.
 func (b *Bucket) Find(ref string) (*Log, error) {
-	name, digits, byID := strings.Cut(ref, "@")
+	name, digits, byID := fsm.SplitLogID(ref)
 	var found *Log
 	if byID {
 		id, err := strconv.ParseUint(digits, 10, 64)

@@ -145,7 +145,9 @@ func TestReadErrors(t *testing.T) {
 	_, err = b.Find("nope")
 	require.ErrorIs(t, err, api.ErrNotFound)
 	require.ErrorContains(t, err, "the bucket has a")
-	_, err = b.Find("a@x")
+	_, err = b.Find("a@x") // a name, because only digits are an id
+	require.ErrorIs(t, err, api.ErrNotFound)
+	_, err = b.Find("a@99999999999999999999")
 	require.ErrorIs(t, err, api.ErrInvalid)
 	_, err = b.Find("b@1")
 	require.ErrorIs(t, err, api.ErrNotFound)

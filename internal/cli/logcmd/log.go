@@ -24,7 +24,7 @@ func NewCommand() *cobra.Command {
 		Aliases: []string{"logs"},
 		Short:   "Create, list, show, change and delete logs",
 		Long: `Create, list, show, change and delete logs. A log's name has up to 255 letters, digits
-and "._/-". Its id is never reused. Entries are numbered by LSN (log sequence number),
+and "._/-:@+=". Its id is never reused. Entries are numbered by LSN (log sequence number),
 from 1. Compaction by key, transactions, large values and imports leave gaps in what a
 reader gets. A log holds the LSNs [first, tail), where the tail is the LSN of the next entry.`,
 		Example: `  wpd log create orders

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -167,6 +168,9 @@ func parsePut(header http.Header) (q putRequest, err error) {
 	}
 	if !ok {
 		return q, badRequest("Stream-Forked-From is %.300q, want a path that begins with %.300s", path, prefix)
+	}
+	if q.source, err = url.PathUnescape(q.source); err != nil {
+		return q, badRequest("Stream-Forked-From is no path: %.200v", err)
 	}
 	q.Fork = digest(fmt.Appendf(nil, "%s %d %d", q.source, q.at.next, q.sub))
 	return q, checkName(q.source)

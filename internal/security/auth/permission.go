@@ -52,7 +52,7 @@ type Grant struct {
 	prefix      bool
 }
 
-var scopePattern = regexp.MustCompile(`^[A-Za-z0-9._/-]{0,255}\*?$`)
+var scopePattern = regexp.MustCompile(`^[A-Za-z0-9._/:@+=-]{0,255}\*?$`)
 
 // ParseGrant reads a grant such as "read,append:orders/*", "admin" or "metrics". Errors: api.ErrInvalid.
 func ParseGrant(s string) (Grant, error) {
@@ -74,7 +74,7 @@ func ParseGrant(s string) (Grant, error) {
 	g.name, g.prefix = strings.CutSuffix(scope, "*")
 	switch {
 	case g.permissions&^(Group|Transaction) == 0 && (scope == "" || !scopePattern.MatchString(scope)):
-		return invalid("want for example %[1]s:billing, %[1]s:team-a.* or %[1]s:*; only a prefix covers names with characters other than A-Z a-z 0-9 . _ / -", g.permissions)
+		return invalid("want for example %[1]s:billing, %[1]s:team-a.* or %[1]s:*; only a prefix covers names with characters other than A-Z a-z 0-9 . _ / - : @ + =", g.permissions)
 	case scope == "":
 		return invalid("it names no log; want for example %[1]s:orders, %[1]s:orders/* or %[1]s:*", g.permissions&Any)
 	case !scopePattern.MatchString(scope):
@@ -97,6 +97,9 @@ func (g Grant) String() string {
 	}
 	return g.permissions.String() + ":" + g.name
 }
+
+// Scope returns the name or the prefix that the grant covers.
+func (g Grant) Scope() string { return g.name }
 
 func (g Grant) everyLog() bool { return g.prefix && g.name == "" }
 

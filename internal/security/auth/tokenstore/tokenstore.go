@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -172,10 +171,14 @@ func (s *Store) create(ctx context.Context, t fsm.Token, c api.TokenConfig) (api
 // levelOf returns the feature level at which all nodes know the grants. An older node would ignore a grant as a whole.
 // A node also gets calls about tokens while it waits for the migration.
 func levelOf(grants []auth.Grant) uint64 {
-	if slices.ContainsFunc(grants, auth.Grant.AboutCursors) {
-		return fsm.LevelCursorPermission
+	level := fsm.LevelServed
+	for _, g := range grants {
+		if g.AboutCursors() {
+			level = max(level, fsm.LevelCursorPermission)
+		}
+		level = max(level, fsm.NameLevel(g.Scope()))
 	}
-	return fsm.LevelServed
+	return level
 }
 
 // ListTokens implements logservice.Tokens.
