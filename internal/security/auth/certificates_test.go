@@ -65,5 +65,5 @@ func TestRefusedCredentialsAreExplainedAndCounted(t *testing.T) {
 	for _, m := range families[0].GetMetric() {
 		counts[m.GetLabel()[0].GetValue()] = m.GetCounter().GetValue()
 	}
-	require.Equal(t, map[string]float64{"certificate": 2, "token": 1, "password": 1, "none": 1}, counts)
+	require.Equal(t, map[string]float64{"link": 0, "certificate": 2, "token": 1, "password": 1, "none": 1}, counts)
 }
