@@ -30,7 +30,7 @@ const flightCostMin = 4 << 10
 
 // appendClient is the gRPC side of a stream.
 type appendClient interface {
-	// Receive returns the next batch, or io.EOF after the last. It may block until Run has returned.
+	// Receive returns the next batch, or io.EOF or errFinished after the last. It may block until Run has returned.
 	Receive(ctx context.Context) (streamBatch, error)
 	// Charge waits until the client's quota has the bytes.
 	Charge(ctx context.Context, bytes int) error
@@ -86,7 +86,7 @@ type appendStream struct {
 
 // flightBatch is a batch between its arrival and its answer.
 type flightBatch struct {
-	first, last uint64 // sequences
+	first, last uint64 // the client's sequences
 	ifTail      fragment.LSN
 	over        logcall.Oversized
 	cost        int
@@ -105,6 +105,8 @@ type flightBatch struct {
 func (x *streamSet) newStream(s streamSession, o streamOpened, resumed bool) *appendStream {
 	o.Log = s.Log
 	o.Generation = s.Generation
+	o.Producer = s.claim().Producer
+	o.Epoch = s.claim().Epoch
 	o.Resume = x.encode(s)
 	return &appendStream{
 		Opened: o, streams: x, session: s, resumed: resumed, window: inflight.NewBudget(x.cfg.StreamBytes, 0),
@@ -242,16 +244,12 @@ func (s *appendStream) encode(in streamBatch) (*flightBatch, error) {
 	if err != nil {
 		return nil, err
 	}
-	meta := fragment.BatchMeta{
-		Producer: s.session.Producer, ProducerEpoch: s.session.epochOf(in.Sequence), Generation: s.session.Generation,
-		FirstSeq:  in.Sequence,
-		LowestSeq: 1, // the node cannot know which answers have reached the client
-	}
-	data, over, err := logcall.Encode(in.Entries, meta, limits)
+	data, over, err := logcall.Encode(in.Entries, s.session.batchMeta(in.Sequence), limits)
 	if err != nil {
 		return nil, err
 	}
-	return &flightBatch{first: in.Sequence, last: data.LastSeq(), ifTail: over.IfTail(in.IfTail), over: over, cost: max(data.Len(), flightCostMin), data: data}, nil
+	last := in.Sequence + uint64(data.Count()) - 1
+	return &flightBatch{first: in.Sequence, last: last, ifTail: over.IfTail(in.IfTail), over: over, cost: max(data.Len(), flightCostMin), data: data}, nil
 }
 
 // admit waits until store takes a batch. The memory that all streams share comes last.

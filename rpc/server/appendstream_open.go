@@ -46,15 +46,15 @@ type streamOpened struct {
 	Tail       fragment.LSN
 	Generation fragment.Generation
 	Resume     string
+	// Producer and Epoch are those of a logservice.Claim.
+	Producer fragment.ProducerID
+	Epoch    fragment.ProducerEpoch
 }
 
-var errNoName = fmt.Errorf("%w: a stream needs the name of its producer", api.ErrInvalid)
-
-// Open opens a named producer, which fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
+// Open opens a producer. A named one fences its earlier streams. Errors: those of logservice.Appends.OpenProducer.
 func (x *streamSet) Open(ctx context.Context, r api.OpenRequest) (*appendStream, error) {
-	if r.Name == "" {
-		return nil, errNoName
-	}
+	anonymous := r.Name == ""
+	r.Reuse = anonymous
 	o, err := x.openProducer(ctx, r)
 	if err != nil {
 		return nil, err
@@ -64,14 +64,17 @@ func (x *streamSet) Open(ctx context.Context, r api.OpenRequest) (*appendStream,
 		incarnation: x.cfg.Logs.Incarnation(),
 		first:       o.Last + 1,
 	}
+	if anonymous {
+		return x.newStream(s.borrowing(o, 1), streamOpened{Tail: o.Tail}, false), nil
+	}
 	return x.newStream(s, streamOpened{Last: o.Last, LastLSN: o.LastLSN, Tail: o.Tail}, false), nil
 }
 
 // Resume continues a session, and changes nothing in the log.
 // Errors: *api.FencedError, api.ErrUnknownProducer, api.ErrDeleted, api.ErrUnavailable.
 func (x *streamSet) Resume(ctx context.Context, s streamSession, producer string) (*appendStream, error) {
-	if producer == "" {
-		return nil, errNoName
+	if s.anonymous != (producer == "") {
+		return nil, fmt.Errorf("%w: the producer is %.255q, but resume belongs to another; send that of the first open", api.ErrInvalid, producer)
 	}
 	var o streamOpened
 	err := persist(ctx, func(ctx context.Context) (err error) {
@@ -86,16 +89,19 @@ func (x *streamSet) Resume(ctx context.Context, s streamSession, producer string
 
 // check returns what is stored, if the session may still append.
 func (x *streamSet) check(ctx context.Context, s streamSession, producer string) (streamOpened, error) {
-	p, lookup := x.cfg.Logs.Producer(ctx, s.Log, producer)
+	p, lookup := x.producerOf(ctx, s, producer)
 	if lookup != nil && !errors.Is(lookup, api.ErrNotFound) {
 		return streamOpened{}, lookup
+	}
+	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
+	if err != nil && !errors.Is(err, api.ErrNotFound) { // a node that is starting does not know its incarnation yet
+		return streamOpened{}, err
 	}
 	// The value does not tell which entries the client has had acknowledged since, and a recovery may have lost them.
 	if now := x.cfg.Logs.Incarnation(); now != s.incarnation {
 		fenced := &api.FencedError{What: "incarnation", Have: s.incarnation, Want: now}
 		return streamOpened{}, fmt.Errorf("the cluster was recovered; open without resume to learn what is stored: %w", fenced)
 	}
-	tail, _, err := x.cfg.Logs.Tail(ctx, s.Log, api.Level{Linearizable: true})
 	switch {
 	case err != nil:
 		return streamOpened{}, err
@@ -109,6 +115,15 @@ func (x *streamSet) check(ctx context.Context, s streamSession, producer string)
 		return streamOpened{}, &api.FencedError{What: "producer epoch", Have: uint64(s.Epoch), Want: uint64(p.Epoch)}
 	}
 	return streamOpened{Last: p.Last, LastLSN: p.LastLSN, Tail: tail}, nil
+}
+
+// producerOf describes a session's producer. The log tells of an anonymous one only by its answers to batches, so the
+// result then has only what the session knows.
+func (x *streamSet) producerOf(ctx context.Context, s streamSession, name string) (api.ProducerInfo, error) {
+	if s.anonymous {
+		return api.ProducerInfo{ID: s.Producer, Epoch: s.Epoch, Last: max(s.first-1, s.raisedAt)}, nil
+	}
+	return x.cfg.Logs.Producer(ctx, s.Log, name)
 }
 
 // checkGeneration needs no confirmation of its own, because it follows a linearizable call.

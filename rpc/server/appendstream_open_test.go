@@ -18,24 +18,15 @@ func TestOpenAndResumeSayWhatIsStored(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.change(func(s *state) { s.producer.Last, s.producer.LastLSN = 10, 90 })
 		opened := w.open().Opened
-		require.Equal(t, streamOpened{Log: testLog, Last: 10, LastLSN: 90, Tail: 100, Generation: 2, Resume: opened.Resume}, opened)
+		require.Equal(t, streamOpened{Log: testLog, Last: 10, LastLSN: 90, Tail: 100, Generation: 2, Resume: opened.Resume, Producer: 3, Epoch: 1}, opened)
 
 		w.change(func(s *state) {
 			s.producer.Last, s.producer.LastLSN = 12, 104
 			s.tail = 110
 		})
 		resumed := w.resume(opened.Resume).Opened
-		require.Equal(t, streamOpened{Log: testLog, Last: 12, LastLSN: 104, Tail: 110, Generation: 2, Resume: opened.Resume}, resumed)
+		require.Equal(t, streamOpened{Log: testLog, Last: 12, LastLSN: 104, Tail: 110, Generation: 2, Resume: opened.Resume, Producer: 3, Epoch: 1}, resumed)
 		require.EqualValues(t, 1, w.now().producer.Epoch, "a resume fences no stream")
-	})
-}
-
-func TestStreamNeedsANamedProducer(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		_, err := w.streams.Open(t.Context(), api.OpenRequest{Log: testLog})
-		require.ErrorIs(t, err, api.ErrInvalid)
-		_, err = w.streams.Resume(t.Context(), w.open().session, "")
-		require.ErrorIs(t, err, api.ErrInvalid)
 	})
 }
 
@@ -139,7 +130,7 @@ func TestSessionText(t *testing.T) {
 
 	bad := []string{
 		text(stored) + "!",
-		text(slices.Concat([]byte{sessionVersion + 1}, stored[1:])),
+		text(slices.Concat([]byte{anonymousVersion + 1}, stored[1:])),
 		newStreamSet(streamSetConfig{Cluster: "west"}).encode(session),
 		east.encode(streamSession{Claim: session.Claim}),
 	}

@@ -53,6 +53,10 @@ func (s *appendStream) endIdle(ctx context.Context, cause error) error {
 	if bad, ok := errors.AsType[*badBatchError](cause); ok {
 		return s.endAt(ctx, bad.sequence, bad.error)
 	}
+	if cause == errFinished {
+		s.giveBack(ctx)
+		return nil
+	}
 	if cause == io.EOF { // the error of a store may wrap it
 		return nil
 	}
@@ -192,8 +196,11 @@ func (s *appendStream) awaitAttempts(ctx context.Context) ([]*flightBatch, error
 
 // endAt returns the outcome of a stream that has stored all before a sequence, and cannot store that one.
 func (s *appendStream) endAt(ctx context.Context, sequence uint64, cause error) error {
+	if s.isForgotten(cause) {
+		return s.replaceProducer(ctx, sequence)
+	}
 	if !isRefusal(cause) {
-		return s.unlessInDoubt(cause)
+		return s.unlessInDoubt(s.session.inClientSequences(cause))
 	}
 	if !s.resumed && !s.inDoubt() {
 		return &resumableError{cause, s.Opened.Resume}
@@ -202,21 +209,24 @@ func (s *appendStream) endAt(ctx context.Context, sequence uint64, cause error) 
 	next := s.session
 	next.Epoch++
 	o, err := s.streams.openProducer(ctx, api.OpenRequest{Log: next.Log, ID: next.Producer, Epoch: next.Epoch})
+	last := next.clientSequence(o.Last)
 	switch {
+	case s.isForgotten(err):
+		return s.replaceProducer(ctx, sequence)
 	case isFinal(err):
 		return s.unlessInDoubt(err)
 	case err != nil:
 		return fmt.Errorf("%w: fence the copies of a refused batch (%v): %v", api.ErrUncertain, cause, err)
-	case o.Last < sequence:
+	case last < sequence:
 	case errs.Has[*api.TailError](cause): // the log will recognise the batch when the client sends it again
 		cause = fmt.Errorf("%w: a copy of a refused batch was stored meanwhile", api.ErrUncertain)
 	default:
-		return &api.SequenceError{Have: sequence, Last: o.Last, Conflict: true}
+		return &api.SequenceError{Have: sequence, Last: last, Conflict: true}
 	}
-	next.raisedAt = o.Last
+	next.raisedAt = last
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastStored = o.Last
+	s.lastStored = last
 	return &resumableError{cause, s.streams.encode(next)}
 }
 

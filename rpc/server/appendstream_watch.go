@@ -92,7 +92,7 @@ func (w *streamWatcher) check(ctx context.Context, all []*appendStream) error {
 	for streams := range slices.Chunk(all, logservice.ClaimsMax) {
 		claims := make([]logservice.Claim, len(streams))
 		for i, s := range streams {
-			claims[i] = s.session.Claim
+			claims[i] = s.session.claim()
 		}
 		result, err := w.fences.CheckFences(ctx, claims, false)
 		if err != nil {

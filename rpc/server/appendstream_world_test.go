@@ -55,6 +55,7 @@ type state struct {
 	tail        fragment.LSN
 	limits      fragment.Limits
 	incarnation uint64
+	losses      []api.LostRange
 	faults      map[streamCall]error
 }
 

@@ -150,7 +150,7 @@ func (c *streamClient) malformed(text string) error {
 func (c *streamClient) sendOpened(o streamOpened) error {
 	return c.stream.Send(&logv1.AppendStreamResponse{Kind: &logv1.AppendStreamResponse_Opened{Opened: &logv1.StreamOpened{
 		LogId: uint64(o.Log), LastSequence: o.Last, LastLsn: uint64(o.LastLSN), TailLsn: uint64(o.Tail),
-		Generation: uint64(o.Generation), Resume: o.Resume,
+		Generation: uint64(o.Generation), Resume: o.Resume, ProducerId: uint64(o.Producer), Epoch: uint64(o.Epoch),
 	}}})
 }
 
@@ -159,9 +159,12 @@ func (c *streamClient) Receive(ctx context.Context) (streamBatch, error) {
 	if err != nil {
 		return streamBatch{}, err
 	}
+	if m.GetFinish() != nil {
+		return streamBatch{}, errFinished
+	}
 	b := m.GetBatch()
 	if b == nil {
-		return streamBatch{}, c.malformed("each message after the first must be a batch")
+		return streamBatch{}, c.malformed("each message after the first must be a batch, or finish")
 	}
 	if err := auth.From(ctx).AllowID(ctx, auth.Append, c.log); err != nil {
 		return streamBatch{}, err

@@ -401,7 +401,6 @@ func TestAppendStreamRefusesMistakes(t *testing.T) {
 	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
 		_, err := w.logs.Create(t.Context(), "b", api.LogConfig{})
 		require.NoError(t, err)
-		w.refusesOpen("INVALID", &logv1.StreamOpen{Log: "a"})
 		w.refusesOpen("INVALID", &logv1.StreamOpen{Producer: "p"})
 		w.refusesOpen("NOT_FOUND", &logv1.StreamOpen{Log: "c", Producer: "p"})
 		w.refusesOpen("DELETED", &logv1.StreamOpen{Log: "b", LogId: uint64(w.log.ID()), Producer: "p"})

@@ -45,7 +45,7 @@ func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, er
 		log := r.Log // giveBack may outlast the call, and must not keep the entries
 		giveBack := func() {
 			if o.Closable {
-				closeProducer(ctx, logs, log, o)
+				CloseProducer(ctx, logs, log, o.ID, o.Epoch)
 			}
 		}
 		ack, err = send(ctx, logs, r, meta, fragment.Limits{EntryBytesMax: int(o.EntryBytesMax)}, giveBack)
@@ -65,11 +65,11 @@ func Once(ctx context.Context, logs logservice.Logs, r Request) (ack api.Ack, er
 	return ack, err
 }
 
-// closeProducer returns a producer, also after its client has gone.
-func closeProducer(ctx context.Context, logs logservice.Logs, log fragment.LogID, o api.Opened) {
+// CloseProducer returns an anonymous producer, also after its client has gone.
+func CloseProducer(ctx context.Context, logs logservice.Logs, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) {
 	ctx, cancel := retry.Detach(ctx, closeTimeout)
 	defer cancel()
-	_ = logs.CloseProducer(ctx, log, o.ID, o.Epoch) // if this fails, the producer expires
+	_ = logs.CloseProducer(ctx, log, id, epoch) // if this fails, the producer expires
 }
 
 // Send appends as the given producer, and resends the identical batch until it has an answer.

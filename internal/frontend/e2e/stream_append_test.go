@@ -186,6 +186,13 @@ func (a *streamActor) stream(ctx context.Context, over *atomic.Bool) (opened boo
 			assert.Equal(a.t, b.sequence, m.GetAppended().GetSequence())
 			assert.True(a.t, b.from != 0 || a.windowMax > 64, "%s got no LSNs", a.name)
 		}
+		if a.producer == "" && len(a.unanswered) == 0 { // the next stream may borrow the same producer, or the other actor's
+			a.resume = ""
+			finish := &logv1.AppendStreamRequest_Finish{Finish: &logv1.StreamFinish{}}
+			_ = s.Send(&logv1.AppendStreamRequest{Kind: finish}) // Recv has the error
+			_, _ = s.Recv()                                      // all batches are answered
+			return true, nil
+		}
 	}
 	return true, nil
 }
@@ -245,7 +252,7 @@ func checkHistory(t *testing.T, texts []string, actors ...*streamActor) {
 	require.True(t, slices.IsSorted(terms), "a fenced primary has appended")
 }
 
-// TestAppendStreamProperty: two rival primaries on one log and three plain producers on another break their streams
+// TestAppendStreamProperty: two rival primaries on one log and five plain producers on another break their streams
 // and have batches refused, while the logs' writers are killed, paused and stopped.
 func TestAppendStreamProperty(t *testing.T) {
 	for seed := uint64(1); seed <= testenv.Scale[uint64](1, 2); seed++ {
@@ -281,6 +288,8 @@ func runStreamActors(t *testing.T, seed uint64) {
 		{name: "narrow", log: "shared", producer: "narrow", windowMax: 10},
 		{name: "wide", log: "shared", producer: "wide", windowMax: 100},
 		{name: "refused", log: "shared", producer: "refused", conditional: true, windowMax: 10},
+		{name: "anonymous", log: "shared", windowMax: 10},
+		{name: "anonymous and refused", log: "shared", conditional: true, windowMax: 10},
 	}
 	var over atomic.Bool
 	var running sync.WaitGroup
@@ -324,7 +333,7 @@ func runStreamActors(t *testing.T, seed uint64) {
 	}
 	require.NotZero(t, actors[0].ends["FENCED"]+actors[1].ends["FENCED"])
 	require.NotZero(t, actors[4].ends["TAIL"])
-	for _, a := range actors[2:4] {
+	for _, a := range []*streamActor{actors[2], actors[3], actors[5]} {
 		require.Zero(t, a.ends["FENCED"], "%s has fenced itself", a.name)
 	}
 }

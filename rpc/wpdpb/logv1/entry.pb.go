@@ -385,13 +385,15 @@ func (x *AppendEntriesResponse) GetDurability() Durability {
 	return Durability_DURABILITY_UNSPECIFIED
 }
 
-// AppendStreamRequest has at most 1 MiB. The first one is open, and all others are batches.
+// AppendStreamRequest has at most 1 MiB. The first one is open. All others are batches, except that
+// the last may be finish.
 type AppendStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*AppendStreamRequest_Open
 	//	*AppendStreamRequest_Batch
+	//	*AppendStreamRequest_Finish
 	Kind          isAppendStreamRequest_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -452,6 +454,15 @@ func (x *AppendStreamRequest) GetBatch() *StreamBatch {
 	return nil
 }
 
+func (x *AppendStreamRequest) GetFinish() *StreamFinish {
+	if x != nil {
+		if x, ok := x.Kind.(*AppendStreamRequest_Finish); ok {
+			return x.Finish
+		}
+	}
+	return nil
+}
+
 type isAppendStreamRequest_Kind interface {
 	isAppendStreamRequest_Kind()
 }
@@ -464,9 +475,54 @@ type AppendStreamRequest_Batch struct {
 	Batch *StreamBatch `protobuf:"bytes,2,opt,name=batch,proto3,oneof"`
 }
 
+type AppendStreamRequest_Finish struct {
+	Finish *StreamFinish `protobuf:"bytes,3,opt,name=finish,proto3,oneof"`
+}
+
 func (*AppendStreamRequest_Open) isAppendStreamRequest_Kind() {}
 
 func (*AppendStreamRequest_Batch) isAppendStreamRequest_Kind() {}
+
+func (*AppendStreamRequest_Finish) isAppendStreamRequest_Kind() {}
+
+// StreamFinish gives an anonymous producer back, and ends the stream with the status OK. Send it only when
+// each batch has its final answer, and do not resume afterwards. Without it, the producer counts against the
+// log's limit for ten more seconds. Closing your side is not enough, because some libraries do that to cancel.
+type StreamFinish struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamFinish) Reset() {
+	*x = StreamFinish{}
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamFinish) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamFinish) ProtoMessage() {}
+
+func (x *StreamFinish) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamFinish.ProtoReflect.Descriptor instead.
+func (*StreamFinish) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{6}
+}
 
 // StreamOpen opens a producer or, with resume, continues one.
 //
@@ -479,9 +535,8 @@ type StreamOpen struct {
 	LogId uint64 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	// The producer's name, of at most 255 bytes. The log remembers its last sequence under it.
 	//
-	// If it is empty, the producer is anonymous: it begins at sequence 1, fences no other, and leaves nothing
-	// behind. Closing your side of the stream gives it back to the log, so wait for all answers first, and do not
-	// resume after that. A node of an earlier release refuses the empty name with INVALID.
+	// If it is empty, the producer is anonymous: it begins at sequence 1, fences no other, and leaves no name
+	// behind. End its stream with finish. A node of an earlier release refuses the empty name with INVALID.
 	Producer string `protobuf:"bytes,3,opt,name=producer,proto3" json:"producer,omitempty"`
 	// Fence all other writers of the log too.
 	Exclusive bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
@@ -497,7 +552,7 @@ type StreamOpen struct {
 
 func (x *StreamOpen) Reset() {
 	*x = StreamOpen{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +564,7 @@ func (x *StreamOpen) String() string {
 func (*StreamOpen) ProtoMessage() {}
 
 func (x *StreamOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +577,7 @@ func (x *StreamOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamOpen.ProtoReflect.Descriptor instead.
 func (*StreamOpen) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StreamOpen) GetLog() string {
@@ -584,7 +639,7 @@ type StreamBatch struct {
 
 func (x *StreamBatch) Reset() {
 	*x = StreamBatch{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +651,7 @@ func (x *StreamBatch) String() string {
 func (*StreamBatch) ProtoMessage() {}
 
 func (x *StreamBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +664,7 @@ func (x *StreamBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamBatch.ProtoReflect.Descriptor instead.
 func (*StreamBatch) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StreamBatch) GetSequence() uint64 {
@@ -647,7 +702,7 @@ type AppendStreamResponse struct {
 
 func (x *AppendStreamResponse) Reset() {
 	*x = AppendStreamResponse{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -659,7 +714,7 @@ func (x *AppendStreamResponse) String() string {
 func (*AppendStreamResponse) ProtoMessage() {}
 
 func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -672,7 +727,7 @@ func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
 func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppendStreamResponse) GetKind() isAppendStreamResponse_Kind {
@@ -740,7 +795,7 @@ type StreamOpened struct {
 
 func (x *StreamOpened) Reset() {
 	*x = StreamOpened{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +807,7 @@ func (x *StreamOpened) String() string {
 func (*StreamOpened) ProtoMessage() {}
 
 func (x *StreamOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +820,7 @@ func (x *StreamOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamOpened.ProtoReflect.Descriptor instead.
 func (*StreamOpened) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StreamOpened) GetLogId() uint64 {
@@ -842,7 +897,7 @@ type StreamAppended struct {
 
 func (x *StreamAppended) Reset() {
 	*x = StreamAppended{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +909,7 @@ func (x *StreamAppended) String() string {
 func (*StreamAppended) ProtoMessage() {}
 
 func (x *StreamAppended) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +922,7 @@ func (x *StreamAppended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamAppended.ProtoReflect.Descriptor instead.
 func (*StreamAppended) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StreamAppended) GetSequence() uint64 {
@@ -934,7 +989,7 @@ type AppendIfRequest struct {
 
 func (x *AppendIfRequest) Reset() {
 	*x = AppendIfRequest{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1001,7 @@ func (x *AppendIfRequest) String() string {
 func (*AppendIfRequest) ProtoMessage() {}
 
 func (x *AppendIfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1014,7 @@ func (x *AppendIfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendIfRequest.ProtoReflect.Descriptor instead.
 func (*AppendIfRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppendIfRequest) GetLog() string {
@@ -1029,7 +1084,7 @@ type AppendIfResponse struct {
 
 func (x *AppendIfResponse) Reset() {
 	*x = AppendIfResponse{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1096,7 @@ func (x *AppendIfResponse) String() string {
 func (*AppendIfResponse) ProtoMessage() {}
 
 func (x *AppendIfResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1109,7 @@ func (x *AppendIfResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendIfResponse.ProtoReflect.Descriptor instead.
 func (*AppendIfResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AppendIfResponse) GetFromLsn() uint64 {
@@ -1150,7 +1205,7 @@ type ReadEntriesRequest struct {
 
 func (x *ReadEntriesRequest) Reset() {
 	*x = ReadEntriesRequest{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1217,7 @@ func (x *ReadEntriesRequest) String() string {
 func (*ReadEntriesRequest) ProtoMessage() {}
 
 func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1230,7 @@ func (x *ReadEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesRequest.ProtoReflect.Descriptor instead.
 func (*ReadEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadEntriesRequest) GetLog() string {
@@ -1325,7 +1380,7 @@ type ReadEntriesResponse struct {
 
 func (x *ReadEntriesResponse) Reset() {
 	*x = ReadEntriesResponse{}
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1392,7 @@ func (x *ReadEntriesResponse) String() string {
 func (*ReadEntriesResponse) ProtoMessage() {}
 
 func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_entry_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_entry_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1405,7 @@ func (x *ReadEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEntriesResponse.ProtoReflect.Descriptor instead.
 func (*ReadEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_entry_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadEntriesResponse) GetEntries() []*Entry {
@@ -1477,11 +1532,13 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"timeMicros\x126\n" +
 	"\n" +
 	"durability\x18\x04 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
-	"durability\"|\n" +
+	"durability\"\xb0\x01\n" +
 	"\x13AppendStreamRequest\x12,\n" +
 	"\x04open\x18\x01 \x01(\v2\x16.wpd.log.v1.StreamOpenH\x00R\x04open\x12/\n" +
-	"\x05batch\x18\x02 \x01(\v2\x17.wpd.log.v1.StreamBatchH\x00R\x05batchB\x06\n" +
-	"\x04kind\"\x9b\x01\n" +
+	"\x05batch\x18\x02 \x01(\v2\x17.wpd.log.v1.StreamBatchH\x00R\x05batch\x122\n" +
+	"\x06finish\x18\x03 \x01(\v2\x18.wpd.log.v1.StreamFinishH\x00R\x06finishB\x06\n" +
+	"\x04kind\"\x0e\n" +
+	"\fStreamFinish\"\x9b\x01\n" +
 	"\n" +
 	"StreamOpen\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
@@ -1594,7 +1651,7 @@ func file_wpd_log_v1_entry_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_entry_proto_rawDescData
 }
 
-var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_wpd_log_v1_entry_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: wpd.log.v1.Entry
 	(*Header)(nil),                // 1: wpd.log.v1.Header
@@ -1602,52 +1659,54 @@ var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(*AppendEntriesRequest)(nil),  // 3: wpd.log.v1.AppendEntriesRequest
 	(*AppendEntriesResponse)(nil), // 4: wpd.log.v1.AppendEntriesResponse
 	(*AppendStreamRequest)(nil),   // 5: wpd.log.v1.AppendStreamRequest
-	(*StreamOpen)(nil),            // 6: wpd.log.v1.StreamOpen
-	(*StreamBatch)(nil),           // 7: wpd.log.v1.StreamBatch
-	(*AppendStreamResponse)(nil),  // 8: wpd.log.v1.AppendStreamResponse
-	(*StreamOpened)(nil),          // 9: wpd.log.v1.StreamOpened
-	(*StreamAppended)(nil),        // 10: wpd.log.v1.StreamAppended
-	(*AppendIfRequest)(nil),       // 11: wpd.log.v1.AppendIfRequest
-	(*AppendIfResponse)(nil),      // 12: wpd.log.v1.AppendIfResponse
-	(*ReadEntriesRequest)(nil),    // 13: wpd.log.v1.ReadEntriesRequest
-	(*ReadEntriesResponse)(nil),   // 14: wpd.log.v1.ReadEntriesResponse
-	(Durability)(0),               // 15: wpd.log.v1.Durability
-	(*LogConfig)(nil),             // 16: wpd.log.v1.LogConfig
-	(ReadFrom)(0),                 // 17: wpd.log.v1.ReadFrom
-	(*Level)(nil),                 // 18: wpd.log.v1.Level
-	(*CleanedPart)(nil),           // 19: wpd.log.v1.CleanedPart
+	(*StreamFinish)(nil),          // 6: wpd.log.v1.StreamFinish
+	(*StreamOpen)(nil),            // 7: wpd.log.v1.StreamOpen
+	(*StreamBatch)(nil),           // 8: wpd.log.v1.StreamBatch
+	(*AppendStreamResponse)(nil),  // 9: wpd.log.v1.AppendStreamResponse
+	(*StreamOpened)(nil),          // 10: wpd.log.v1.StreamOpened
+	(*StreamAppended)(nil),        // 11: wpd.log.v1.StreamAppended
+	(*AppendIfRequest)(nil),       // 12: wpd.log.v1.AppendIfRequest
+	(*AppendIfResponse)(nil),      // 13: wpd.log.v1.AppendIfResponse
+	(*ReadEntriesRequest)(nil),    // 14: wpd.log.v1.ReadEntriesRequest
+	(*ReadEntriesResponse)(nil),   // 15: wpd.log.v1.ReadEntriesResponse
+	(Durability)(0),               // 16: wpd.log.v1.Durability
+	(*LogConfig)(nil),             // 17: wpd.log.v1.LogConfig
+	(ReadFrom)(0),                 // 18: wpd.log.v1.ReadFrom
+	(*Level)(nil),                 // 19: wpd.log.v1.Level
+	(*CleanedPart)(nil),           // 20: wpd.log.v1.CleanedPart
 }
 var file_wpd_log_v1_entry_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.Entry.headers:type_name -> wpd.log.v1.Header
 	0,  // 1: wpd.log.v1.AppendEntriesRequest.entries:type_name -> wpd.log.v1.Entry
 	2,  // 2: wpd.log.v1.AppendEntriesRequest.producer:type_name -> wpd.log.v1.ProducerSequence
-	15, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
-	6,  // 4: wpd.log.v1.AppendStreamRequest.open:type_name -> wpd.log.v1.StreamOpen
-	7,  // 5: wpd.log.v1.AppendStreamRequest.batch:type_name -> wpd.log.v1.StreamBatch
-	0,  // 6: wpd.log.v1.StreamBatch.entries:type_name -> wpd.log.v1.Entry
-	9,  // 7: wpd.log.v1.AppendStreamResponse.opened:type_name -> wpd.log.v1.StreamOpened
-	10, // 8: wpd.log.v1.AppendStreamResponse.appended:type_name -> wpd.log.v1.StreamAppended
-	15, // 9: wpd.log.v1.StreamAppended.durability:type_name -> wpd.log.v1.Durability
-	0,  // 10: wpd.log.v1.AppendIfRequest.entries:type_name -> wpd.log.v1.Entry
-	16, // 11: wpd.log.v1.AppendIfRequest.create:type_name -> wpd.log.v1.LogConfig
-	15, // 12: wpd.log.v1.AppendIfResponse.durability:type_name -> wpd.log.v1.Durability
-	17, // 13: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
-	18, // 14: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
-	0,  // 15: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
-	19, // 16: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
-	3,  // 17: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
-	5,  // 18: wpd.log.v1.EntryService.AppendStream:input_type -> wpd.log.v1.AppendStreamRequest
-	11, // 19: wpd.log.v1.EntryService.AppendIf:input_type -> wpd.log.v1.AppendIfRequest
-	13, // 20: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
-	4,  // 21: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
-	8,  // 22: wpd.log.v1.EntryService.AppendStream:output_type -> wpd.log.v1.AppendStreamResponse
-	12, // 23: wpd.log.v1.EntryService.AppendIf:output_type -> wpd.log.v1.AppendIfResponse
-	14, // 24: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
-	21, // [21:25] is the sub-list for method output_type
-	17, // [17:21] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
+	7,  // 4: wpd.log.v1.AppendStreamRequest.open:type_name -> wpd.log.v1.StreamOpen
+	8,  // 5: wpd.log.v1.AppendStreamRequest.batch:type_name -> wpd.log.v1.StreamBatch
+	6,  // 6: wpd.log.v1.AppendStreamRequest.finish:type_name -> wpd.log.v1.StreamFinish
+	0,  // 7: wpd.log.v1.StreamBatch.entries:type_name -> wpd.log.v1.Entry
+	10, // 8: wpd.log.v1.AppendStreamResponse.opened:type_name -> wpd.log.v1.StreamOpened
+	11, // 9: wpd.log.v1.AppendStreamResponse.appended:type_name -> wpd.log.v1.StreamAppended
+	16, // 10: wpd.log.v1.StreamAppended.durability:type_name -> wpd.log.v1.Durability
+	0,  // 11: wpd.log.v1.AppendIfRequest.entries:type_name -> wpd.log.v1.Entry
+	17, // 12: wpd.log.v1.AppendIfRequest.create:type_name -> wpd.log.v1.LogConfig
+	16, // 13: wpd.log.v1.AppendIfResponse.durability:type_name -> wpd.log.v1.Durability
+	18, // 14: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
+	19, // 15: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
+	0,  // 16: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
+	20, // 17: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
+	3,  // 18: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
+	5,  // 19: wpd.log.v1.EntryService.AppendStream:input_type -> wpd.log.v1.AppendStreamRequest
+	12, // 20: wpd.log.v1.EntryService.AppendIf:input_type -> wpd.log.v1.AppendIfRequest
+	14, // 21: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
+	4,  // 22: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
+	9,  // 23: wpd.log.v1.EntryService.AppendStream:output_type -> wpd.log.v1.AppendStreamResponse
+	13, // 24: wpd.log.v1.EntryService.AppendIf:output_type -> wpd.log.v1.AppendIfResponse
+	15, // 25: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_entry_proto_init() }
@@ -1659,20 +1718,21 @@ func file_wpd_log_v1_entry_proto_init() {
 	file_wpd_log_v1_entry_proto_msgTypes[5].OneofWrappers = []any{
 		(*AppendStreamRequest_Open)(nil),
 		(*AppendStreamRequest_Batch)(nil),
+		(*AppendStreamRequest_Finish)(nil),
 	}
-	file_wpd_log_v1_entry_proto_msgTypes[8].OneofWrappers = []any{
+	file_wpd_log_v1_entry_proto_msgTypes[9].OneofWrappers = []any{
 		(*AppendStreamResponse_Opened)(nil),
 		(*AppendStreamResponse_Appended)(nil),
 	}
-	file_wpd_log_v1_entry_proto_msgTypes[13].OneofWrappers = []any{}
 	file_wpd_log_v1_entry_proto_msgTypes[14].OneofWrappers = []any{}
+	file_wpd_log_v1_entry_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_entry_proto_rawDesc), len(file_wpd_log_v1_entry_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

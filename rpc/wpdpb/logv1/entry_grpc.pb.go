@@ -64,7 +64,7 @@ type EntryServiceClient interface {
 	// is below an answered sequence, that an operator has accepted the loss of entries.
 	//
 	// Forgotten: the reason is UNKNOWN_PRODUCER, and the error has resume. The log has forgotten an anonymous
-	// producer, as it does after ten idle minutes, and resume stands for a new one. Go on as after a refusal.
+	// producer, as it does after some idle minutes, and resume stands for a new one. Go on as after a refusal.
 	// But a batch after last_sequence that you also sent on an earlier stream may be stored, so leave it out.
 	//
 	// Never conclude from a missing answer that a batch is not stored. The node sends its answers
@@ -195,7 +195,7 @@ type EntryServiceServer interface {
 	// is below an answered sequence, that an operator has accepted the loss of entries.
 	//
 	// Forgotten: the reason is UNKNOWN_PRODUCER, and the error has resume. The log has forgotten an anonymous
-	// producer, as it does after ten idle minutes, and resume stands for a new one. Go on as after a refusal.
+	// producer, as it does after some idle minutes, and resume stands for a new one. Go on as after a refusal.
 	// But a batch after last_sequence that you also sent on an earlier stream may be stored, so leave it out.
 	//
 	// Never conclude from a missing answer that a batch is not stored. The node sends its answers

@@ -399,7 +399,8 @@ type LogConfig struct {
 	// and a fork gets its source's.
 	ProducerExpiryMicros *int64 `protobuf:"varint,102,opt,name=producer_expiry_micros,json=producerExpiryMicros,proto3,oneof" json:"producer_expiry_micros,omitempty"`
 	// The log is deleted after so long without an append or a read, in whole seconds; 0: never. If absent,
-	// ConfigureLog keeps the present one, and a fork has none. A change counts as use, and needs feature level 9.
+	// ConfigureLog keeps the present one, and a fork has none. A change counts as use for at least a minute, and
+	// needs feature level 9. A topic cannot have one.
 	TtlMicros     *int64 `protobuf:"varint,103,opt,name=ttl_micros,json=ttlMicros,proto3,oneof" json:"ttl_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

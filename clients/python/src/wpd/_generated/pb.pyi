@@ -834,12 +834,18 @@ class AppendEntriesResponse(_message.Message):
     def __init__(self, from_lsn: _Optional[int] = ..., to_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ...) -> None: ...
 
 class AppendStreamRequest(_message.Message):
-    __slots__ = ("open", "batch")
+    __slots__ = ("open", "batch", "finish")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    FINISH_FIELD_NUMBER: _ClassVar[int]
     open: StreamOpen
     batch: StreamBatch
-    def __init__(self, open: _Optional[_Union[StreamOpen, _Mapping]] = ..., batch: _Optional[_Union[StreamBatch, _Mapping]] = ...) -> None: ...
+    finish: StreamFinish
+    def __init__(self, open: _Optional[_Union[StreamOpen, _Mapping]] = ..., batch: _Optional[_Union[StreamBatch, _Mapping]] = ..., finish: _Optional[_Union[StreamFinish, _Mapping]] = ...) -> None: ...
+
+class StreamFinish(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class StreamOpen(_message.Message):
     __slots__ = ("log", "log_id", "producer", "exclusive", "term", "resume")

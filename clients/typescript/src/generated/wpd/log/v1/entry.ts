@@ -48,6 +48,10 @@ export interface AppendEntriesResponse {
 export interface AppendStreamRequest {
   open?: StreamOpen | undefined;
   batch?: StreamBatch | undefined;
+  finish?: StreamFinish | undefined;
+}
+
+export interface StreamFinish {
 }
 
 export interface StreamOpen {
@@ -658,7 +662,7 @@ export const AppendEntriesResponse: MessageFns<AppendEntriesResponse> = {
 };
 
 function createBaseAppendStreamRequest(): AppendStreamRequest {
-  return { open: undefined, batch: undefined };
+  return { open: undefined, batch: undefined, finish: undefined };
 }
 
 export const AppendStreamRequest: MessageFns<AppendStreamRequest> = {
@@ -668,6 +672,9 @@ export const AppendStreamRequest: MessageFns<AppendStreamRequest> = {
     }
     if (message.batch !== undefined) {
       StreamBatch.encode(message.batch, writer.uint32(18).fork()).join();
+    }
+    if (message.finish !== undefined) {
+      StreamFinish.encode(message.finish, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -701,6 +708,14 @@ export const AppendStreamRequest: MessageFns<AppendStreamRequest> = {
             message.batch = StreamBatch.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.finish = StreamFinish.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -724,6 +739,52 @@ export const AppendStreamRequest: MessageFns<AppendStreamRequest> = {
     message.batch = (object.batch !== undefined && object.batch !== null)
       ? StreamBatch.fromPartial(object.batch)
       : undefined;
+    message.finish = (object.finish !== undefined && object.finish !== null)
+      ? StreamFinish.fromPartial(object.finish)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStreamFinish(): StreamFinish {
+  return {};
+}
+
+export const StreamFinish: MessageFns<StreamFinish> = {
+  encode(_: StreamFinish, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StreamFinish {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStreamFinish();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StreamFinish>): StreamFinish {
+    return StreamFinish.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<StreamFinish>): StreamFinish {
+    const message = createBaseStreamFinish();
     return message;
   },
 };
