@@ -31,9 +31,8 @@ var (
 	ErrStored = api.ErrStored
 	// ErrInvalid means that the call itself is malformed; the message says how.
 	ErrInvalid = api.ErrInvalid
-	// ErrLogClosed means that the log was closed over HTTP (Stream-Closed) and accepts no more
-	// entries. Appends fail with it, and reads that use Follow end with it. It also matches
-	// ErrInvalid.
+	// ErrLogClosed means that the log was closed and accepts no more entries: see Client.CloseLog. It also
+	// matches ErrInvalid.
 	ErrLogClosed = api.ErrLogClosed
 	// ErrKey means that the node cannot get the key of an encrypted log until an operator acts; the
 	// message says why. No entry is lost, and nothing was done. It also matches ErrInvalid.

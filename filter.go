@@ -146,6 +146,8 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 		r.age = page.Age
 	} else if errors.Is(err, io.EOF) {
 		err = r.finish(ctx, page.OpenTransaction, page.TailUnconfirmed)
+	} else if r.endsQuietly(err) {
+		err = r.endWith(io.EOF)
 	}
 	r.noteLoss(err)
 	if len(page.Matches) == 0 {

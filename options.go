@@ -136,8 +136,8 @@ func Until(t time.Time) ReadOption {
 // Limit ends the read after n entries. 0 means no limit.
 func Limit(n uint64) ReadOption { return func(o *api.ReaderOptions) { o.Request.Limit = n } }
 
-// Follow waits at the durable tail, and returns new entries as they become durable. After the last
-// entry of a log that was closed over HTTP, the read ends with ErrLogClosed.
+// Follow waits at the durable tail, and returns new entries as they become durable. The read ends
+// after the last entry of a closed log.
 func Follow() ReadOption { return func(o *api.ReaderOptions) { o.Request.Follow = true } }
 
 // AtLeast waits until the entry at this LSN is durable and visible. Pass the LSN of an append to

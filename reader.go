@@ -106,11 +106,11 @@ func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*
 }
 
 // Next returns the next entry. It blocks while it fetches and, with Follow, until a new entry is
-// durable. Errors: io.EOF at the end (To, Until, Limit, or the durable tail without Follow);
+// durable. Errors: io.EOF at the end (To, Until, Limit, the durable tail without Follow, or that of a closed log);
 // *DataLossError, after which the next call continues after the lost entries; *TrimmedError (the
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrInvalid (the bucket was put back to such a copy without a
-// recovery, and new entries have passed the position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
+// recovery, and new entries have passed the position); ErrDeleted;
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
 // may be repeated. Without AllowIncomplete, also *OpenTransactionError, *UnconfirmedTailError,
 // *MissedDeletionsError and *ReplacedValuesError.
@@ -320,6 +320,8 @@ func (r *Reader) fetch(ctx context.Context) error {
 		}
 	case errors.Is(err, io.EOF):
 		return r.finish(ctx, c.OpenTransaction, c.TailUnconfirmed)
+	case r.endsQuietly(err):
+		return r.endWith(io.EOF)
 	case r.restorer != nil && errs.Has[*TrimmedError](err):
 		return r.restore(ctx, stateGap{last: r.pos, cause: err})
 	case errs.Has[*DataLossError](err):

@@ -89,3 +89,8 @@ func (r *Reader) finish(ctx context.Context, atTransaction, tailUnconfirmed bool
 	}
 	return r.endWith(r.warner.end(r.pos, atTransaction, tailUnconfirmed))
 }
+
+// endsQuietly reports whether a stream's error is the end of a closed log, which is no error for the reader's caller.
+func (r *Reader) endsQuietly(err error) bool {
+	return errors.Is(err, ErrLogClosed) && !r.warner.options.ReportClosed
+}

@@ -33,7 +33,7 @@ func TestClosedLog(t *testing.T) {
 			return func() {
 				select {
 				case err := <-ended:
-					require.ErrorIs(t, err, wpd.ErrLogClosed)
+					require.NoError(t, err)
 					require.Equal(t, "01", data)
 				case <-time.After(time.Minute):
 					t.Fatal("a follower still waits")
@@ -73,6 +73,58 @@ func TestClosedLog(t *testing.T) {
 		info, err = fork.Info(t.Context())
 		require.NoError(t, err)
 		require.False(t, info.Closed)
+	})
+}
+
+func TestCloseLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, ctx := newStreamCluster(t, 3), t.Context()
+		writer, other := c.create("s", wpd.DurabilityBucket)
+		for _, client := range []*wpd.Client{c.Node(other).Client(), c.Node(writer).Client(), c.Client()} {
+			require.NoError(t, client.CloseLog(ctx, "s"), "a repeat changes nothing")
+			c.want(409, other, "POST", "s", "1")
+		}
+
+		l, err := c.Client().Create(ctx, "primary", wpd.LogConfig{EntryBytesMax: 1024})
+		require.NoError(t, err)
+		fenced, err := l.Writer(ctx, wpd.Exclusive())
+		require.NoError(t, err)
+		primary, err := l.Writer(ctx, wpd.Exclusive())
+		require.NoError(t, err)
+		require.ErrorAs(t, c.Client().CloseLog(ctx, "primary"), new(*wpd.FencedError))
+		require.ErrorAs(t, fenced.CloseLog(ctx), new(*wpd.FencedError))
+		require.Error(t, fenced.Err())
+
+		primary.AppendAsync(ctx, wpd.Entry{Data: make([]byte, 2000)})
+		require.ErrorAs(t, primary.CloseLog(ctx), new(*wpd.LimitError), "the log would lack that entry for ever")
+		last := primary.AppendAsync(ctx, wpd.Entry{Data: []byte("last")})
+		c.Kill(c.Writer("primary"))
+		require.NoError(t, primary.CloseLog(ctx))
+		_, err = last.Wait(ctx)
+		require.NoError(t, err)
+		_, err = primary.Append(ctx, []byte("too late"))
+		require.ErrorIs(t, err, wpd.ErrLogClosed)
+	})
+}
+
+// Only the HTTP API checks that what it appends to a JSON stream is JSON.
+func TestLogForJSONIsServedAsJSON(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, ctx := newStreamCluster(t, 1), t.Context()
+		entries := []wpd.Entry{{Data: []byte(`{"a":1}`)}, {Data: []byte(`1],[2`)}, {}}
+		_, err := c.Client().AppendIf(ctx, "s", wpd.Conditional{Entries: entries, IfTail: 1, ID: "first", Create: &wpd.LogConfig{ContentType: "application/json"}})
+		require.NoError(t, err)
+		w, err := c.log("s").Writer(ctx)
+		require.NoError(t, err)
+		_, err = w.AppendBatch(ctx, entries)
+		require.NoError(t, err)
+		_, err = c.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: c.log("s"), Entries: entries}}})
+		require.NoError(t, err)
+
+		const each = `{"a":1},"1],[2",""`
+		got := c.want(200, 0, "GET", "s", "")
+		require.Equal(t, "application/json", got.Header().Get("Content-Type"))
+		require.JSONEq(t, "["+each+","+each+","+each+"]", got.Body.String())
 	})
 }
 

@@ -3,11 +3,13 @@ package consumer
 
 import (
 	"context"
+	"errors"
+	"io"
 
 	"github.com/wpd-io/wpd"
 )
 
-// Run hands a log's entries to handle, until that fails or ctx ends. It commits after each batch,
+// Run hands a log's entries to handle, until that fails, ctx ends or the log is closed. It commits after each batch,
 // so after a failure or a crash some entries come again: handle must tolerate that. If another
 // process runs under the same name, the older one ends with a *wpd.FencedError. At entries that
 // cannot be read, Run ends with a *wpd.DataLossError, and gets them after a repair.
@@ -19,6 +21,9 @@ func Run(ctx context.Context, log *wpd.Log, name string, handle func(wpd.Entry) 
 	defer reader.Close()
 	for {
 		entries, err := reader.NextBatch(ctx)
+		if errors.Is(err, io.EOF) { // the log is closed
+			return nil
+		}
 		if err != nil {
 			return err
 		}

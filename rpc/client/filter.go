@@ -32,7 +32,7 @@ type filterStream struct {
 	call   *filterCall       // nil: it has ended
 	counts api.FilterCounts
 	outage outage
-	ended  bool
+	end    error // what Next returns after the last page; nil: more may come
 	closed bool
 
 	warnings []string // of the last page
@@ -116,8 +116,8 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 		switch {
 		case st.closed:
 			return api.FilterPage{}, api.ErrClosed
-		case st.ended:
-			return api.FilterPage{}, io.EOF
+		case st.end != nil:
+			return api.FilterPage{}, st.end
 		case st.call == nil:
 			if err := st.outage.resume(ctx, st.pool, st.open); err != nil {
 				return api.FilterPage{}, err
@@ -173,7 +173,12 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 	noteHistory(&st.r.ReadRequest, m.GetHistory())
 	if st.r.Limit != 0 {
 		st.r.Limit -= matched
-		st.ended = st.r.Limit == 0
+		if st.r.Limit == 0 {
+			st.end = io.EOF
+		}
+	}
+	if m.GetClosed() {
+		st.end = fmt.Errorf("%w: it ends before LSN %d", api.ErrLogClosed, page.Next)
 	}
 	return page, nil
 }
@@ -191,14 +196,16 @@ func (st *filterStream) callEnded() (again bool, err error) {
 	call := st.call
 	st.call = nil
 	if errors.Is(call.err, io.EOF) {
-		st.ended = true
+		st.end = io.EOF
 		return false, io.EOF
 	}
 	again, err = st.pool.streamEnded(call.used, call.err)
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok && loss.To > st.Position() {
 		st.moved(loss.To)
 		st.outage = outage{}
-		st.ended = st.r.To != 0 && loss.To >= st.r.To
+		if st.r.To != 0 && loss.To >= st.r.To {
+			st.end = io.EOF
+		}
 	}
 	return again, err
 }

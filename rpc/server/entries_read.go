@@ -25,7 +25,7 @@ import (
 )
 
 func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.EntryService_ReadEntriesServer) error {
-	r, err := x.s.readOf(stream.Context(), m, m.Strict, false)
+	r, err := x.s.readOf(stream.Context(), m, m.Strict)
 	if err != nil {
 		return err
 	}
@@ -33,12 +33,16 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	if m.GetLargeValues() {
 		open, convert = filter.OpenValues, valuesTo
 	}
+	signals, err := x.s.newReadSignals(stream.Context(), r.Log, m)
+	if err != nil {
+		return err
+	}
 	check := newTableCheck(stream.Context(), r, m.Strict, m.GetTombstonesFrom())
-	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, check, func(p api.FilterPage) proto.Message {
+	return x.s.scan(stream, open, api.FilterRequest{ReadRequest: r}, check, signals, func(p api.FilterPage) proto.Message {
 		return &logv1.ReadEntriesResponse{
 			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.Incarnation(),
 			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log), TombstonesFrom: check.tombstonesFrom(),
-			History: x.s.logs.HistoryAt(r.Log, p.Next).String(),
+			History: x.s.logs.HistoryAt(r.Log, p.Next).String(), CaughtUp: signals.caughtUp(p.Next), Closed: signals.closed,
 		}
 	})
 }
@@ -50,20 +54,27 @@ type filterService struct {
 }
 
 func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv1.FilterService_FilterEntriesServer) error {
-	r, err := x.s.readOf(stream.Context(), m, m.Strict, m.GetFrom() == logv1.ReadFrom_READ_FROM_LSN)
+	r, err := x.s.readOf(stream.Context(), m, m.Strict)
 	if err != nil {
 		return err
 	}
 	r.WholeLog = r.WholeLog || m.GetWholeLog()
 	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
-	open := filter.Open
-	if request.Where == "" && !request.CountOnly { // no filter leaves the chunks out
+	open, convert := filter.Open, entriesTo
+	switch {
+	case m.GetLargeValues():
+		open, convert = filter.OpenValues, valuesTo
+	case request.Where == "" && !request.CountOnly: // no filter leaves the chunks out
 		open = filter.OpenEntries
 	}
+	signals, err := x.s.newReadSignals(stream.Context(), r.Log, m)
+	if err != nil {
+		return err
+	}
 	check := newTableCheck(stream.Context(), r, m.Strict, m.GetTombstonesFrom())
-	return x.s.scan(stream, open, request, check, func(p api.FilterPage) proto.Message {
+	return x.s.scan(stream, open, request, check, signals, func(p api.FilterPage) proto.Message {
 		return &logv1.FilterEntriesResponse{
-			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
+			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
 			Counts: &logv1.FilterCounts{
 				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
@@ -71,6 +82,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 			Warnings: p.Warnings, Incarnation: x.s.logs.Incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
 			TombstonesFrom: check.tombstonesFrom(),
 			History:        x.s.logs.HistoryAt(r.Log, p.Next).String(),
+			CaughtUp:       signals.caughtUp(p.Next), Closed: signals.closed, LargeValues: m.GetLargeValues(),
 		}
 	})
 }
@@ -87,10 +99,12 @@ type entriesRequest interface {
 	GetFollow() bool
 	GetLevel() *logv1.Level
 	GetWholeTopic() bool
+	GetReportCaughtUp() bool
+	GetBackward() bool
 }
 
-// readOf checks a request, and finds its log. timeAllowed permits a time together with a position other than FromTime.
-func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, timeAllowed bool) (api.ReadRequest, error) {
+// readOf checks a request, and finds its log.
+func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool) (api.ReadRequest, error) {
 	r, err := rpc.ReadFrom(&logv1.ReadRequest{
 		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
 		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelOf(ctx, m.GetLevel()), WholeTopic: m.GetWholeTopic(),
@@ -98,8 +112,10 @@ func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool, tim
 	if err != nil {
 		return r, err
 	}
-	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 && !timeAllowed {
-		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
+	takesValue := r.From == api.FromLSN || r.From == api.FromLast
+	takesTime := r.From == api.FromLSN || r.From == api.FromTime
+	if r.Value != 0 && !takesValue || r.Time != 0 && !takesTime {
+		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME or READ_FROM_LSN", api.ErrInvalid)
 	}
 	if isStrict(ctx, strict) {
 		r = api.WholeRead(r, m.GetLog())
@@ -113,7 +129,7 @@ type openScan func(context.Context, filter.Logs, api.FilterRequest) (*filter.Sca
 // scan sends one response per page of a scan. The first page has only the position. A later page without matches is
 // sent too, because it moves the client's position past markers and aborted entries. Like a Read stream, scan sends
 // copies, and frees what it has fetched if the client stalls.
-func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, check *tableCheck, response func(api.FilterPage) proto.Message) error {
+func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterRequest, check *tableCheck, signals *readSignals, response func(api.FilterPage) proto.Message) error {
 	return s.serveRead(stream.Context(), func(ctx context.Context) error {
 		scan, err := open(ctx, s.logs, r)
 		if err != nil {
@@ -129,6 +145,11 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			}
 			sent := page
 			page, err = scan.Next(ctx)
+			if errors.Is(err, api.ErrLogClosed) {
+				signals.closed = true
+				sent.Matches = nil
+				return s.sendPage(stream, response(sent), scan.Release)
+			}
 			if err == nil {
 				err = check.checkPage(sent.Next, page)
 			} else if err == io.EOF && !page.OpenTransaction { // no cleaning passes an open transaction

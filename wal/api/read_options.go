@@ -24,6 +24,8 @@ type ReaderOptions struct {
 	LargeValues bool
 	AsStored    bool // see AsStored
 
+	ReportClosed bool // see ReportClosed
+
 	Deletions   *Deletions   // see WithDeletions; may be nil
 	Incarnation *uint64      // see WithIncarnation; may be nil
 	History     *HistoryMark // see WithHistory; may be nil
@@ -36,6 +38,9 @@ func (o ReaderOptions) Filters() bool { return o.Where != "" || o.CountOnly }
 
 // AsStored is a wpd.ReadOption that returns the chunks and the final entries of large values as ordinary entries.
 func AsStored(o *ReaderOptions) { o.AsStored = true }
+
+// ReportClosed is a wpd.ReadOption that ends the follower of a closed log with ErrLogClosed, and not with io.EOF.
+func ReportClosed(o *ReaderOptions) { o.ReportClosed = true }
 
 // WithDeletions is a wpd.ReadOption that makes the reader use d, so that a read can open one reader after another.
 // The end of one reader is then not that of the read, so the caller checks whether it ends in the cleaned part.

@@ -66,7 +66,7 @@ func (s *RunOptions) readerOptions(out *readOutput) []wpd.ReadOption {
 		opts = append(opts, wpd.CountOnly())
 	}
 	if s.Follow {
-		opts = append(opts, wpd.Follow())
+		opts = append(opts, wpd.Follow(), api.ReportClosed)
 	}
 	if s.StrictEnd {
 		opts = append(opts, wpd.Strict())

@@ -60,7 +60,7 @@ func NewCommand() *cobra.Command {
 		Use:   "read LOG",
 		Short: "Read the entries of a log, or of all logs under a prefix",
 		Long: `Write the entries of a log to stdout, in order, up to its current end. With --follow,
-keep writing new entries as they arrive, until the log is closed over HTTP.
+keep writing new entries as they arrive, until the log is closed.
 
 --from sets the start: earliest, tail or latest (new entries only), an LSN, -N (the
 last N entries), a time (2026-01-31T15:04:05Z; "2026-01-31 15:04" and 2026-01-31 are

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // RefreshEvery is how often a long read or append looks for added partitions.
@@ -116,7 +117,7 @@ func (f *following) start(ctx context.Context, p *partition) {
 func (f *following) stream(ctx context.Context, p *partition, from wpd.Position, want *span) (again bool) {
 	want.bytes = max(want.bytes, int(f.pageBytes.Load()))
 	limit := f.limit(*want)
-	stream, err := f.open(ctx, p, from, wpd.Follow(), wpd.To(f.q.To), wpd.Until(f.q.Until), wpd.Limit(limit))
+	stream, err := f.open(ctx, p, from, wpd.Follow(), api.ReportClosed, wpd.To(f.q.To), wpd.Until(f.q.Until), wpd.Limit(limit))
 	if err != nil {
 		return f.send(ctx, p, &page{err: err, last: true})
 	}
