@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/limits/inflight"
@@ -94,10 +93,14 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c.handleOf(name, found), nil
+}
+
+func (c *Client) handleOf(name string, found logservice.Found) *Log {
 	if found.Journal {
 		c.budget.SetIndependent(uint64(found.ID), true)
 	}
-	return newLog(c, name, found.ID), nil
+	return newLog(c, name, found.ID)
 }
 
 // Logs lists the logs whose names start with prefix, ordered by name, with all that was acknowledged
@@ -209,14 +212,6 @@ func (c *Client) unregister(w *Writer) {
 	delete(c.writers, w)
 }
 
-const (
-	// createOrOpenTries bounds how often CreateOrOpen loses to a creation that is followed by a deletion. A name
-	// that belongs to a topic of several logs looks the same for ever.
-	createOrOpenTries = 8
-	// deletionCheckWait bounds the check for a recent deletion, so that a log can be opened without a leader.
-	deletionCheckWait = time.Second
-)
-
 // CreateOrOpen returns the handle of a log, and creates the log with config if there is none. If several
 // callers race, one creates the log and all get the same log. Opening an existing log does not need the
 // create permission.
@@ -226,46 +221,16 @@ const (
 // existing log is not encrypted. Errors: those of Create, with ErrExists if the name belongs to a topic of
 // several logs. The call may be repeated after any error.
 func (c *Client) CreateOrOpen(ctx context.Context, name string, config LogConfig) (*Log, error) {
-	for try := 1; ; try++ {
-		log, missing := c.openExisting(ctx, name, config)
-		if !errors.Is(missing, ErrNotFound) {
-			return log, missing
-		}
-		log, err := c.Create(ctx, name, config)
-		mayExist := errors.Is(err, ErrExists) || errors.Is(err, ErrUncertain)
-		if !mayExist || ctx.Err() != nil {
-			return log, err
-		}
-		if try == createOrOpenTries {
-			return nil, fmt.Errorf("%w, and it cannot be opened: %v", err, missing)
-		}
+	if err := c.check(); err != nil {
+		return nil, err
 	}
-}
-
-// openExisting is Client.Log for CreateOrOpen. A node that lags may still find a deleted log by its name,
-// so it makes a second call that the leader confirms.
-func (c *Client) openExisting(ctx context.Context, name string, config LogConfig) (*Log, error) {
-	log, err := c.Log(ctx, name)
+	found, err := logservice.CreateOrOpen(ctx, c.service, name, config, func() (LogInfo, error) {
+		return c.service.Create(ctx, name, config)
+	})
 	if err != nil {
 		return nil, err
 	}
-	if config.Encrypt {
-		existing, err := log.Config(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if !existing.Encrypt {
-			return nil, fmt.Errorf("%w: log %q exists and is not encrypted; only a new log can be, so choose another name", ErrInvalid, name)
-		}
-		return log, nil
-	}
-	// Unlike Info, this does not read all the log's indexes. Any other error says nothing about the log.
-	ctx, cancel := context.WithTimeout(ctx, deletionCheckWait)
-	defer cancel()
-	if _, _, err := c.service.Tail(ctx, log.id, api.Level{Linearizable: true}); errors.Is(err, ErrDeleted) {
-		return nil, err
-	}
-	return log, nil
+	return c.handleOf(name, found), nil
 }
 
 // Shutdown is like Close, but with a time limit: when ctx ends, it abandons unanswered appends, and
@@ -421,6 +386,12 @@ func WithToken(secret string) Option { return func(o *dialOptions) { o.config.To
 // The file is read again when it changes. If it has a new token by the time the old one expires or
 // is revoked, Readers and Writers keep working.
 func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.TokenFile = file } }
+
+// WithTokenFunc is like WithTokenFile, but calls token for each attempt of a call. That must be safe for concurrent use, and
+// return at once: keep the current token, and get the next one in the background.
+func WithTokenFunc(token func() string) Option {
+	return func(o *dialOptions) { o.config.TokenFunc = token }
+}
 
 // Dial connects to a log service. addrs lists its nodes as host:port, separated by commas; the
 // first that answers is used. ctx bounds only the dialling. Errors: ErrInvalid (an address, the

@@ -70,6 +70,8 @@ type Config struct {
 	// TokenFile holds the token, in place of Token. It is read again when it changes,
 	// and calls that the previous token has ended go on with the new one.
 	TokenFile string
+	// TokenFunc returns the token for each call, in place of Token.
+	TokenFunc func() string
 	// Logger gets messages about broken connections, and at level debug about every batch; nil: silent.
 	Logger *slog.Logger
 }

@@ -17,6 +17,9 @@ func (p *pool) token() string {
 	if p.tokenFile != nil {
 		return p.tokenFile.Token()
 	}
+	if p.cfg.TokenFunc != nil {
+		return p.cfg.TokenFunc()
+	}
 	return p.cfg.Token
 }
 
@@ -39,6 +42,10 @@ func (used credentials) renew(err error) error {
 	switch p := used.node.pool; {
 	case p.tokenFile != nil:
 		if p.tokenFile.Replaced(used.token) {
+			return errRenewed
+		}
+	case p.cfg.TokenFunc != nil:
+		if p.token() != used.token {
 			return errRenewed
 		}
 	case p.cfg.Token == "" && p.cfg.TLS != nil && !p.cfg.Forwarded:

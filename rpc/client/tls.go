@@ -17,6 +17,9 @@ func (c *Config) checkToken() error {
 	if c.Token != "" && c.TokenFile != "" {
 		return fmt.Errorf("%w: both a token and a token file are given; want one", api.ErrInvalid)
 	}
+	if c.TokenFunc != nil && (c.Token != "" || c.TokenFile != "") {
+		return fmt.Errorf("%w: a token function cannot be combined with a token or a token file", api.ErrInvalid)
+	}
 	if len(c.Token) > certs.TokenBytesMax || strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("%w: a token is at most %d printable ASCII characters, without spaces", api.ErrInvalid, certs.TokenBytesMax)
 	}
@@ -31,7 +34,8 @@ func (c *Config) checkToken() error {
 // protects returns an error if a connection to addr would expose the token. Nodes
 // name further addresses, so every dial checks it.
 func (c *Config) protects(addr string) error {
-	if c.Token == "" && c.TokenFile == "" || c.TLS != nil || certs.IsLoopback(addr) {
+	hasToken := c.Token != "" || c.TokenFile != "" || c.TokenFunc != nil
+	if !hasToken || c.TLS != nil || certs.IsLoopback(addr) {
 		return nil
 	}
 	return certs.ErrPlainToken

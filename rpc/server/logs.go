@@ -38,6 +38,7 @@ func (l *logService) Hello(ctx context.Context, _ *logv1.HelloRequest) (*logv1.H
 	m.KnowsCompaction = true
 	m.KnowsProducerExpiry = true
 	m.KnowsEncryption = true
+	m.KnowsTtl = true
 	m.Incarnation = l.s.logs.Incarnation()
 	m.Sick = l.s.logs.Withdrawal().ReadFailure() != nil
 	m.SignsLinks = auth.From(ctx).SignsLinks()
@@ -73,11 +74,27 @@ func (l *logService) GetWriter(_ context.Context, r *logv1.GetWriterRequest) (*l
 }
 
 func (l *logService) CreateLog(ctx context.Context, r *logv1.CreateLogRequest) (*logv1.CreateLogResponse, error) {
+	if r.GetExistOk() {
+		return l.createOrOpen(ctx, r.GetName(), rpc.ConfigFrom(r.GetConfig()))
+	}
 	info, err := l.logs().Create(ctx, r.GetName(), rpc.ConfigFrom(r.GetConfig()))
 	if err != nil {
 		return nil, err
 	}
 	return &logv1.CreateLogResponse{Log: l.logTo(ctx, info)}, nil
+}
+
+// createOrOpen checks the permission create itself, because the call's rule has accepted any.
+func (l *logService) createOrOpen(ctx context.Context, name string, config api.LogConfig) (*logv1.CreateLogResponse, error) {
+	found, err := logservice.CreateOrOpen(ctx, l.logs(), name, config, func() (api.LogInfo, error) {
+		call := auth.From(ctx)
+		if err := call.Allow(auth.Create, name); err != nil {
+			return api.LogInfo{}, err
+		}
+		call.Audit("create", true)
+		return l.logs().Create(ctx, name, config)
+	})
+	return &logv1.CreateLogResponse{Log: &logv1.Log{Name: name, Id: uint64(found.ID)}}, err
 }
 
 func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1.GetLogResponse, error) {

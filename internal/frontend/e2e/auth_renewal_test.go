@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +78,21 @@ func TestClientOutlastsItsToken(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClientOutlastsTheTokenOfItsFunction(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		w.log("a")
+		var current atomic.Pointer[string]
+		save := func(name string, lifetime time.Duration) {
+			current.Store(new(w.token(name, wpd.TokenConfig{Lifetime: lifetime}, "append,read:a")))
+		}
+		save("old", 2500*time.Millisecond)
+		c, err := w.dial(0, wpd.WithTokenFunc(func() string { return *current.Load() }))
+		require.NoError(t, err)
+		w.outlast(c, func() { save("new", 8*time.Second) })
+	})
 }
 
 func TestClientOutlastsItsCertificate(t *testing.T) {

@@ -72,7 +72,7 @@ var rpcCalls = []logCall{
 	{name: "LogService/ConfigureLog", by: byID, ownLog: true, request: func(l namedLog) proto.Message {
 		return &logv1.ConfigureLogRequest{LogId: l.id, ConfigVersion: 1, Config: &logv1.LogConfig{}}
 	}},
-	{name: "LogService/CloseLog", by: byID, ownLog: true, request: func(l namedLog) proto.Message {
+	{name: "LogService/CloseLog", by: byID, ownLog: true, except: unknownIsDeleted, request: func(l namedLog) proto.Message {
 		return &logv1.CloseLogRequest{LogId: l.id}
 	}},
 	{name: "LogService/DeleteLog", by: byID, ownLog: true, request: func(l namedLog) proto.Message {

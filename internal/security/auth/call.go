@@ -158,6 +158,9 @@ func (c *Call) Request(ctx context.Context, request any) error {
 	if c.rule.kind == kindCluster {
 		return nil
 	}
+	if f := m.Descriptor().Fields().ByName(protoreflect.Name(c.rule.lenient)); f != nil && m.Has(f) {
+		c.rule.need = Any
+	}
 	for _, name := range c.rule.fields {
 		switch f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); {
 		case f != nil && c.rule.prefix:

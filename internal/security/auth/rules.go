@@ -13,7 +13,7 @@ var rules = map[string]rule{
 	"grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": authenticated,
 
 	"wpd.log.v1.LogService/Hello":            authenticated,
-	"wpd.log.v1.LogService/CreateLog":        onLog(Create, "name"),
+	"wpd.log.v1.LogService/CreateLog":        onLog(Create, "name").anyWith("exist_ok"), // the handler then checks Create if it creates
 	"wpd.log.v1.LogService/GetLog":           onLog(Any, "name", "id"),
 	"wpd.log.v1.LogService/ListLogs":         inHandler,
 	"wpd.log.v1.LogService/ConfigureLog":     onLog(Admin, "log_id"),
@@ -229,6 +229,8 @@ type rule struct {
 	prefix bool       // the field has a prefix of names: see onPrefix
 	waits  bool
 	links  bool // see orLink
+
+	lenient string // see anyWith
 }
 
 type ruleKind int
@@ -274,6 +276,12 @@ func (r rule) waiting() rule {
 // orLink opens an HTTP read to signed links. Its handler must change nothing for them: see Call.ByLink.
 func (r rule) orLink() rule {
 	r.links = true
+	return r
+}
+
+// anyWith lets any permission on the log do for a unary request that has set a field.
+func (r rule) anyWith(field string) rule {
+	r.lenient = field
 	return r
 }
 
