@@ -464,7 +464,7 @@ type ForkOptions struct {
 	// snapshot that includes it. The fork then begins after the marker, or is refused if other entries lie
 	// before that.
 	At LSN
-	// Config is the fork's configuration. nil means the source's, with its retention limits.
+	// Config is the fork's configuration. nil means the source's, with its retention limits but without its TTL.
 	Config *LogConfig
 }
 

@@ -91,3 +91,7 @@ func checkConfig(c LogConfig) error {
 	}
 	return checkLabel("zone", c.Zone)
 }
+
+// LevelChangedTTL is the feature level from which the time to live in a log's attributes can change. A node of 0.8.0
+// would count a new one from the log's last append, and so might delete the log at once.
+const LevelChangedTTL uint64 = 9

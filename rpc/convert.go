@@ -83,6 +83,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		LastAppend: microsFrom(m.GetLastAppendMicros()), Closed: m.GetClosed(), ExpiresAt: microsFrom(m.GetExpiresAtMicros()), TTL: DurationFrom(m.GetTtlMicros()),
 		Importing: m.GetImporting(), ImportSource: m.GetImportSource(), MirrorStopped: m.GetMirrorStopped(), MirrorOverrides: m.GetMirrorOverrides(),
 	}
+	l.Config.TTL = l.TTL // a node of 0.8.0 has only that field
 	l.Term = termFrom(m.GetTerm(), m.GetGeneration())
 	f, c := m.GetFork(), m.GetCleaning()
 	l.Cleaning = api.CleaningInfo{

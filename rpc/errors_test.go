@@ -240,6 +240,7 @@ func TestConvert(t *testing.T) {
 	log.Term = 1<<64 - 1
 	log.AcceptedLosses = []api.LostRange{{From: 33, To: 34}}
 	log.Config.ProducerExpiry = 27 * time.Hour
+	log.Config.TTL = log.TTL
 	log.Cleaning = api.CleaningInfo{To: 22, Entries: 23, Bytes: 24, Time: when, UncleanedBytes: 25, DroppedTombstone: 26}
 	filled(t, log.Config.Compaction)
 	filled(t, log.Cleaning)

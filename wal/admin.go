@@ -46,6 +46,9 @@ func createCommand(ctx context.Context, s *Service, name string, c api.LogConfig
 		}
 		config.Attributes = streams.Attributes{ContentType: c.ContentType}.String()
 	}
+	if config.Attributes, err = streams.WithTTL(config.Attributes, c.TTL); err != nil {
+		return nil, err
+	}
 	created := fragment.Micros(time.Now().UnixMicro())
 	create := fsm.NewCreateLog(name, config, created)
 	create.GetCreateLog().Creator = auth.From(ctx).Creator()
@@ -171,22 +174,35 @@ func (s *Service) planConfigure(ctx context.Context, l *log, version uint64, c a
 	if err != nil {
 		return configChange{}, err
 	}
-	retyped := false
-	if c.ContentType != "" {
-		if config.Attributes, retyped, err = streams.Retype(m.Config.Attributes, c.ContentType); err != nil {
-			return configChange{}, err
-		}
+	attributes, replaced, err := changedAttributes(s, m.Config.Attributes, c)
+	if err != nil {
+		return configChange{}, err
+	}
+	if replaced {
+		config.Attributes = attributes
 	}
 	command := fsm.NewConfigureLog(l.id, version, config)
-	command.GetConfigureLog().ReplaceAttributes = retyped
+	command.GetConfigureLog().ReplaceAttributes = replaced
 
 	next := *m
 	next.Config = config
 	next.Config.Topic, next.Config.Key = m.Config.Topic, m.Config.Key
-	if !retyped {
-		next.Config.Attributes = m.Config.Attributes
-	}
+	next.Config.Attributes = attributes
 	return configChange{command: command, before: infoOf(m), after: infoOf(&next).Config}, nil
+}
+
+// changedAttributes returns a log's stored attributes with the content type and the time to live of a configuration.
+func changedAttributes(s *Service, stored string, c api.LogConfig) (_ string, changed bool, _ error) {
+	stored, retyped, err := streams.Retype(stored, c.ContentType)
+	if err != nil {
+		return "", false, err
+	}
+	stored, newTTL, err := streams.ChangeTTL(stored, c.TTL, time.Now())
+	if newTTL {
+		s.meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelChangedTTL) })
+		err = metadata.Refusal(err)
+	}
+	return stored, retyped || newTTL, err
 }
 
 // logAtVersion returns a log's metadata as of the given configuration version or a later one, if there is such a version.

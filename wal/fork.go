@@ -52,6 +52,10 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 		if err != nil {
 			return api.LogInfo{}, err
 		}
+		config.Attributes, err = streams.WithTTL(config.Attributes, r.Config.TTL)
+		if err != nil {
+			return api.LogInfo{}, err
+		}
 	}
 	edit(&config)
 	create := fsm.NewCreateLog(r.Name, config, fragment.Micros(time.Now().UnixMicro())).GetCreateLog()

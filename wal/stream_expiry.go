@@ -22,6 +22,8 @@ type ttlState struct {
 	used    fragment.Micros     // when it was last renewed
 	usedIn  fragment.Attachment // the attachment for which used and expired are valid
 	expired bool                // the log is being deleted, and nothing renews it
+
+	keptUntil fragment.Micros // of the attributes for which expired is valid
 }
 
 // expire deletes the log if it has expired, and then returns api.ErrDeleted. Deleting it keeps it from reappearing on a
@@ -50,6 +52,10 @@ func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.
 	}
 	if !expired {
 		return at, nil
+	}
+	// The metadata were confirmed after m was read.
+	if now, err := w.s.meta.Log(l.id); err == nil && now.Config.Attributes != m.Config.Attributes {
+		return w.expire(ctx, l, renew)
 	}
 	err = deleteLog(ctx, w.s, l.id, w.s.trash.forExpiry(m))
 	changelog.Expired(ctx, w.s.cfg.Logger, infoOf(m), err)
@@ -113,6 +119,10 @@ func (l *log) use(c *chains.Chain, m *fsm.Log, a streams.Attributes, renew bool)
 	stored := max(m.Created, l.time, l.protocols.Renewed())
 	if s.usedIn != l.attachment {
 		s.used, s.usedIn, s.expired = min(now, stored+a.RenewalStep()), l.attachment, false
+	}
+	if s.keptUntil != a.KeptUntil { // the time to live was changed
+		s.keptUntil = a.KeptUntil
+		s.expired = false
 	}
 	appended := l.time
 	if retention.TimeAhead(appended, now) {

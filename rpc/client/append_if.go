@@ -26,7 +26,7 @@ func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragm
 		return 0, api.Ack{}, &api.LimitError{What: "request bytes", Limit: rpc.MessageBytesMax, Value: uint64(size)}
 	}
 	var a *logv1.AppendIfResponse
-	doubt, err := s.pool.callDeduplicated(ctx, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+	doubt, err := s.pool.callDeduplicated(ctx, r.Create, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 		a, err = logv1.NewEntryServiceClient(c.ClientConn).AppendIf(ctx, q, opts...)
 		return err
 	})
@@ -43,9 +43,13 @@ func (s *Service) AppendIf(ctx context.Context, r logservice.Conditional) (fragm
 }
 
 // callDeduplicated makes a call that takes effect once, however often it is sent. Like a broken read, it goes on at any
-// node for up to two minutes. doubt says that an attempt has ended without a known outcome.
-func (p *pool) callDeduplicated(ctx context.Context, f request) (doubt bool, err error) {
+// node for up to two minutes. create is for a log that the call may create, or nil. doubt says that an attempt has
+// ended without a known outcome.
+func (p *pool) callDeduplicated(ctx context.Context, create *api.LogConfig, f request) (doubt bool, err error) {
 	err = p.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
+		if err := n.checkKnowsTTL(create); err != nil {
+			return err
+		}
 		err := n.call(ctx, deduplicated, f)
 		if errors.Is(err, api.ErrUncertain) {
 			doubt = true

@@ -3,12 +3,12 @@ package client
 import (
 	"context"
 
+	"google.golang.org/grpc"
+
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
-
-func forksOf(c *conn) logv1.ForkServiceClient { return logv1.NewForkServiceClient(c.ClientConn) }
 
 // Fork implements logservice.Catalog.
 func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
@@ -16,6 +16,10 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 	if r.Config != nil {
 		q.Config = rpc.ConfigTo(*r.Config)
 	}
-	a, err := ask(ctx, s.pool, nonIdempotent, q, forksOf, logv1.ForkServiceClient.ForkLog)
+	var a *logv1.ForkLogResponse
+	err := s.pool.callCreating(ctx, r.Config, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		a, err = logv1.NewForkServiceClient(c.ClientConn).ForkLog(ctx, q, opts...)
+		return err
+	})
 	return s.logOf(a.GetLog(), err)
 }

@@ -18,7 +18,11 @@ import (
 // Create implements logservice.Catalog.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.CreateLogRequest{Name: name, Config: rpc.ConfigTo(c)}
-	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.CreateLog)
+	var a *logv1.CreateLogResponse
+	err := s.pool.callCreating(ctx, &c, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		a, err = c.log.CreateLog(ctx, q, opts...)
+		return err
+	})
 	return s.logOf(a.GetLog(), err)
 }
 
@@ -110,7 +114,12 @@ func (s *Service) Delete(ctx context.Context, r logservice.Delete) error {
 func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.ConfigureLogRequest{LogId: uint64(log), ConfigVersion: version, Config: rpc.ConfigTo(c)}
 	a, err := askLog(ctx, s.pool, nonIdempotent, q, logv1.LogServiceClient.ConfigureLog)
-	return s.logOf(a.GetLog(), err)
+	info, err := s.logOf(a.GetLog(), err)
+	// A node that does not know the setting leaves it out. Only the answer shows whether the call was to change it.
+	if err == nil && info.TTL != c.TTL && lacksTTL(a.GetLog().GetConfig()) {
+		return api.LogInfo{}, errTTLIgnored
+	}
+	return info, err
 }
 
 // Trim implements logservice.Retention. It is idempotent.

@@ -41,6 +41,8 @@ type node struct {
 	near    atomic.Bool // it is in the client's zone
 	sick    atomic.Bool // its last answer to Hello said so
 
+	knowsTTL atomic.Bool // likewise
+
 	// Guarded by pool.mu.
 	conns       []*conn
 	known       bool      // it has answered Hello since it was last lost

@@ -132,6 +132,7 @@ func (p *pool) noteHello(n *node, hello *logv1.HelloResponse) error {
 	p.mu.Unlock()
 	p.noteZones(n, hello)
 	n.greeted(hello.GetAddr())
+	n.knowsTTL.Store(hello.GetKnowsTtl())
 	n.sick.Store(hello.GetSick())
 	if !hello.GetSick() { // only a search knows whether there is a better node
 		p.home.CompareAndSwap(nil, n)

@@ -31,7 +31,7 @@ func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) erro
 func (s *Service) CloseLog(ctx context.Context, log fragment.LogID, g fragment.Generation) (fragment.LSN, error) {
 	q := &logv1.CloseLogRequest{LogId: uint64(log), Generation: uint64(g)}
 	var a *logv1.CloseLogResponse
-	doubt, err := s.pool.callDeduplicated(ctx, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+	doubt, err := s.pool.callDeduplicated(ctx, nil, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
 		a, err = c.log.CloseLog(ctx, q, opts...)
 		return err
 	})

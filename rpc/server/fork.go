@@ -32,6 +32,7 @@ func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*lo
 				return nil, err
 			}
 			inherited.Copy(q.Config, source.Config)
+			q.Config.TTL = rpc.ConfigFrom(m).TTL // a fork expires only if its creator asks for that
 		}
 	}
 	info, err := s.logs.Fork(ctx, q)

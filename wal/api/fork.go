@@ -9,7 +9,7 @@ type ForkRequest struct {
 	Source fragment.LogID
 	Name   string       // of the new log
 	At     fragment.LSN // the LSN of its first own entry; 0: the source's tail
-	Config *LogConfig   // nil: the source's
+	Config *LogConfig   // nil: the source's, without its TTL
 }
 
 // ForkInfo says where a log was forked. It is zero for a log that is not a fork.

@@ -41,6 +41,9 @@ type LogConfig struct {
 	// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
 	// at least a minute.
 	ProducerExpiry time.Duration
+	// TTL deletes the log once it has had no append and no reader for this long, in whole seconds. 0 means never. A change
+	// counts as use for at least a minute, and needs feature level 9. A topic cannot have one.
+	TTL time.Duration
 }
 
 // Detail says how much of a LogInfo a call needs.
@@ -100,8 +103,7 @@ type LogInfo struct {
 	MirrorOverrides []string
 	// Closed says that the log was closed, and accepts no more entries.
 	Closed bool
-	// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
-	// Zero means never.
+	// ExpiresAt is when a log that was created over HTTP is deleted; zero means never. TTL is that of Config.
 	ExpiresAt time.Time
 	TTL       time.Duration
 	// Keys are the ids of the keys needed to read the log: its own, then those of the entries that it shares as a fork. A

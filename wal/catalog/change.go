@@ -68,7 +68,7 @@ func (c *Catalog) Grow(ctx context.Context, name string, partitions int, checkOn
 		case isMirroring(first):
 			return fsm.LogConfig{}, fmt.Errorf("%w: topic %q is a mirror's copy, and has the partitions of its source: add them there, or after wpd mirror promote", api.ErrInvalid, name)
 		case streams.MayExpire(first.Config.Attributes):
-			return fsm.LogConfig{}, fmt.Errorf("%w: log %q was created over HTTP with an expiry, and a partition cannot expire alone", api.ErrInvalid, first.Name)
+			return fsm.LogConfig{}, fmt.Errorf("%w: log %q has an expiry, and a partition cannot expire alone", api.ErrInvalid, first.Name)
 		}
 		return c.stored(t.Config, partitions)
 	})
@@ -119,6 +119,9 @@ func (c *Catalog) change(ctx context.Context, name string, checkOnly bool, next 
 
 // checked is stored for a configuration that a user asks for.
 func (c *Catalog) checked(before, next topics.Config, partitions int) (fsm.LogConfig, error) {
+	if next.TTL != before.TTL {
+		return fsm.LogConfig{}, fmt.Errorf("%w: only a log can get a time to live, because a topic's partition cannot expire alone", api.ErrInvalid)
+	}
 	err := next.CheckNamingDefaults(func(tried topics.Config) error {
 		_, err := c.stored(tried, partitions)
 		return cmp.Or(topics.CheckChange(before, tried), err)

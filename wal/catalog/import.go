@@ -126,7 +126,11 @@ func (c *Catalog) importedConfig(spec importing.Spec) (config fsm.LogConfig, err
 	if err != nil {
 		return config, err
 	}
-	attributes, err := streams.ParseAttributes(spec.Attributes)
+	stored, err := streams.WithTTL(spec.Attributes, spec.Config.TTL)
+	if err != nil {
+		return config, fmt.Errorf("%w: %v", api.ErrInvalid, err)
+	}
+	attributes, err := streams.ParseAttributes(stored)
 	if err != nil {
 		return config, fmt.Errorf("%w: %v", api.ErrInvalid, err)
 	}

@@ -63,9 +63,6 @@ func Expired(ctx context.Context, logger *slog.Logger, log api.LogInfo, outcome 
 func deleted(ctx context.Context, logger *slog.Logger, log api.LogInfo, caller []any, outcome error) {
 	old := valuesOf(topics.Config{LogConfig: log.Config}).given()
 	old["first_lsn"] = text(uint64(log.First))
-	if log.TTL != 0 {
-		old["ttl"] = log.TTL.String()
-	}
 	if !log.ExpiresAt.IsZero() {
 		old["expires_at"] = log.ExpiresAt.UTC().String()
 	}

@@ -79,7 +79,7 @@ type Spec struct {
 	Topic bool
 	// Settings are those of topics.Config. They may have the short keys of fragment.Topic.Settings, which is their JSON.
 	Settings map[string]string
-	// Attributes are streams.Attributes in their stored form. If they are empty, Config.ContentType counts.
+	// Attributes are streams.Attributes in their stored form. If they are empty, Config.ContentType and Config.TTL count.
 	Attributes string
 	// Hold, unless it is empty, names a hold that each log gets at its first LSN.
 	Hold string

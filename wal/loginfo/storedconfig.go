@@ -14,7 +14,7 @@ import (
 )
 
 // StoredConfig converts settings that have passed logsettings.Check. The caller adds the attributes, which hold the content
-// type, and the key.
+// type and the time to live, and the key.
 func StoredConfig(c api.LogConfig) fsm.LogConfig {
 	c.EntryBytesMax = cmp.Or(c.EntryBytesMax, fragment.EntryBytesDefault)
 	config := fsm.LogConfig{Journal: c.Durability == api.DurabilityJournal}
@@ -36,7 +36,7 @@ func StoredConfig(c api.LogConfig) fsm.LogConfig {
 func SettingsOf(config fsm.LogConfig) api.LogConfig {
 	var info api.LogInfo
 	streams.Describe(config.Attributes, &info)
-	c := api.LogConfig{ContentType: info.Config.ContentType, Encrypt: !config.Key.IsZero()}
+	c := api.LogConfig{ContentType: info.Config.ContentType, TTL: info.Config.TTL, Encrypt: !config.Key.IsZero()}
 	if config.Journal {
 		c.Durability = api.DurabilityJournal
 	}

@@ -15,7 +15,7 @@ import (
 // Setting is one value of api.LogConfig.
 type Setting struct {
 	Name string // of its flag
-	Help string // of its flag
+	Help string // of its flag; empty: the commands have none
 	// Field returns a pointer to the value. Its type is bool, string, time.Duration, api.Durability, float64 for a
 	// ratio, or uint32 or uint64 for bytes.
 	Field func(*api.LogConfig) any
@@ -76,6 +76,11 @@ var All = List{
 		Field: func(c *api.LogConfig) any { return &c.ProducerExpiry },
 		Help:  "delete a named producer that has neither appended nor been opened for this long, for example 30d; it then cannot resume (0: never)",
 		check: checkProducerExpiry,
+	},
+	{
+		Name: "ttl", Wire: "ttl_micros",
+		Field: func(c *api.LogConfig) any { return &c.TTL },
+		check: checkTTL,
 	},
 	{
 		Name: "durability", Wire: "durability", NotInherited: true,
@@ -159,6 +164,16 @@ const producerExpiryMin = time.Minute
 func checkProducerExpiry(c api.LogConfig, _ bool) error {
 	if c.ProducerExpiry != 0 && c.ProducerExpiry < producerExpiryMin {
 		return fmt.Errorf("%w: the producer expiry is %v; want at least a minute, or 0 for never", api.ErrInvalid, c.ProducerExpiry)
+	}
+	return nil
+}
+
+// TTLMax is the longest time to live.
+const TTLMax = 100 * 365 * 24 * time.Hour
+
+func checkTTL(c api.LogConfig, _ bool) error {
+	if c.TTL < 0 || c.TTL > TTLMax || c.TTL%time.Second != 0 {
+		return fmt.Errorf("%w: the time to live is %v; want whole seconds up to 100 years, or 0 for none", api.ErrInvalid, c.TTL)
 	}
 	return nil
 }

@@ -35,12 +35,12 @@ func TestEveryFieldHasOneRow(t *testing.T) {
 func TestMessages(t *testing.T) {
 	c := api.LogConfig{
 		EntryBytesMax: 1, Dedicated: true, Zone: "east", RetentionAge: 2 * time.Second, RetentionBytes: 3,
-		Durability: api.DurabilityJournal, ContentType: "text/plain", Encrypt: true, ProducerExpiry: 4 * time.Second,
+		Durability: api.DurabilityJournal, ContentType: "text/plain", Encrypt: true, ProducerExpiry: 4 * time.Second, TTL: 8 * time.Second,
 		Compaction: api.Compaction{Enabled: true, TombstoneAge: 5 * time.Second, MinLag: 6 * time.Second, MaxLag: 7 * time.Second, DirtyRatio: 0.25},
 	}
 	want := &logv1.LogConfig{
 		EntryBytesMax: 1, Dedicated: true, Zone: "east", RetentionAgeMicros: new(int64(2e6)), RetentionBytes: new(uint64(3)),
-		Durability: logv1.Durability(api.DurabilityJournal).Enum(), ContentType: "text/plain", Encrypt: true, ProducerExpiryMicros: new(int64(4e6)),
+		Durability: logv1.Durability(api.DurabilityJournal).Enum(), ContentType: "text/plain", Encrypt: true, ProducerExpiryMicros: new(int64(4e6)), TtlMicros: new(int64(8e6)),
 		Compaction: &logv1.Compaction{Enabled: true, TombstoneAgeMicros: 5e6, MinLagMicros: 6e6, MaxLagMicros: 7e6, DirtyRatio: 0.25},
 	}
 	got := &logv1.LogConfig{}

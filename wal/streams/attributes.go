@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Attributes are what a stream was created with. Only the content type can change. A log that
-// was not created over HTTP has at most a content type.
+// Attributes are what a stream was created with. Only the content type and the time to live can change. A log that
+// was not created over HTTP has no others.
 type Attributes struct {
 	ContentType string `json:"type,omitempty"`
 	// Retyped says that the content type was set after the log could have got entries. Those
@@ -20,6 +20,8 @@ type Attributes struct {
 	Retyped bool `json:"retyped,omitempty"`
 	// TTL is after how many seconds without a read or an append the stream expires; nil: never.
 	TTL *int64 `json:"ttl,omitempty"`
+	// KeptUntil is the earliest expiry after a change of TTL. Earlier reads may not have been recorded as use.
+	KeptUntil fragment.Micros `json:"kept,omitempty"`
 	// ExpiresAt is when the stream expires; nil: never.
 	ExpiresAt *fragment.Micros `json:"expires,omitempty"`
 	// Fork and Content are digests of the fork headers and of the first content. They tell
@@ -83,13 +85,57 @@ func Retype(stored, contentType string) (_ string, changed bool, _ error) {
 	return a.String(), true, CheckContentType(contentType)
 }
 
+// WithTTL adds a time to live to the stored attributes of a new log, unless it is 0 or they have an expiry.
+func WithTTL(stored string, ttl time.Duration) (string, error) {
+	a, err := ParseAttributes(stored)
+	if err != nil || ttl == 0 || MayExpire(stored) {
+		return stored, err
+	}
+	a.TTL = new(int64(ttl / time.Second))
+	return a.String(), nil
+}
+
+// ChangeGrace is how long a log lasts at least after a change of its time to live. The readers that were open before must
+// notice the change, and renew the log, within it.
+const ChangeGrace = time.Minute
+
+// ChangeTTL returns the stored attributes of an existing log with another time to live, or with none for 0.
+// Errors: api.ErrInvalid.
+func ChangeTTL(stored string, ttl time.Duration, now time.Time) (_ string, changed bool, _ error) {
+	a, err := ParseAttributes(stored)
+	switch {
+	case err != nil || ttl == a.timeToLive():
+		return stored, false, err
+	case a.ExpiresAt != nil:
+		return stored, false, fmt.Errorf("%w: the log expires at a fixed time (Stream-Expires-At), so it cannot get a time to live", api.ErrInvalid)
+	}
+	a.TTL = nil
+	a.KeptUntil = 0
+	if ttl != 0 {
+		a.TTL = new(int64(ttl / time.Second))
+		a.KeptUntil = fragment.Micros(now.Add(max(ttl, ChangeGrace)).UnixMicro())
+	}
+	if a == (Attributes{}) {
+		return "", true, nil
+	}
+	return a.String(), true, nil
+}
+
+func (a Attributes) timeToLive() time.Duration {
+	if a.TTL == nil {
+		return 0
+	}
+	return time.Duration(*a.TTL) * time.Second
+}
+
 // Describe adds what stored attributes say to a log's description. Those that cannot be parsed
 // add nothing; a request for the stream reports them.
 func Describe(stored string, info *api.LogInfo) {
 	a, _ := ParseAttributes(stored)
 	info.Config.ContentType = a.ContentType
 	if a.TTL != nil {
-		info.TTL = time.Duration(*a.TTL) * time.Second
+		info.TTL = a.timeToLive()
+		info.Config.TTL = info.TTL
 	}
 	if a.ExpiresAt != nil {
 		info.ExpiresAt = time.UnixMicro(int64(a.Expiry(0)))
@@ -109,7 +155,7 @@ func (a Attributes) Expiry(used fragment.Micros) fragment.Micros {
 	case a.ExpiresAt != nil:
 		return max(*a.ExpiresAt, 1)
 	case a.TTL != nil:
-		return used + fragment.Micros(*a.TTL)*second
+		return max(used+fragment.Micros(*a.TTL)*second, a.KeptUntil)
 	}
 	return 0
 }

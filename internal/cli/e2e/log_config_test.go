@@ -32,7 +32,7 @@ import (
 func fullLogConfig(t *testing.T) wpd.LogConfig {
 	c := wpd.LogConfig{
 		EntryBytesMax: 4096, Dedicated: true, Zone: "east", RetentionAge: 36 * time.Hour, RetentionBytes: 1 << 30,
-		Durability: wpd.DurabilityJournal, ContentType: "text/plain", Encrypt: true, ProducerExpiry: 48 * time.Hour,
+		Durability: wpd.DurabilityJournal, ContentType: "text/plain", Encrypt: true, ProducerExpiry: 48 * time.Hour, TTL: 72 * time.Hour,
 		Compaction: wpd.Compaction{Enabled: true, TombstoneAge: time.Hour, MinLag: time.Minute, MaxLag: 2 * time.Hour, DirtyRatio: 0.25},
 	}
 	require.Empty(t, unsetFields(c), "give these fields a value that is not their default")
@@ -69,7 +69,7 @@ func TestLogConfigConversions(t *testing.T) {
 		}))
 		var got wpd.LogConfig
 		flags.Apply(cmd, &got)
-		require.Equal(t, full, got)
+		require.Equal(t, logConfigWithout(full, "TTL"), got)
 	})
 
 	t.Run("gRPC", func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestLogConfigConversions(t *testing.T) {
 	t.Run("Kafka settings", func(t *testing.T) {
 		var got topics.Config
 		topics.ValuesOf(topics.Config{LogConfig: full}).Store(&got)
-		withoutKey := []string{"Dedicated", "ContentType", "ProducerExpiry"}
+		withoutKey := []string{"Dedicated", "ContentType", "ProducerExpiry", "TTL"}
 		require.Equal(t, logConfigWithout(full, withoutKey...), got.LogConfig)
 
 		got = topics.Config{LogConfig: full}
@@ -123,7 +123,7 @@ func withFullLogConfig(t *testing.T, script func(w *logConfigWorld)) {
 		w := &logConfigWorld{t, c, fullLogConfig(t), blobstore.New(borrowedStore{c.Store}, blobstore.Options{})}
 		_, err := c.Client().Create(t.Context(), "log", w.full)
 		require.NoError(t, err)
-		_, err = c.Node(0).Node().Logs().Topics().Create(t.Context(), "topic", 1, topics.Config{LogConfig: w.full}, false)
+		_, err = c.Node(0).Node().Logs().Topics().Create(t.Context(), "topic", 1, topics.Config{LogConfig: logConfigWithout(w.full, "TTL")}, false)
 		require.NoError(t, err)
 		for _, name := range []string{"log", "topic"} {
 			writer, err := w.log(name).Writer(t.Context())
@@ -144,12 +144,20 @@ func (w *logConfigWorld) log(name string) *wpd.Log {
 	return log
 }
 
+// configOf returns what a log has of a configuration. A topic has no time to live, and a fork inherits none.
+func configOf(name string, c wpd.LogConfig) wpd.LogConfig {
+	if name == "topic" || name == "fork" {
+		c.TTL = 0
+	}
+	return c
+}
+
 func (w *logConfigWorld) requireConfig(want wpd.LogConfig, names ...string) {
 	w.Helper()
 	for _, name := range names {
 		info, err := w.log(name).Info(w.Context())
 		require.NoError(w, err)
-		require.Equal(w, want, info.Config, name)
+		require.Equal(w, configOf(name, want), info.Config, name)
 	}
 }
 
@@ -198,7 +206,7 @@ func TestLogConfigIsStored(t *testing.T) {
 		for _, l := range b.Logs() {
 			if slices.Contains(names, l.Name) {
 				listed = append(listed, l.Name)
-				require.Equal(t, w.full, l.Info().Config, "%s in wpd log list --bucket", l.Name)
+				require.Equal(t, configOf(l.Name, w.full), l.Info().Config, "%s in wpd log list --bucket", l.Name)
 			}
 		}
 		require.ElementsMatch(t, names, listed)

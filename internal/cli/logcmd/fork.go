@@ -70,6 +70,7 @@ where flags say otherwise. -o json prints the new log.`,
 					return infoErr
 				}
 				o.Config = &info.Config
+				o.Config.TTL = 0 // as without flags
 				flags.Apply(cmd, o.Config)
 			}
 			log, err := source.Fork(ctx, args[1], o)

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/wal/streams"
 )
 
-// Flags are the flags for what can be set per log: one for each row of logsettings.All.
+// Flags are the flags for what can be set per log: one for each row of logsettings.All that has a help text.
 type Flags struct {
 	wpd.LogConfig // as the flags give it
 
@@ -30,7 +30,8 @@ type Flags struct {
 func AddFlags(cmd *cobra.Command) *Flags {
 	f := &Flags{sizes: make(map[string]*cmdline.ByteSize)}
 	for _, s := range logsettings.All {
-		if !s.CreateOnly || cmd.Name() != "set" {
+		settable := !s.CreateOnly || cmd.Name() != "set"
+		if s.Help != "" && settable {
 			f.add(cmd.Flags(), s)
 		}
 	}

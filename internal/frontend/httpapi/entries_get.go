@@ -256,7 +256,7 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
 		from = position{next: math.MaxInt64, life: life{log: q.life.log}}
 	}
-	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.renews}); err != nil {
+	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.renews()}); err != nil {
 		return err
 	}
 	// The check comes after the tail, so that it sees every append that has passed the position.

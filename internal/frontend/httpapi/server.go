@@ -214,10 +214,12 @@ var errShutdown = fmt.Errorf("%w: the node is shutting down", api.ErrUnavailable
 // stream is a log that a request names.
 type stream struct {
 	streams.Log
-	name string
-	// renews says that the request renews the log's time to live. A signed link does not.
-	renews bool
+	name   string
+	byLink bool // the request has a signed link
 }
+
+// renews reports whether the request renews the log's time to live. A signed link does not.
+func (st stream) renews() bool { return st.TTL != nil && !st.byLink }
 
 // asOf returns the stream with the partitions that its writer knows. This node's metadata may be older.
 func (st stream) asOf(state streams.Result) stream {
@@ -252,7 +254,7 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 		if err != nil {
 			return err
 		}
-		st := stream{Log: log, name: name, renews: log.TTL != nil && !auth.From(calling).ByLink()}
+		st := stream{Log: log, name: name, byLink: auth.From(calling).ByLink()}
 		err = f(calling, st)
 		mayBeReplaced := errors.Is(err, api.ErrDeleted) || errors.Is(err, errOtherLife) || errors.Is(err, errOtherWriter)
 		if fresh || !mayBeReplaced {
@@ -264,7 +266,7 @@ func (s *Server) find(finding, calling context.Context, name string, f func(cont
 // open returns a log and its state as of the call. A read renews its time to live.
 func (s *Server) open(ctx context.Context, name string, read bool) (st stream, state streams.Result, err error) {
 	err = s.on(ctx, name, func(ctx context.Context, found stream) (err error) {
-		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: found.ID, Renew: read && found.renews})
+		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: found.ID, Renew: read && found.renews()})
 		st = found.asOf(state)
 		return err
 	})

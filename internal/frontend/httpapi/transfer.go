@@ -36,7 +36,7 @@ func (s *Server) HandleTransfers(transfers logservice.Transfers, snapshots logse
 func (x transferRoutes) find(r *http.Request, check func(context.Context, stream) error) (found stream, err error) {
 	err = x.server.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
 		found = st
-		if _, err := x.server.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.renews}); err != nil || check == nil {
+		if _, err := x.server.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.renews()}); err != nil || check == nil {
 			return err
 		}
 		return check(ctx, st)

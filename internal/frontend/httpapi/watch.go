@@ -19,7 +19,7 @@ const (
 type watch struct {
 	s        *Server
 	readers  int
-	renewers int // the readers that renew the log's time to live
+	renewers int // the readers that renew the log's time to live, if it has one
 	state    streams.Result
 	err      error         // final
 	changed  chan struct{} // closed and replaced when state or err changes
@@ -38,7 +38,7 @@ func (s *Server) follow(st stream, seen streams.Result) *watch {
 		}
 	}
 	w.readers++
-	if st.renews {
+	if !st.byLink {
 		w.renewers++
 	}
 	return w
@@ -49,7 +49,7 @@ func (w *watch) stop(st stream) {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
 	w.readers--
-	if st.renews {
+	if !st.byLink {
 		w.renewers--
 	}
 }
@@ -64,8 +64,9 @@ func (w *watch) run(st stream, state streams.Result) {
 		if st.TTL != nil { // in time to renew it
 			wait = min(wait, max(time.Duration(*st.TTL)*time.Second/3, watchWaitMin))
 		}
+		mayExpire := st.TTL != nil || state.Expires != 0 // the log may have got a time to live since st was found
 		s.mu.Lock()
-		renew := w.renewers > 0
+		renew := mayExpire && w.renewers > 0
 		s.mu.Unlock()
 		ctx, cancel := context.WithTimeout(s.ctx, wait+callTimeout)
 		next, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: renew, Wait: wait, Tail: state.Tail})

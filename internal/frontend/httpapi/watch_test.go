@@ -37,10 +37,10 @@ func TestWatchRenewsOnlyForReadersThatDo(t *testing.T) {
 			time.Sleep(ttl)
 			return logs.renewals.Load() > 0
 		}
-		var byLink stream
+		byLink := stream{byLink: true}
 		byLink.TTL = new(int64(ttl.Seconds()))
 		byToken := byLink
-		byToken.renews = true
+		byToken.byLink = false
 
 		w := s.follow(byLink, streams.Result{})
 		require.False(t, renewsWithinTTL())

@@ -188,7 +188,7 @@ func LogOf(info wpd.LogInfo) Log {
 		Term: info.Term, Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []Extent{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []Hold{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
-		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
+		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.Config.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
 		Fork:       Fork{Source: info.Fork.Source, SourceID: info.Fork.SourceID, AtLSN: info.Fork.At, SharedBytes: info.Fork.SharedBytes},
 		Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 		Encrypted: info.Config.Encrypt, Compaction: CompactionOf(info.Config.Compaction), Cleaning: CleaningOf(info),

@@ -86,11 +86,7 @@ func (s *Router) Tail(ctx context.Context, log fragment.LogID, level api.Level) 
 
 // Read implements logservice.Reads.
 func (s *Router) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-	stream, err := s.openRead(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return s.keepingAlive(ctx, r.Log, stream), nil
+	return s.readKeepingAlive(ctx, r)
 }
 
 // openRead is Read without the renewal of a time to live.

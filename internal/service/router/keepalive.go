@@ -3,9 +3,11 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -21,20 +23,31 @@ import (
 // read. It does not wait.
 func (s *Router) KeepAlive(log fragment.LogID) { s.alive.Touch(log) }
 
-// keepingAlive returns a stream that renews its log's time to live until it is closed.
-func (s *Router) keepingAlive(ctx context.Context, log fragment.LogID, stream api.Stream) api.Stream {
-	if !readRenews(ctx) {
-		return stream
+// readKeepingAlive opens a stream that renews its log's time to live until it is closed. It deletes a log that has expired.
+func (s *Router) readKeepingAlive(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	if _, err := s.AwaitLocal(ctx); err != nil {
+		return nil, err
 	}
-	release := s.alive.Hold(ctx, log)
+	if !readRenews(ctx) {
+		return s.openRead(ctx, r)
+	}
+	release, err := s.alive.Hold(ctx, r.Log, r.Follow)
+	if err != nil {
+		return nil, err
+	}
 	if release == nil {
-		return stream
+		return s.openRead(ctx, r)
+	}
+	stream, err := s.openRead(ctx, r)
+	if err != nil {
+		release()
+		return nil, err
 	}
 	read := renewingRead{Stream: stream, release: release}
 	if planner, _ := stream.(logservice.Planner); planner != nil {
-		return plannedRenewingRead{renewingRead: read, Planner: planner}
+		return plannedRenewingRead{renewingRead: read, Planner: planner}, nil
 	}
-	return read
+	return read, nil
 }
 
 // readRenews reports whether a read renews times to live. A forwarded one leaves that to the client's node, and a signed
@@ -79,6 +92,8 @@ const (
 	retryPause = time.Second
 	// periodMin is for a time to live of 0.
 	periodMin = 100 * time.Millisecond
+	// ttlCheckEvery is how often the node looks whether a log that is being read has got another time to live.
+	ttlCheckEvery = streams.ChangeGrace / 3
 )
 
 // keepAlive renews the time to live of the streams that the node's clients read: each once in a period, however many reads
@@ -97,11 +112,12 @@ type keepAlive struct {
 
 // keptLog is due, is being renewed, or waits for the end of its period.
 type keptLog struct {
-	id     fragment.LogID
-	period time.Duration
-	tried  chan struct{} // closed after the first renewal
+	id      fragment.LogID
+	tried   chan struct{} // closed after the first renewal
+	deleted atomic.Bool
 
 	// Guarded by keepAlive.mu.
+	period  time.Duration // 0: the log needs no renewal at present
 	readers int
 	read    bool // since the last renewal began
 }
@@ -113,19 +129,24 @@ func newKeepAlive(life context.Context, w streams.Writer, meta Meta, logger *slo
 
 // Touch counts a read of a log, and does not wait.
 func (k *keepAlive) Touch(id fragment.LogID) {
-	if x := k.acquireByID(id); x != nil {
+	if x := k.acquire(k.logOf(id), false); x != nil {
 		k.release(x)
 	}
 }
 
-// Hold keeps a log alive until release is called. release is idempotent, and nil if the log has no time to live.
-func (k *keepAlive) Hold(ctx context.Context, id fragment.LogID) (release func()) {
-	x := k.acquireByID(id)
+// Hold keeps a log alive until release is called. release is idempotent, and nil if there is nothing to do. A reader
+// that follows needs it for any log, which may get a time to live later. Errors: api.ErrDeleted.
+func (k *keepAlive) Hold(ctx context.Context, id fragment.LogID, follows bool) (release func(), _ error) {
+	x := k.acquire(k.logOf(id), follows)
 	if x == nil {
-		return nil
+		return nil, nil
 	}
 	awaitRenewals(ctx, map[fragment.LogID]*keptLog{id: x})
-	return sync.OnceFunc(func() { k.release(x) })
+	if x.deleted.Load() { // this node's metadata may not show that yet
+		k.release(x)
+		return nil, fmt.Errorf("log %d: %w", id, api.ErrDeleted)
+	}
+	return sync.OnceFunc(func() { k.release(x) }), nil
 }
 
 // HoldPrefix keeps the logs of a prefix alive, also later ones, until release is called. release is idempotent.
@@ -191,7 +212,7 @@ func (p *heldPrefix) update() <-chan struct{} {
 		})
 	}
 	for _, l := range added {
-		if x := k.acquire(l); x != nil {
+		if x := k.acquire(l, false); x != nil {
 			p.logs[l.ID] = x
 		}
 	}
@@ -214,35 +235,50 @@ func awaitRenewals(ctx context.Context, logs map[fragment.LogID]*keptLog) {
 	}
 }
 
-func (k *keepAlive) acquireByID(id fragment.LogID) *keptLog {
-	var l *fsm.Log
+// logOf returns nil if the node knows no such log.
+func (k *keepAlive) logOf(id fragment.LogID) (l *fsm.Log) {
 	k.meta.View(func(m *fsm.State) { l, _ = m.Log(id) })
-	if l == nil || !streams.MayExpire(l.Config.Attributes) {
-		return nil
-	}
-	return k.acquire(l)
+	return l
 }
 
-// acquire adds a reader to a log. It returns nil if the log has no time to live.
-func (k *keepAlive) acquire(l *fsm.Log) *keptLog {
-	a, err := streams.ParseAttributes(l.Config.Attributes)
-	if err != nil || a.TTL == nil { // such a log does not expire for lack of use
+// acquire adds a reader to a log. Without always, it returns nil if the log needs no renewal at present.
+func (k *keepAlive) acquire(l *fsm.Log, always bool) *keptLog {
+	period := periodOf(l)
+	if l == nil || period == 0 && !always {
 		return nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	x := k.logs[l.ID]
-	if x == nil {
-		x = &keptLog{id: l.ID, period: periodOf(a), tried: make(chan struct{})}
+	if x == nil || x.period != period { // the earlier one goes on for its own readers
+		x = &keptLog{id: l.ID, period: period, tried: make(chan struct{})}
 		k.logs[l.ID] = x
-		k.enqueueLocked(x)
+		if period == 0 {
+			close(x.tried)
+		}
+		k.beginPeriodLocked(x)
 	}
 	x.readers++
 	return x
 }
 
-// periodOf lets two renewals fail before a stream expires, and delays its expiry no more than a restart does.
-func periodOf(a streams.Attributes) time.Duration {
+// periodOf returns how often a log is renewed while it is read; 0: not at all. l may be nil. A period lets two renewals
+// fail before the log expires, and delays its expiry no more than a restart does.
+func periodOf(l *fsm.Log) time.Duration {
+	if l == nil || !streams.MayExpire(l.Config.Attributes) {
+		return 0
+	}
+	a, err := streams.ParseAttributes(l.Config.Attributes)
+	if err != nil {
+		return 0 // a request over HTTP reports it
+	}
+	if a.TTL == nil {
+		expired := len(l.Holds) == 0 && a.Expiry(0) <= fragment.Micros(time.Now().UnixMicro())
+		if expired {
+			return retryPause // the renewal makes the log's writer delete it
+		}
+		return 0
+	}
 	third := time.Duration(*a.TTL) * time.Second / 3
 	step := time.Duration(a.RenewalStep()) * time.Microsecond
 	return max(min(third, step), periodMin)
@@ -255,7 +291,11 @@ func (k *keepAlive) release(x *keptLog) {
 	x.read = true
 }
 
-func (k *keepAlive) enqueueLocked(x *keptLog) {
+func (k *keepAlive) beginPeriodLocked(x *keptLog) {
+	if x.period == 0 {
+		k.await(x, time.Now().Add(ttlCheckEvery))
+		return
+	}
 	k.due = append(k.due, x)
 	if k.workers < renewalsAtOnce {
 		k.workers++
@@ -265,13 +305,18 @@ func (k *keepAlive) enqueueLocked(x *keptLog) {
 
 func (k *keepAlive) work() {
 	for x := k.takeDue(); x != nil; x = k.takeDue() {
-		pause, exists := k.renew(x)
+		k.mu.Lock()
+		pause := x.period
+		k.mu.Unlock()
+		if !k.renew(x) {
+			pause = min(pause, retryPause)
+		}
 		select {
 		case <-x.tried:
 		default:
 			close(x.tried)
 		}
-		time.AfterFunc(pause, func() { k.endPeriod(x, exists) })
+		k.await(x, time.Now().Add(pause))
 	}
 }
 
@@ -290,28 +335,36 @@ func (k *keepAlive) takeDue() *keptLog {
 	return x
 }
 
-// renew returns the pause before the next renewal, and whether the log may still exist.
-func (k *keepAlive) renew(x *keptLog) (pause time.Duration, exists bool) {
+// renew reports whether the log's writer has renewed it.
+func (k *keepAlive) renew(x *keptLog) bool {
 	ctx, cancel := context.WithTimeout(k.life, streams.AdmitTimeout)
 	defer cancel()
 	_, err := k.writer.Do(ctx, streams.Request{Log: x.id, Renew: true})
-	switch {
-	case err == nil:
-		return x.period, true
-	case errors.Is(err, api.ErrNotFound):
-		return 0, false
+	if errors.Is(err, api.ErrDeleted) {
+		x.deleted.Store(true)
+	} else if err != nil {
+		k.logger.Debug("renew the time to live of a log that is read", "log", x.id, "err", err)
 	}
-	k.logger.Debug("renew the time to live of a log that is read", "log", x.id, "err", err)
-	return min(x.period, retryPause), true
+	return err == nil
 }
 
-func (k *keepAlive) endPeriod(x *keptLog, exists bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	inUse := x.readers > 0 || x.read
-	if inUse && exists && k.life.Err() == nil {
-		k.enqueueLocked(x)
-		return
-	}
-	delete(k.logs, x.id)
+// await ends a log's period at a time, or as soon as the log needs another period. It does not wait.
+func (k *keepAlive) await(x *keptLog, end time.Time) {
+	time.AfterFunc(min(time.Until(end), ttlCheckEvery), func() {
+		l := k.logOf(x.id)
+		period := periodOf(l)
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		lasts := l != nil && !x.deleted.Load() && k.life.Err() == nil
+		inUse := x.readers > 0 || x.read && period != 0
+		switch {
+		case lasts && period == x.period && time.Now().Before(end):
+			k.await(x, end)
+		case lasts && inUse:
+			x.period = period
+			k.beginPeriodLocked(x)
+		case k.logs[x.id] == x:
+			delete(k.logs, x.id)
+		}
+	})
 }

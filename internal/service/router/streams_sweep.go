@@ -105,6 +105,7 @@ func (s *sweeper) applyChanges() {
 			}
 		}
 	})
+	now := fragment.Micros(time.Now().UnixMicro())
 	var text string // the last one parsed; many logs have the same
 	var a streams.Attributes
 	var err error
@@ -117,7 +118,9 @@ func (s *sweeper) applyChanges() {
 			s.remove(l.ID)
 			continue
 		}
-		s.schedule(l.ID, max(known[l.ID], a.Expiry(l.Created)))
+		earliest := max(known[l.ID], a.Expiry(l.Created))
+		latest := a.Expiry(max(l.Created, now)) // it is below a known time after the time to live was shortened
+		s.schedule(l.ID, min(earliest, latest))
 	}
 }
 
