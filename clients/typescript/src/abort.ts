@@ -10,14 +10,13 @@ export function onAbort(signal: AbortSignal | undefined, callback: (reason: Erro
     notify();
     return ignore;
   }
-  const callbacks = callbacksOf.get(signal) ?? listenTo(signal);
+  const callbacks = callbacksOf.getOrInsertComputed(signal, listenTo);
   callbacks.add(notify);
   return () => callbacks.delete(notify);
 }
 
 function listenTo(signal: AbortSignal): Set<() => void> {
   const callbacks = new Set<() => void>();
-  callbacksOf.set(signal, callbacks);
   signal.addEventListener("abort", () => callbacks.forEach((notify) => notify()), { once: true });
   return callbacks;
 }

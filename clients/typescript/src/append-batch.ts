@@ -1,7 +1,6 @@
 // A writer encodes each entry when it gets it. That is the copy which lets the caller reuse its bytes, and it spares
 // the garbage collector several objects for each entry that waits.
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import { asBuffer } from "./arguments.js";
 import { pieceBytes, sizeOf } from "./entries.js";
 import { Entry, StreamBatch } from "./generated/wpd/log/v1/entry.js";
 
@@ -11,9 +10,6 @@ const entriesMax = 1000;
 const batchField = 2;
 const sequenceField = 1;
 const entriesField = 2;
-
-/** Room for the two tags, the length and the sequence in front of the entries. It saves a copy of each batch. */
-const headroom = new Uint8Array(17);
 
 /** Takes the verdict of one append. */
 export interface Append {
@@ -27,38 +23,29 @@ export interface Batch {
   appends: Append[];
   /** Of its entries, by sizeOf. */
   size: number;
-  /** The headroom, and then a StreamBatch without a sequence. */
+  /** A StreamBatch without a sequence. */
   encoded: Uint8Array;
 }
 
 /** Collects the entries of one batch after another. */
 export class BatchBuilder {
   readonly #encoder = new BinaryWriter();
-  #appends: Append[] = [];
   #size = 0;
-
-  get empty(): boolean {
-    return this.#appends.length === 0;
-  }
-
-  get appends(): readonly Append[] {
-    return this.#appends;
-  }
+  appends: Append[] = [];
 
   fits(size: number): boolean {
-    return this.empty || (this.#appends.length < entriesMax && this.#size + size <= pieceBytes);
+    return this.appends.length === 0 || (this.appends.length < entriesMax && this.#size + size <= pieceBytes);
   }
 
   add(entry: Entry, size: number, append: Append): void {
-    if (this.empty) this.#encoder.raw(headroom);
     Entry.encode(entry, this.#encoder.tag(entriesField, WireType.LengthDelimited).fork()).join();
-    this.#appends.push(append);
+    this.appends.push(append);
     this.#size += size;
   }
 
   finish(): Batch {
-    const batch = { appends: this.#appends, size: this.#size, encoded: this.#encoder.finish() };
-    this.#appends = [];
+    const batch = { appends: this.appends, size: this.#size, encoded: this.#encoder.finish() };
+    this.appends = [];
     this.#size = 0;
     return batch;
   }
@@ -67,18 +54,15 @@ export class BatchBuilder {
 /** Returns one batch for each entry. */
 export function split(batch: Batch): Batch[] {
   const builder = new BatchBuilder();
-  return StreamBatch.decode(batch.encoded.subarray(headroom.length)).entries.map((entry, index) => {
+  return StreamBatch.decode(batch.encoded).entries.map((entry, index) => {
     builder.add(entry, sizeOf(entry), batch.appends[index] as Append);
     return builder.finish();
   });
 }
 
-/** Returns the AppendStreamRequest with a batch. It overwrites the batch's earlier request, whose stream must have ended. */
+/** Returns the AppendStreamRequest with a batch. */
 export function encodeRequest({ encoded }: Batch, sequence: bigint): Buffer {
   const first = new BinaryWriter().tag(sequenceField, WireType.Varint).uint64(sequence).finish();
-  const length = first.length + encoded.length - headroom.length;
-  const head = new BinaryWriter().tag(batchField, WireType.LengthDelimited).uint32(length).raw(first).finish();
-  const request = encoded.subarray(headroom.length - head.length);
-  request.set(head);
-  return asBuffer(request);
+  const head = new BinaryWriter().tag(batchField, WireType.LengthDelimited).uint32(first.length + encoded.length).finish();
+  return Buffer.concat([head, first, encoded]);
 }

@@ -107,32 +107,41 @@ export class AppendQueue {
     this.#applyRefusal();
   }
 
-  /**
-   * Makes all batches unsent, for a new producer, if none of them can be stored. It reports whether it did.
-   * `streamRefused` says that the present stream has stored nothing after the sequence that was last noted.
-   */
-  takeBack(streamRefused: boolean): boolean {
-    if (!this.#sent.every((batch, index) => this.#isVoid(batch, index, streamRefused))) return false;
-    this.#unsent = [...this.#sent, ...this.#unsent];
-    this.#sent = [];
-    return true;
+  /** Goes on with another producer, because the log has forgotten this one. It throws if the writer must stop. */
+  changeProducer(lastSequence: bigint, error: WpdError): void {
+    const bytesBefore = this.bytes;
+    this.#takeBack(error, true);
+    this.startAfter(lastSequence);
+    if (this.#stopOnError && this.bytes < bytesBefore) throw stopped(this.#what, error);
   }
 
-  /** Settles all appends of a writer that has ended. `error` goes to those that are certainly not stored. */
+  /**
+   * Settles all appends of a writer that has ended. `error` goes to those that are certainly not stored.
+   * `streamRefused` says that the present stream has stored nothing after the sequence that was last noted.
+   */
   fail(error: Error, streamRefused: boolean): void {
-    for (const [index, batch] of this.#sent.entries()) {
-      if (this.#isStored(batch)) this.#reject(batch, this.#storedWithoutLsn(error));
-      else if (this.#isVoid(batch, index, streamRefused)) this.#reject(batch, error);
-      else this.#reject(batch, unknownOutcome(this.#what, error));
-    }
+    this.#takeBack(error, streamRefused);
     this.#finishBatch();
     for (const batch of this.#unsent) this.#reject(batch, error);
-    this.#sent = [];
     this.#unsent = [];
   }
 
+  /** Makes the sent batches unsent, and rejects those among them that may be stored. */
+  #takeBack(error: Error, streamRefused: boolean): void {
+    const voided: Batch[] = [];
+    for (const [index, batch] of this.#sent.entries()) {
+      const onlyOnThisStream = index < this.#onStream && batch.copies === 1;
+      if (this.#isStored(batch)) this.#reject(batch, this.#storedWithoutLsn(error));
+      else if (this.#refusal || (streamRefused && onlyOnThisStream)) voided.push(batch);
+      else this.#reject(batch, unknownOutcome(this.#what, error));
+    }
+    this.#sent = [];
+    this.#unsent = [...voided, ...this.#unsent];
+    this.#refusal = undefined;
+  }
+
   #finishBatch(): void {
-    if (!this.#builder.empty) this.#unsent.push(this.#builder.finish());
+    if (this.#builder.appends.length > 0) this.#unsent.push(this.#builder.finish());
   }
 
   #numberNext(): SentBatch | undefined {
@@ -169,13 +178,6 @@ export class AppendQueue {
 
   #isStored(batch: SentBatch): boolean {
     return batch.sequence <= this.#storedSequence;
-  }
-
-  /** Reports whether a sent batch is not stored, and never will be. */
-  #isVoid(batch: SentBatch, index: number, streamRefused: boolean): boolean {
-    if (this.#isStored(batch)) return false;
-    const onlyOnThisStream = index < this.#onStream && batch.copies === 1;
-    return this.#refusal !== undefined || (streamRefused && onlyOnThisStream);
   }
 
   #storedWithoutLsn(cause?: Error): UnknownOutcomeError {

@@ -1,19 +1,21 @@
+import { status } from "@grpc/grpc-js";
 import { onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
 import type { AppendQueue } from "./append-queue.js";
-import { Attempts } from "./attempts.js";
+import { Attempts, repeat } from "./attempts.js";
 import { type LogRef, pieceBytes } from "./entries.js";
 import { UnavailableError } from "./errors.js";
-import { Failure } from "./failure.js";
+import { earlierRelease, Failure } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { Nodes } from "./nodes.js";
-import { entryService } from "./rpc.js";
-import { deleteAbandoned, deleteTemporary, temporaryName } from "./temporary-producers.js";
+import { entryService, fenceService } from "./rpc.js";
 
 /** With `resume` in the error, these refuse one batch, and the producer may go on. */
 const batchRefusals = ["LIMIT", "INVALID"];
 /** After these, a stream has stored nothing past the error's last_sequence. */
 const finalRefusals = ["FENCED", "DELETED", "UNKNOWN_PRODUCER"];
+/** How long a session waits for the node to take its producer back. */
+const farewellMs = 1000;
 
 export interface SessionOptions {
   what: string;
@@ -35,34 +37,30 @@ export class AppendSession {
   readonly #queue: AppendQueue;
   readonly #attempts: Attempts;
   readonly #firstOpened = Promise.withResolvers<wire.StreamOpened>();
-  #producer: string;
+  #opened: wire.StreamOpened | undefined;
   #resume = "";
   /** Is set while a stream is open. */
-  #send: ((request: Buffer) => void) | undefined;
+  #open: { send: (request: Buffer) => void; finish: () => void } | undefined;
+  /** Why the session ends with its present stream. */
+  #finishing: Error | undefined;
   /** The size of the entries that were added in this turn of the event loop. */
   #addedBytes = 0;
   #lastSize = 0;
-  /** A refusal that lacked last_sequence. The next stream's opened has it. */
-  #refusal: Failure | undefined;
   #streamRefused = false;
 
   constructor(nodes: Nodes, options: SessionOptions) {
     this.#nodes = nodes;
     this.#options = options;
     this.#queue = options.queue;
-    this.#producer = options.producer ?? temporaryName();
     this.#attempts = new Attempts(nodes, options.what, undefined);
     this.#attempts.startTimer();
-    this.ended = this.#run().catch((thrown: unknown) => this.#finish(thrown as Error));
+    this.ended = this.#run().catch((thrown: unknown) => this.#fail(thrown as Error));
   }
 
   /** Waits until the producer is open. */
-  async opened(signal: AbortSignal | undefined): Promise<wire.StreamOpened> {
+  opened(signal: AbortSignal | undefined): Promise<wire.StreamOpened> {
     const withdraw = onAbort(signal, (reason) => this.end(reason));
-    const result = await Promise.race([this.#firstOpened.promise, this.ended.then((error) => ({ error }))]);
-    withdraw();
-    if ("error" in result) throw result.error;
-    return result;
+    return Promise.race([this.#firstOpened.promise, this.ended.then((error) => Promise.reject(error))]).finally(withdraw);
   }
 
   /** This turn of the event loop has filled a batch: another entry like the last would not fit. */
@@ -89,9 +87,28 @@ export class AppendSession {
     this.#attempts.end(reason);
   }
 
-  /** Frees the name of a writer that has none of its own. The session must have ended. */
-  async cleanUp(): Promise<void> {
-    if (this.#options.producer === undefined) await deleteTemporary(this.#nodes, this.#options.log.id, this.#producer);
+  /** Ends a session whose appends are all settled. It gives an anonymous producer back to the log. */
+  finish(reason: Error): void {
+    if (this.#finishing) return;
+    this.#finishing = reason;
+    if (this.#open && this.#options.producer === undefined) this.#open.finish();
+    else this.end(reason);
+    setTimeout(() => this.end(reason), Math.min(farewellMs, this.#nodes.timeoutMs)).unref();
+  }
+
+  confirm(signal: AbortSignal | undefined): Promise<void> {
+    const what = `confirm the writer of log ${this.#options.log.name}`;
+    return repeat(this.#nodes, { what, signal }, async (node, attempts) => {
+      this.#attempts.signal.throwIfAborted();
+      const claim = this.#opened as wire.StreamOpened;
+      if (this.#options.producer !== undefined && claim.producerId === 0n) throw earlierRelease(what, "confirm for a named producer");
+      const { failures } = await node.unary(fenceService.checkFences, { confirm: true, claims: [claim] }, attempts);
+      if (!failures[0]) return;
+      const failure = new Failure(node.address, { code: status.ABORTED, details: "" }, failures[0].error);
+      // A refusal raises the writer's own epoch. If another writer has raised it, the session ends within a second.
+      failure.temporary ||= failure.reason === "UNAVAILABLE" || failure.details.what === "producer epoch";
+      throw failure;
+    });
   }
 
   async #run(): Promise<never> {
@@ -99,7 +116,8 @@ export class AppendSession {
       try {
         await this.#stream();
       } catch (thrown) {
-        const mended = thrown instanceof Failure && (await this.#mend(thrown));
+        if (this.#finishing) throw this.#finishing;
+        const mended = thrown instanceof Failure && this.#mend(thrown);
         if (!mended) await this.#attempts.retry(thrown);
       }
     }
@@ -107,93 +125,76 @@ export class AppendSession {
 
   /** Runs one stream, and throws why it has ended. */
   async #stream(): Promise<never> {
-    const { what, log, term } = this.#options;
+    const { what, log, producer = "", term } = this.#options;
     this.#queue.rewind();
     const node = await this.#attempts.node();
-    const receive = ({ opened, appended }: wire.AppendStreamResponse) => {
+    const { call, ended } = node.stream(entryService.appendStream, this.#attempts);
+    const send = this.#nodes.tailStarts.before(log.name, (request) => call.write(request));
+    // The responses are taken at once, so that an error rarely overtakes them.
+    call.on("data", ({ opened, appended }: wire.AppendStreamResponse) => {
       try {
-        if (opened) this.#onOpened(opened, this.#nodes.tailStarts.before(log.name, stream.send));
-        if (appended) this.#onAppended(appended);
+        if (opened) this.#onOpened(opened);
+        if (appended) this.#settle(() => this.#queue.acknowledge(appended));
+        this.#open ??= { send, finish: () => call.end(entryService.appendStream.encode({ finish: {} })) };
         this.#sendBatches();
       } catch (thrown) {
         this.end(thrown as Error);
       }
-    };
-    const stream = node.duplex(entryService.appendStream, receive, this.#attempts);
-    const open = { log: "", logId: log.id, producer: this.#producer, exclusive: term > 0n, term, resume: this.#resume };
-    stream.send(entryService.appendStream.encode({ open }));
-    const end = await stream.ended;
-    this.#send = undefined;
-    throw end instanceof Failure ? end : new UnavailableError(`${what}: ${node.address} has ended the stream without an error`);
+    });
+    call.write(entryService.appendStream.encode({ open: { logId: log.id, producer, exclusive: term > 0n, term, resume: this.#resume } }));
+    const failure = await ended;
+    this.#open = undefined;
+    throw failure ?? new UnavailableError(`${what}: ${node.address} has ended the stream without an error`);
   }
 
-  #onOpened(opened: wire.StreamOpened, send: (request: Buffer) => void): void {
+  #onOpened(opened: wire.StreamOpened): void {
     if (this.#resume === "") this.#queue.startAfter(opened.lastSequence);
     this.#queue.noteStored(opened.lastSequence);
     this.#resume = opened.resume;
-    this.#send = send;
+    this.#opened = opened;
     this.#firstOpened.resolve(opened);
-    if (this.#refusal) this.#onRefusal(this.#refusal, opened.lastSequence);
     // While appends wait, only an answer counts as progress: a node may open streams and store nothing.
     if (this.#queue.empty) this.#attempts.progressed();
   }
 
-  #onAppended(appended: wire.StreamAppended): void {
-    this.#queue.acknowledge(appended);
-    this.#onProgress();
-  }
-
-  #onRefusal(refusal: Failure, lastSequence: bigint): void {
+  /** Makes a change of the queue, which is progress if it settles appends. */
+  #settle(change: () => void): void {
     const bytesBefore = this.#queue.bytes;
-    this.#refusal = undefined;
-    this.#queue.refuseAfter(lastSequence, refusal.toError(this.#options.what));
-    if (this.#queue.bytes < bytesBefore) this.#onProgress();
-  }
-
-  #onProgress(): void {
+    change();
+    if (this.#queue.bytes === bytesBefore) return;
     this.#attempts.progressed();
     if (!this.#queue.empty) this.#attempts.startTimer();
     this.#options.onSettled();
   }
 
   #sendBatches(): void {
-    while (this.#send && !this.#attempts.signal.aborted) {
+    while (this.#open && !this.#attempts.signal.aborted) {
       const request = this.#queue.take();
       if (!request) return;
-      this.#send(request);
+      this.#open.send(request);
     }
   }
 
   /** Takes note of what a failure says, and reports whether the next stream can begin at once. */
-  async #mend(failure: Failure): Promise<boolean> {
+  #mend(failure: Failure): boolean {
     const { resume, lastSequence, conflict: logClosed } = failure.details;
-    const { log, producer, term } = this.#options;
+    const { what, producer } = this.#options;
+    if (failure.message.includes("needs the name of its producer")) throw earlierRelease(what, "writers without a name");
     if (resume !== "") this.#resume = resume;
-    if (lastSequence !== undefined) this.#queue.noteStored(lastSequence);
+    if (lastSequence === undefined) return false;
+    this.#queue.noteStored(lastSequence);
 
     const batchRefused = resume !== "" && batchRefusals.includes(failure.reason);
-    if (batchRefused && !logClosed) {
-      if (lastSequence === undefined) this.#refusal = failure;
-      else this.#onRefusal(failure, lastSequence);
-      return true;
-    }
-    this.#streamRefused = lastSequence !== undefined && (batchRefused || finalRefusals.includes(failure.reason));
-
-    const noRoomForName = failure.reason === "LIMIT" && this.#resume === "";
-    if (noRoomForName) return deleteAbandoned(this.#nodes, log.id, this.#attempts.signal);
-
-    // A made-up name can expire or count as abandoned while its writer is idle. To open with a term again would fence.
-    const nameLost = failure.reason === "UNKNOWN_PRODUCER" && producer === undefined && term === 0n;
-    if (nameLost && this.#queue.takeBack(this.#streamRefused)) {
-      this.#producer = temporaryName();
-      this.#resume = "";
-      this.#streamRefused = false;
-      return true;
-    }
-    return false;
+    const forgotten = resume !== "" && failure.reason === "UNKNOWN_PRODUCER" && producer === undefined;
+    const error = failure.toError(what);
+    const goesOn = forgotten || (batchRefused && !logClosed);
+    if (forgotten) this.#settle(() => this.#queue.changeProducer(lastSequence, error));
+    else if (goesOn) this.#settle(() => this.#queue.refuseAfter(lastSequence, error));
+    else this.#streamRefused = batchRefused || finalRefusals.includes(failure.reason);
+    return goesOn;
   }
 
-  #finish(error: Error): Error {
+  #fail(error: Error): Error {
     this.end(error);
     this.#queue.fail(error, this.#streamRefused);
     this.#options.onSettled(error);

@@ -1,5 +1,5 @@
 // Checks of arguments. They are made at run time too, because JavaScript programs have no compiler that does it.
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 export interface CallOptions {
   /** Ends the call with the signal's reason, or with an UnknownOutcomeError if the call may have taken effect. */
@@ -61,7 +61,7 @@ export function checkString(name: string, value: unknown): string {
   return value;
 }
 
-/** Checks the name of a log or a producer. The node checks its characters. */
+/** Checks the name of a log, a producer or a cursor. The node checks its characters. */
 export function checkName(name: string, value: unknown): string {
   const text = checkString(name, value);
   const bytes = Buffer.byteLength(text);
@@ -69,12 +69,10 @@ export function checkName(name: string, value: unknown): string {
   return text;
 }
 
-export function checkCursorName(value: unknown): string {
-  const text = checkString("the cursor's name", value);
-  if (!/^(?!\.)[\w.-]{1,128}$/.test(text)) {
-    throw new RangeError(`a cursor's name has 1 to 128 characters of A-Z a-z 0-9 . _ - and no leading dot, unlike "${text}"`);
-  }
-  return text;
+/** Returns a time as microseconds since 1970, and at least 1, because 0 would mean none. */
+export function checkTime(name: string, value: unknown): bigint {
+  if (!types.isDate(value) || Number.isNaN(value.getTime())) throw wrongType(name, "a valid Date", value);
+  return value.getTime() > 0 ? BigInt(value.getTime()) * 1000n : 1n;
 }
 
 export function checkList(name: string, value: unknown, max: number): void {

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { checkFields, checkList, wrongType } from "./arguments.js";
+import { type CallOptions, checkFields, checkList, checkOptions, checkString, checkUint64, wrongType } from "./arguments.js";
 import { repeat } from "./attempts.js";
 import { type AppendResult, encodeEntries, type NewEntry, pieceBytes, type Position, sizeOf, toOwnPosition, totalSize } from "./entries.js";
 import type * as wire from "./generated/wpd/log/v1/transaction.js";
@@ -15,57 +15,50 @@ export interface AtomicPart {
   expectedTail?: bigint | Position | undefined;
 }
 
+export interface AtomicOptions extends CallOptions {
+  /** A repeat with the same id and sequence, also by another process, gets the first result. It needs the permission transaction. */
+  id?: string | undefined;
+  /** Lets one id serve many appends. It must rise from each to the next. */
+  sequence?: bigint | undefined;
+}
+
 const partsMax = 256;
 const entriesMax = 100_000;
 const bytesMax = 10 << 20;
-/** A larger request needs AppendAtomicStream. */
-const unaryBytesMax = 900_000;
 
-/** Makes a client's atomic appends. */
-export class AtomicAppender {
-  readonly #nodes: Nodes;
-  /** Transactional ids that no call uses now. They are reused, because a new one costs a write and a cluster has only so many. */
-  readonly #idle: { id: string; sequence: bigint }[] = [];
+export async function appendAtomic(nodes: Nodes, parts: readonly AtomicPart[], options: AtomicOptions): Promise<AppendResult[]> {
+  checkOptions(options, "id", "sequence");
+  const given = givenId(options);
+  checkList("parts", parts, partsMax);
+  const messages = Array.from(parts, encodePart);
+  const size = totalSize(messages.flatMap((part) => part.entries));
+  if (size > bytesMax) throw new RangeError(`an atomic append may have ${bytesMax} bytes, but has ${size}`);
 
-  constructor(nodes: Nodes) {
-    this.#nodes = nodes;
+  const { id, sequence } = given ?? nodes.idleAtomicIds.pop() ?? { id: `wpd-atomic-${randomUUID()}`, sequence: 1n };
+  const request = { id, sequence, parts: messages };
+  const after = nodes.tailStarts.of(...parts.map(({ log }) => log.name));
+  const policy = { what: "append atomically", signal: options.signal, after, conclusive: ["TAIL"] };
+  try {
+    const { appended } = await repeat(nodes, policy, (node, attempts) => node.upload(transactionService.appendAtomicStream, piecesOf(request), attempts));
+    return required(appended, "the LSNs").parts.map(({ fromLsn, toLsn }) => ({ fromLsn, toLsn }));
+  } finally {
+    // A late copy of this request does no harm: the cluster refuses a sequence below one that it has committed.
+    if (!given) nodes.idleAtomicIds.push({ id, sequence: sequence + 1n });
   }
+}
 
-  async append(parts: readonly AtomicPart[], signal: AbortSignal | undefined): Promise<AppendResult[]> {
-    checkList("parts", parts, partsMax);
-    const messages = Array.from(parts, encodePart);
-    const size = totalSize(messages.flatMap((part) => part.entries));
-    if (size > bytesMax) throw new RangeError(`an atomic append may have ${bytesMax} bytes, but has ${size}`);
-
-    const { id, sequence } = this.#idle.pop() ?? { id: `wpd-atomic-${randomUUID()}`, sequence: 1n };
-    const request = { id, sequence, parts: messages };
-    const after = this.#nodes.tailStarts.of(...parts.map(({ log }) => log.name));
-    const policy = { what: "append atomically", signal, after, conclusive: ["TAIL"] };
-    try {
-      const response = await repeat(this.#nodes, policy, async (node, attempts) => {
-        if (size <= unaryBytesMax) return node.unary(transactionService.appendAtomic, request, attempts);
-        const { appended } = await node.upload(transactionService.appendAtomicStream, piecesOf(request), attempts);
-        return required(appended, "the LSNs");
-      });
-      return response.parts.map(({ fromLsn, toLsn }) => ({ fromLsn, toLsn }));
-    } finally {
-      // A late copy of this request does no harm: the cluster refuses a sequence below one that it has committed.
-      this.#idle.push({ id, sequence: sequence + 1n });
-    }
-  }
+function givenId({ id, sequence }: AtomicOptions) {
+  if (id === undefined && sequence === undefined) return undefined;
+  if (id === "") throw new RangeError("id must not be empty");
+  return { id: checkString("id", id), sequence: checkUint64("sequence", sequence ?? 0n, 0n) };
 }
 
 function encodePart(part: AtomicPart): wire.AtomicPart {
   checkFields("a part", part, ["log", "entries", "expectedTail"]);
   const { log, entries, expectedTail } = part;
   if (!(log instanceof Log)) throw wrongType("a part's log", "a Log from openLog or createLog", log);
-  return {
-    log: "",
-    logId: log.id,
-    entries: encodeEntries(entries, entriesMax),
-    ifTail: expectedTail === undefined ? 0n : toOwnPosition("expectedTail", expectedTail, log).nextLsn,
-    generation: 0n,
-  };
+  const ifTail = expectedTail === undefined ? 0n : toOwnPosition("expectedTail", expectedTail, log).nextLsn;
+  return { log: "", logId: log.id, entries: encodeEntries(entries, entriesMax), ifTail, generation: 0n };
 }
 
 function* piecesOf(request: wire.AppendAtomicRequest): Generator<DeepPartial<wire.AppendAtomicStreamRequest>, void> {

@@ -4,7 +4,7 @@ import { debuglog } from "node:util";
 import { abortable, ignore, onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { UnavailableError, UnknownOutcomeError } from "./errors.js";
-import { Failure, messageOf } from "./failure.js";
+import { earlierRelease, Failure, messageOf } from "./failure.js";
 import type { Nodes } from "./nodes.js";
 import type { Fields, Method } from "./rpc.js";
 
@@ -20,10 +20,14 @@ const warnAfterMs = 10_000;
 export class Attempts {
   /** Of the present attempt. */
   token: string | undefined;
+  /** An earlier attempt may have taken effect. */
+  inDoubt = false;
   readonly #nodes: Nodes;
   readonly #what: string;
   readonly #timeoutMs: number;
   readonly #controller = new AbortController();
+  /** Aborts when the caller's signal does, the client closes, the time is over, or end is called. */
+  readonly signal: AbortSignal = this.#controller.signal;
   readonly #withdrawals: (() => void)[];
   #timer: NodeJS.Timeout | undefined;
   #node: Connection | undefined;
@@ -41,11 +45,6 @@ export class Attempts {
     this.#withdrawals = [signal, nodes.closed].map((source) => onAbort(source, (reason) => this.#controller.abort(reason)));
   }
 
-  /** Aborts when the caller's signal does, the client closes, the time is over, or end is called. */
-  get signal(): AbortSignal {
-    return this.#controller.signal;
-  }
-
   /** Returns the node for the next attempt. It throws a Failure if it cannot connect. */
   async node(kind: "stream" | "short call" = "stream"): Promise<Connection> {
     this.signal.throwIfAborted();
@@ -60,25 +59,35 @@ export class Attempts {
     return node;
   }
 
-  async askForToken(): Promise<string | undefined> {
-    const token = await abortable(Promise.resolve(this.#nodes.token?.()), this.signal);
-    this.signal.throwIfAborted();
-    return token;
+  askForToken(): Promise<string | undefined> {
+    return abortable(Promise.resolve(this.#nodes.token?.()), this.signal);
   }
 
-  /** Makes one attempt of a download. If it is `timed`, each wait for the node counts against the timeout. */
-  async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, timed = true): AsyncGenerator<Response, void> {
-    if (timed) this.startTimer();
-    const node = await this.node();
-    for await (const response of node.download(method, request, this)) {
-      this.#failingSince = undefined;
-      this.#waitsForProgram = true;
+  /**
+   * Yields the responses of a stream, and resumes it after a failure. `request` says where, or returns undefined if
+   * nothing is left. `timer` says from when the waits for the node count against the timeout.
+   */
+  async *download<Request, Response>(
+    method: Method<Request, Response>,
+    request: () => Fields<Request> | undefined,
+    timer: "always" | "after a failure" | "never" = "always",
+  ): AsyncGenerator<Response, void> {
+    if (timer === "always") this.startTimer();
+    for (let fields = request(); fields; fields = request()) {
       try {
-        yield response;
-      } finally {
-        this.#waitsForProgram = false;
+        const node = await this.node();
+        for await (const response of node.download(method, fields, this)) {
+          this.#failingSince = undefined;
+          this.#waitsForProgram = true;
+          yield response;
+          this.#waitsForProgram = false;
+          if (timer === "always") this.startTimer();
+        }
+        return;
+      } catch (thrown) {
+        if (timer !== "never") this.startTimer();
+        await this.retry(thrown);
       }
-      if (timed) this.startTimer();
     }
   }
 
@@ -115,7 +124,7 @@ export class Attempts {
     if (!thrown.temporary && !hasNewToken) throw thrown.toError(this.#what);
     debug("%s: will try again after: %s", this.#what, thrown.message);
     this.#lastFailure = thrown;
-    this.#leaveNode();
+    this.#nodes.leave(this.#node);
     this.#failingSince ??= performance.now();
     const failingForLong = performance.now() - this.#failingSince >= Math.min(warnAfterMs, this.#timeoutMs);
     if (failingForLong && !this.#timer) this.#nodes.warnOfRetries(`${this.#what}: no node serves it, and it keeps trying: ${thrown.message}`);
@@ -140,15 +149,11 @@ export class Attempts {
     this.end();
   }
 
-  #leaveNode(): void {
-    if (this.#node) this.#nodes.leave(this.#node);
-  }
-
   #timeOut(): void {
     const cause = this.#lastFailure;
     const awaited = this.#nodes.token ? "the token's source or the node" : "the node";
     const last = cause?.message ?? `${this.#node?.address ?? awaited} does not answer`;
-    this.#leaveNode();
+    this.#nodes.leave(this.#node);
     this.end(new UnavailableError(`${this.#what}: no progress for ${this.#timeoutMs} ms: ${last}`, { cause }));
   }
 }
@@ -167,42 +172,38 @@ export interface Policy {
    * After an attempt that may have taken effect, any other end is an UnknownOutcomeError.
    */
   conclusive?: readonly string[];
+  /** The request sets a time to live, which a node of 0.8.0 would ignore. */
+  setsTtl?: boolean;
 }
 
 /** Repeats an attempt until it succeeds or is refused, or the time is over. The attempt must be safe to repeat. */
 export async function repeat<T>(nodes: Nodes, policy: Policy, attempt: (node: Connection, attempts: Attempts) => Promise<T>): Promise<T> {
   using attempts = new Attempts(nodes, policy.what, policy.signal, policy.timeoutMs);
-  let inDoubt = false as boolean;
   try {
-    if (policy.after) {
-      attempts.startTimer();
-      await abortable(policy.after, attempts.signal);
-    }
+    attempts.startTimer();
+    if (policy.after) await abortable(policy.after, attempts.signal);
     while (true) {
-      attempts.startTimer();
       try {
         return await attempt(await attempts.node("short call"), attempts);
       } catch (thrown) {
         if (thrown instanceof Failure && policy.conclusive) {
-          inDoubt = thrown.inDoubt || (inDoubt && !policy.conclusive.includes(thrown.reason));
+          attempts.inDoubt = thrown.inDoubt || (attempts.inDoubt && !policy.conclusive.includes(thrown.reason));
         }
         attempts.startTimer();
         await attempts.retry(thrown);
       }
     }
   } catch (cause) {
-    throw inDoubt ? unknownOutcome(policy.what, cause) : cause;
+    throw attempts.inDoubt ? unknownOutcome(policy.what, cause) : cause;
   }
 }
 
 /** Makes a unary call, and repeats it with the same request. */
-export function call<Request, Response>(
-  nodes: Nodes,
-  method: Method<Request, Response>,
-  request: Fields<Request>,
-  policy: Policy,
-): Promise<Response> {
-  return repeat(nodes, policy, (node, attempts) => node.unary(method, request, attempts));
+export function call<Request, Response>(nodes: Nodes, method: Method<Request, Response>, request: Fields<Request>, policy: Policy) {
+  return repeat(nodes, policy, async (node, attempts) => {
+    if (policy.setsTtl && !(await node.hello(attempts)).knowsTtl) throw earlierRelease(policy.what, "ttlMs");
+    return node.unary(method, request, attempts);
+  });
 }
 
 export function unknownOutcome(what: string, cause: unknown): UnknownOutcomeError {

@@ -1,26 +1,20 @@
-import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkString, type FreshOptions } from "./arguments.js";
-import { AtomicAppender, type AtomicPart } from "./atomic.js";
+import { type CallOptions, checkFields, checkFlag, checkName, checkOptions, checkString, type FreshOptions } from "./arguments.js";
+import { appendAtomic, type AtomicOptions, type AtomicPart } from "./atomic.js";
 import { call } from "./attempts.js";
-import type { AppendResult } from "./entries.js";
-import { isRefusal, unlessGone } from "./failure.js";
-import type { LogConfig } from "./generated/wpd/log/v1/log.js";
-import { type LinkOptions, LinkSigner } from "./links.js";
+import { appendIf, type AppendIfOptions } from "./conditional.js";
+import type { AppendResult, NewEntry, Position } from "./entries.js";
+import { earlierRelease, isRefusal, unlessGone } from "./failure.js";
+import { type LinkOptions, makeLink } from "./links.js";
 import { infoOf, Log, type LogInfo } from "./log.js";
 import { type ConnectOptions, Nodes } from "./nodes.js";
 import { PrefixReader, type ReadPrefixOptions } from "./prefix-reader.js";
-import { type DeepPartial, logService, required } from "./rpc.js";
-import type { Writer } from "./writer.js";
+import { byName, logService, required } from "./rpc.js";
+import { changeableSettings, encodeSettings, type LogSettings } from "./settings.js";
+import { generationOf, type Writer } from "./writer.js";
 
-/** An existing log keeps its settings. The `wpd` command changes them, and has the others. */
-export interface CreateLogOptions extends CallOptions {
-  /** Opens the log if it exists. */
+export interface CreateLogOptions extends LogSettings, CallOptions {
+  /** Opens the log if it exists. It then keeps its settings. */
   existOk?: boolean | undefined;
-  /** The size of the largest entry, with its headers. The default is 1 MiB. */
-  maxEntryBytes?: number | undefined;
-  /** Entries are removed at this age. By default they stay. */
-  retentionAgeMs?: number | undefined;
-  /** The oldest entries are removed when the log has more stored bytes than this. */
-  retentionBytes?: number | undefined;
 }
 
 export interface ListLogsOptions extends FreshOptions {
@@ -46,31 +40,21 @@ export async function connect(addresses: string | readonly string[], options: Co
 /** The connection to a cluster. Keep one for the whole program. */
 export class Client {
   readonly #nodes: Nodes;
-  readonly #atomic: AtomicAppender;
-  readonly #links: LinkSigner;
-  readonly #writers = new Set<Writer>();
 
   /** @internal */
   constructor(nodes: Nodes) {
     this.#nodes = nodes;
-    this.#atomic = new AtomicAppender(nodes);
-    this.#links = new LinkSigner(nodes);
   }
 
   /** Creates a log. Without `existOk`, it rejects with an ExistsError if the name is taken. */
   async createLog(name: string, options: CreateLogOptions = {}): Promise<Log> {
-    checkOptions(options, "existOk", "maxEntryBytes", "retentionAgeMs", "retentionBytes");
-    const { signal } = options;
-    const existOk = checkFlag("existOk", options.existOk);
-    const request = { name: checkName("the log's name", name), config: configOf(options) };
-    const policy = { what: `create log ${name}`, signal, conclusive: existOk ? ["EXISTS"] : [] };
-    try {
-      const { log } = await call(this.#nodes, logService.createLog, request, policy);
-      return new Log(this.#nodes, this.#writers, required(log, "the log"));
-    } catch (error) {
-      if (existOk && isRefusal(error, "EXISTS")) return this.openLog(name, { signal });
-      throw error;
-    }
+    checkOptions(options, "existOk", ...changeableSettings, "encrypt");
+    const request = { name: checkName("the log's name", name), config: encodeSettings(options), existOk: checkFlag("existOk", options.existOk) };
+    const policy = { what: `create log ${name}`, signal: options.signal, conclusive: [], setsTtl: Boolean(options.ttlMs) };
+    const { log } = await call(this.#nodes, logService.createLog, request, policy).catch((error: unknown) => {
+      throw request.existOk && isRefusal(error, "EXISTS") ? earlierRelease(policy.what, "existOk") : error;
+    });
+    return new Log(this.#nodes, required(log, "the log"));
   }
 
   /** Returns an existing log, or rejects with a NotFoundError. */
@@ -78,7 +62,7 @@ export class Client {
     checkOptions(options);
     const request = { name: checkName("the log's name", name), idOnly: true };
     const { log } = await call(this.#nodes, logService.getLog, request, { what: `open log ${name}`, signal: options.signal });
-    return new Log(this.#nodes, this.#writers, required(log, "the log"));
+    return new Log(this.#nodes, required(log, "the log"));
   }
 
   /** Iterates over the logs whose names begin with the prefix, in the order of their names. */
@@ -86,15 +70,9 @@ export class Client {
     checkOptions(options, "prefix", "linearizable");
     const allowStale = !checkFlag("linearizable", options.linearizable, true);
     const prefix = checkString("prefix", options.prefix ?? "");
-    let after = "";
-    while (true) {
-      const request = { prefix, after, allowStale };
-      const { logs } = await call(this.#nodes, logService.listLogs, request, { what: "list logs", signal: options.signal });
-      const last = logs.at(-1);
-      if (!last) return;
-      yield* logs.map((log) => infoOf(log, allowStale));
-      after = last.name;
-    }
+    const policy = { what: "list logs", signal: options.signal };
+    const list = async (after: string) => (await call(this.#nodes, logService.listLogs, { prefix, after, allowStale }, policy)).logs;
+    for await (const log of byName(list)) yield infoOf(log, allowStale);
   }
 
   async deleteLog(name: string, options: CallOptions = {}): Promise<void> {
@@ -104,10 +82,32 @@ export class Client {
     await call(this.#nodes, logService.deleteLog, { logId: id }, policy).catch(unlessGone);
   }
 
+  /** Makes a log refuse all further entries, for ever. Its followers end after the last one. An exclusive log needs its `writer`. */
+  async closeLog(name: string, options: CallOptions & { writer?: Writer | undefined } = {}): Promise<void> {
+    checkOptions(options, "writer");
+    const { signal, writer } = options;
+    const log = await this.openLog(name, { signal });
+    const request = { logId: log.id, generation: generationOf(writer, log) };
+    await call(this.#nodes, logService.closeLog, request, { what: `close log ${name}`, signal, after: writer?.drained(), conclusive: [] });
+  }
+
+  /** Is Log.appendIf by name. With `create`, a missing log counts as empty, and is created with those settings. */
+  async appendIf(
+    name: string,
+    expectedTail: bigint | Position,
+    entries: readonly NewEntry[],
+    options: AppendIfOptions & { create?: boolean | LogSettings | undefined } = {},
+  ): Promise<AppendResult> {
+    checkOptions(options, "id", "create");
+    const settings = options.create === true ? {} : options.create || undefined;
+    if (settings) checkFields("create", settings, [...changeableSettings, "encrypt"]);
+    const log = { name: checkName("the log's name", name), id: 0n, create: settings && encodeSettings(settings) };
+    return appendIf(this.#nodes, log, expectedTail, entries, options);
+  }
+
   /** Appends to several logs, all or nothing, and returns the LSNs of each part. */
-  async appendAtomic(parts: readonly AtomicPart[], options: CallOptions = {}): Promise<AppendResult[]> {
-    checkOptions(options);
-    return this.#atomic.append(parts, options.signal);
+  appendAtomic(parts: readonly AtomicPart[], options: AtomicOptions = {}): Promise<AppendResult[]> {
+    return appendAtomic(this.#nodes, parts, options);
   }
 
   /** Returns an iterator over the entries of all logs whose names begin with the prefix. */
@@ -117,18 +117,19 @@ export class Client {
 
   /** Returns a URL with which a browser can read one log for a time. `baseUrl` is where the browser reaches the HTTP API. */
   link(baseUrl: string, name: string, options: LinkOptions = {}): Promise<string> {
-    return this.#links.link(baseUrl, "log", name, options);
+    return makeLink(this.#nodes, baseUrl, "log", name, options);
   }
 
   /** Is like link, for all logs whose names begin with the prefix. */
   prefixLink(baseUrl: string, prefix: string, options: LinkOptions = {}): Promise<string> {
-    return this.#links.link(baseUrl, "prefix", prefix, options);
+    return makeLink(this.#nodes, baseUrl, "prefix", prefix, options);
   }
 
   /** Closes the open writers as Writer.close does, and then ends all other calls with the reason CLOSED. */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options);
-    const results = await Promise.allSettled([...this.#writers].map((writer) => writer.close(options)));
+    this.#nodes.closing = true;
+    const results = await Promise.allSettled([...this.#nodes.writers].map((writer) => writer.close(options)));
     this.#nodes.close();
     const failed = results.find((result) => result.status === "rejected");
     if (failed) throw failed.reason;
@@ -137,12 +138,4 @@ export class Client {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-function configOf({ maxEntryBytes, retentionAgeMs, retentionBytes }: CreateLogOptions): DeepPartial<LogConfig> {
-  const config: DeepPartial<LogConfig> = {};
-  if (maxEntryBytes !== undefined) config.entryBytesMax = checkInteger("maxEntryBytes", maxEntryBytes, 1, 8 << 20);
-  if (retentionAgeMs !== undefined) config.retentionAgeMicros = BigInt(checkInteger("retentionAgeMs", retentionAgeMs, 1)) * 1000n;
-  if (retentionBytes !== undefined) config.retentionBytes = BigInt(checkInteger("retentionBytes", retentionBytes, 1));
-  return config;
 }

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import * as grpc from "@grpc/grpc-js";
 import { abortable, ignore, onAbort } from "./abort.js";
 import { Failure } from "./failure.js";
-import { type Fields, logService, type Method } from "./rpc.js";
+import { type Fields, logService, type Method, required } from "./rpc.js";
 
 /** A frozen node accepts connections and never answers. Keepalive begins only once a connection is established. */
 const connectTimeoutMs = 4000;
@@ -31,6 +31,8 @@ export interface Attempt {
   readonly signal: AbortSignal;
   readonly token: string | undefined;
 }
+
+type Requests<Request> = Iterator<Fields<Request>> | AsyncIterator<Fields<Request>>;
 
 /** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
 export class Connection {
@@ -70,23 +72,31 @@ export class Connection {
     }
   }
 
-  async unary<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt, options = {}): Promise<Response> {
-    const { path, encode, decode } = method;
+  unary<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt, options = {}): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const done = this.#callback(resolve, reject);
-      const call = this.#client.makeUnaryRequest(path, encode, decode, method.create(request), metadataOf(attempt), options, done);
-      cancelOnAbort(call, attempt.signal);
+      const done: grpc.requestCallback<Response> = (error, response) => (error ? reject(new Failure(this.address, error)) : resolve(response as Response));
+      cancelOnAbort(this.#client.makeUnaryRequest(method.path, method.encode, method.decode, request, metadataOf(attempt), options, done), attempt.signal);
     });
   }
 
   /**
-   * Yields the responses. It receives at most 16 of them ahead of the caller.
-   * An error overtakes those that wait in the connection behind them.
+   * Opens a stream, which takes encoded requests. On the wire, all kinds of streams are alike.
+   * `ended` resolves with its failure, if any, once the responses that it has received are read.
    */
+  stream<Request, Response>(method: Method<Request, Response>, attempt: Attempt) {
+    const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, metadataOf(attempt));
+    cancelOnAbort(call, attempt.signal);
+    call.on("error", ignore); // the status has the same facts
+    const status = new Promise<grpc.StatusObject>((resolve) => call.once("status", resolve));
+    const drained = new Promise((resolve) => call.once("end", resolve));
+    const ended = drained.then(() => status).then((end) => (end.code === grpc.status.OK ? undefined : new Failure(this.address, end)));
+    return { call, ended };
+  }
+
+  /** Yields the responses, and receives at most 16 of them ahead of the caller. An error overtakes those that wait behind them. */
   async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt): AsyncGenerator<Response, void> {
-    const { path, encode, decode } = method;
-    const call = this.#client.makeServerStreamRequest(path, encode, decode, method.create(request), metadataOf(attempt));
-    const ended = this.#watch(call, attempt.signal);
+    const { call, ended } = this.stream(method, attempt);
+    call.end(method.encode(request));
     let wake = ignore;
     call.on("readable", () => wake());
     call.on("end", () => wake());
@@ -100,72 +110,36 @@ export class Connection {
     } finally {
       call.cancel();
     }
-    const end = await ended;
-    if (end instanceof Failure) throw end;
+    const failure = await ended;
+    if (failure) throw failure;
   }
 
   /** Sends the requests as fast as the node takes them. If their source throws, it cancels the call. */
-  async upload<Request, Response>(
-    method: Method<Request, Response>,
-    requests: Iterator<Fields<Request>> | AsyncIterator<Fields<Request>>,
-    attempt: Attempt,
-  ): Promise<Response> {
-    const { path, encode, decode } = method;
-    return new Promise((resolve, reject) => {
-      const call = this.#client.makeClientStreamRequest(path, encode, decode, metadataOf(attempt), this.#callback(resolve, reject));
-      cancelOnAbort(call, attempt.signal);
-      const ended = new AbortController();
-      call.once("status", () => ended.abort());
-
-      const send = async () => {
-        while (true) {
-          const next = await abortable(Promise.resolve(requests.next()), ended.signal);
-          if (next.done) break;
-          if (!call.write(method.create(next.value))) await once(call, "drain", { signal: ended.signal });
-        }
-        call.end();
-      };
-      send().catch((thrown: unknown) => {
-        if (thrown instanceof Error) reject(thrown); // no effect if the call has ended first
-        else reject(new Error(`the source has thrown ${String(thrown)}`, { cause: thrown }));
-        call.cancel();
-      });
-    });
-  }
-
-  /** Opens a stream that takes encoded requests. Responses go to `receive` at once, so that an error rarely overtakes them. */
-  duplex<Request, Response>(method: Method<Request, Response>, receive: (response: Response) => void, attempt: Attempt) {
-    const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, metadataOf(attempt));
-    const status = this.#watch(call, attempt.signal);
-    call.on("data", receive);
-    const drained = new Promise((resolve) => call.once("end", resolve));
-    return {
-      send: (request: Buffer) => void call.write(request),
-      ended: drained.then(() => status),
-    };
+  async upload<Request, Response>(method: Method<Request, Response>, requests: Requests<Request>, attempt: Attempt): Promise<Response> {
+    const { call, ended } = this.stream(method, attempt);
+    let response: Response | undefined;
+    call.on("data", (received: Response) => (response = received));
+    const over = new AbortController();
+    void ended.then(() => over.abort());
+    try {
+      while (true) {
+        const next = await abortable(Promise.resolve(requests.next()), over.signal);
+        if (next.done) break;
+        if (!call.write(method.encode(next.value))) await once(call, "drain", { signal: over.signal }).catch(() => ended);
+      }
+      call.end();
+    } catch (thrown) {
+      call.cancel();
+      if (!over.signal.aborted) throw thrown;
+    }
+    const failure = await ended;
+    if (failure) throw failure;
+    return required(response, "a message");
   }
 
   close(): void {
     this.#channel?.close();
     this.#channel = undefined;
-  }
-
-  #callback<Response>(resolve: (response: Response) => void, reject: (failure: Failure) => void): grpc.requestCallback<Response> {
-    return (error, response) => {
-      if (error) reject(new Failure(this.address, error));
-      else resolve(response as Response);
-    };
-  }
-
-  /** Returns a stream's failure, if it ends with one. */
-  #watch(call: grpc.ClientReadableStream<unknown>, signal: AbortSignal): Promise<Failure | undefined> {
-    cancelOnAbort(call, signal);
-    call.on("error", ignore); // the status has the same facts
-    return new Promise((resolve) => {
-      call.once("status", (end: grpc.StatusObject) => {
-        resolve(end.code === grpc.status.OK ? undefined : new Failure(this.address, end));
-      });
-    });
   }
 }
 

@@ -1,6 +1,6 @@
 import { onAbort } from "./abort.js";
 import { call } from "./attempts.js";
-import { type LogRef, type Position, targetOf } from "./entries.js";
+import { type LogRef, type Position, targetOf, toOwnPosition, type WireStart } from "./entries.js";
 import { FencedError } from "./errors.js";
 import { isRefusal, unlessGone } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/cursor.js";
@@ -9,9 +9,12 @@ import type { Nodes } from "./nodes.js";
 import { cursorService, required } from "./rpc.js";
 
 export interface Cursor {
+  name: string;
   nextLsn: bigint;
   /** How many LSNs lie between the cursor and the tail. */
   lag: bigint;
+  /** The entries from the cursor on are not trimmed. */
+  hold: boolean;
 }
 
 /** One reader's opening of a cursor. A commit needs its epoch. */
@@ -22,10 +25,6 @@ export interface Opening {
 
 /** The key under which a reader's positions carry its opening. A spread copies it, and JSON leaves it out. */
 export const openingKey = Symbol("cursor");
-
-export function openingOf(position: bigint | Position): Opening | undefined {
-  return (position as { [openingKey]?: Opening })[openingKey];
-}
 
 /** The cursors of one Log object. It remembers its readers for the commits that do not name one. */
 export class Cursors {
@@ -41,7 +40,7 @@ export class Cursors {
   }
 
   /** Fences the cursor's earlier readers. A new cursor is created at `start`. The signal must abort when the reader ends. */
-  async open(name: string, start: Position | ReadFrom, signal: AbortSignal): Promise<{ opening: Opening; position: Position }> {
+  async open(name: string, start: WireStart, signal: AbortSignal): Promise<{ opening: Opening; position: Position }> {
     const { epoch, nextLsn, tombstonesFrom } = await this.#open(name, start, signal);
     const opening = { name, epoch };
     this.#newest.set(name, opening);
@@ -50,15 +49,11 @@ export class Cursors {
     return { opening, position: { logId: this.#log.id, nextLsn, incarnation: 0n, tombstonesFrom } };
   }
 
-  async get(name: string, signal: AbortSignal | undefined): Promise<Cursor> {
-    const { nextLsn, lag } = await this.#get(name, signal);
-    return { nextLsn, lag };
-  }
-
-  async commit(name: string, position: Position, opening: Opening | undefined, signal: AbortSignal | undefined): Promise<void> {
+  async commit(name: string, at: bigint | Position, signal: AbortSignal | undefined): Promise<void> {
+    const position = toOwnPosition("position", at, this.#log);
+    const opening = (at as { [openingKey]?: Opening })[openingKey];
     const epoch = opening?.name === name ? opening.epoch : await this.#impliedEpoch(name, signal);
-    const request = { ...position, name, epoch };
-    await call(this.#nodes, cursorService.commitCursor, request, { what: this.#what("commit", name), signal, conclusive: [] });
+    await call(this.#nodes, cursorService.commitCursor, { ...position, name, epoch }, { what: this.#what("commit", name), signal, conclusive: [] });
   }
 
   async delete(name: string, signal: AbortSignal | undefined): Promise<void> {
@@ -67,16 +62,13 @@ export class Cursors {
     this.#newest.delete(name);
   }
 
-  async #open(name: string, start: Position | ReadFrom, signal: AbortSignal | undefined): Promise<wire.Cursor> {
-    const request =
-      typeof start === "object"
-        ? { ...targetOf(this.#log, start), name, start: { from: ReadFrom.READ_FROM_LSN, value: start.nextLsn } }
-        : { logId: this.#log.id, name, start: { from: start } };
+  async #open(name: string, start: WireStart, signal: AbortSignal | undefined): Promise<wire.Cursor> {
+    const request = { ...targetOf(this.#log, start.position), name, start };
     const { cursor } = await call(this.#nodes, cursorService.openCursor, request, { what: this.#what("open", name), signal });
     return required(cursor, "the cursor");
   }
 
-  async #get(name: string, signal: AbortSignal | undefined): Promise<wire.Cursor> {
+  async get(name: string, signal: AbortSignal | undefined): Promise<wire.Cursor> {
     const request = { logId: this.#log.id, name };
     const { cursor } = await call(this.#nodes, cursorService.getCursor, request, { what: this.#what("get", name), signal });
     return required(cursor, "the cursor");
@@ -91,14 +83,18 @@ export class Cursors {
     }
     if (newest) return newest.epoch;
     try {
-      return (await this.#get(name, signal)).epoch; // to open the cursor would fence its reader
+      return (await this.get(name, signal)).epoch; // to open the cursor would fence its reader
     } catch (error) {
       if (!isRefusal(error, "NOT_FOUND")) throw error;
-      return (await this.#open(name, ReadFrom.READ_FROM_EARLIEST, signal)).epoch;
+      return (await this.#open(name, { from: ReadFrom.READ_FROM_EARLIEST }, signal)).epoch;
     }
   }
 
   #what(verb: string, name: string): string {
     return `${verb} cursor ${name} of log ${this.#log.name}`;
   }
+}
+
+export function cursorOf({ name, nextLsn, lag, hold }: wire.Cursor): Cursor {
+  return { name, nextLsn, lag, hold };
 }

@@ -1,20 +1,23 @@
 // Entries and positions as users see them, and their conversion from and to messages.
-import { checkBytes, checkFields, checkList, checkString, checkUint64, wrongType } from "./arguments.js";
+import { types } from "node:util";
+import { checkBytes, checkFields, checkFlag, checkList, checkString, checkTime, checkUint64, wrongType } from "./arguments.js";
 import * as wire from "./generated/wpd/log/v1/entry.js";
+import { ReadFrom } from "./generated/wpd/log/v1/log.js";
 
 /** A string stands for its UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** An entry to append: its data alone, or with a key and headers. An Entry that was read is one too. */
+/** Names may repeat in a list, and their order is kept. */
+export type Headers = Readonly<Record<string, Bytes>> | readonly (readonly [name: Bytes, value: Bytes])[];
+
+/**
+ * An entry to append: its data alone, or with a key and headers. An Entry that was read is one too.
+ * The key is for compaction by key, and for Kafka consumers. A tombstone deletes its key.
+ */
 export type NewEntry =
   | Bytes
-  | {
-      data: Bytes;
-      /** For compaction by key, and for Kafka consumers. */
-      key?: Bytes | undefined;
-      /** Names may repeat in a list, and their order is kept. */
-      headers?: Readonly<Record<string, Bytes>> | readonly (readonly [name: Bytes, value: Bytes])[] | undefined;
-    };
+  | { data: Bytes; key?: Bytes | undefined; headers?: Headers | undefined; tombstone?: boolean | undefined }
+  | { key: Bytes; headers?: Headers | undefined; tombstone: true; data?: undefined };
 
 /** The name is a Buffer only if it is not UTF-8. */
 export type Header = [name: string | Buffer, value: Buffer];
@@ -26,6 +29,8 @@ export interface Entry {
   key: Buffer | undefined;
   headers: Header[];
   data: Buffer;
+  /** The entry deletes its key. Its last header marks it so. */
+  tombstone: boolean;
 }
 
 /**
@@ -65,8 +70,9 @@ export const messageBytesMax = (1 << 20) - 1024;
 export const pieceBytes = 256 << 10;
 
 const keyHeader = "kafka.key";
+const nullHeader = "kafka.null";
 const empty = Buffer.alloc(0);
-const entryFields = ["data", "key", "headers", "lsn", "time", "log", "logId"];
+const entryFields = ["data", "key", "headers", "tombstone", "lsn", "time", "log", "logId"];
 
 /** Checks an entry. The message shares the caller's bytes. */
 export function encodeEntry(entry: NewEntry): wire.Entry {
@@ -76,10 +82,20 @@ export function encodeEntry(entry: NewEntry): wire.Entry {
     return message;
   }
   checkFields("an entry", entry, entryFields);
-  message.data = checkBytes("an entry's data", entry.data);
+  const tombstone = checkFlag("tombstone", entry.tombstone);
+  message.data = checkBytes("an entry's data", tombstone ? (entry.data ?? empty) : entry.data);
   if (entry.key !== undefined) message.headers.push({ key: keyHeader, value: checkBytes("an entry's key", entry.key), binaryKey: empty });
   for (const header of listHeaders(entry.headers)) message.headers.push(encodeHeader(header));
+  if (!tombstone || isTombstone(message)) return message;
+  message.headers.push(encodeHeader([nullHeader, "value"]));
+  if (!isTombstone(message)) throw new TypeError("a tombstone must have a key, and no data");
   return message;
+}
+
+function isTombstone({ data, headers }: wire.Entry): boolean {
+  const last = headers.at(-1);
+  if (data.length > 0 || last?.key !== nullHeader) return false;
+  return last.value.toString().split(",").includes("value") && headers.some(({ key }) => key === keyHeader);
 }
 
 function listHeaders(headers: unknown): unknown[] {
@@ -122,7 +138,7 @@ export function decodeEntry(message: wire.Entry): Entry {
     if (key === undefined && header.key === keyHeader) key = header.value;
     else headers.push([header.binaryKey.length > 0 ? header.binaryKey : header.key, header.value]);
   }
-  return { lsn: message.lsn, time: new Date(Number(message.timeMicros) / 1000), key, headers, data: message.data };
+  return { lsn: message.lsn, time: new Date(Number(message.timeMicros) / 1000), key, headers, data: message.data, tombstone: isTombstone(message) };
 }
 
 /** Checks a position. An LSN alone stands for a position in the given log, whose incarnation is not checked. */
@@ -148,6 +164,27 @@ export function toOwnPosition(name: string, value: bigint | Position, log: LogRe
   return position;
 }
 
+/** Where a read or a cursor starts. A time stands for the first entry that was appended then or later. */
+export type Start = "earliest" | "tail" | bigint | Position | Date;
+
+/** The fields of a request that say where it starts. */
+export interface WireStart {
+  from: ReadFrom;
+  value?: bigint;
+  timeMicros?: bigint;
+  /** Is present with an LSN. */
+  position?: Position;
+}
+
+export function encodeStart(name: string, start: Start, logId: bigint): WireStart {
+  if (start === "earliest") return { from: ReadFrom.READ_FROM_EARLIEST };
+  if (start === "tail") return { from: ReadFrom.READ_FROM_TAIL };
+  if (types.isDate(start)) return { from: ReadFrom.READ_FROM_TIME, timeMicros: checkTime(name, start) };
+  if (typeof start === "string") throw wrongType(name, `"earliest", "tail", a bigint, a position or a Date`, start);
+  const position = toPosition(name, start, logId);
+  return { from: ReadFrom.READ_FROM_LSN, value: position.nextLsn, position };
+}
+
 /** What the library's parts need to know of a log. */
 export interface LogRef {
   readonly name: string;
@@ -155,6 +192,7 @@ export interface LogRef {
 }
 
 /** Names the log of a position in a request. If it is another log, the name makes the node refuse the call. */
-export function targetOf(log: LogRef, position: Position): { log: string; logId: bigint } {
-  return { log: position.logId === log.id ? "" : log.name, logId: position.logId };
+export function targetOf(log: LogRef, position: Position | undefined): { log: string; logId: bigint } {
+  const logId = position?.logId ?? log.id;
+  return { log: logId === log.id ? "" : log.name, logId };
 }

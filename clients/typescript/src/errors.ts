@@ -9,7 +9,7 @@ export class RefusedError extends WpdError {
   /** The node's reason, such as "LIMIT" or "NOT_ALLOWED", or the library's: "BUFFER_FULL", "STOPPED" or "CLOSED". */
   readonly reason: string;
 
-  constructor(message: string, reason: string, options?: ErrorOptions) {
+  constructor(message: string, reason = "UNSPECIFIED", options?: ErrorOptions) {
     super(message, options);
     this.reason = reason;
   }
@@ -18,37 +18,25 @@ export class RefusedError extends WpdError {
 /** No log, cursor or snapshot has that name. */
 export class NotFoundError extends RefusedError {
   override name = "NotFoundError";
-
-  constructor(message: string) {
-    super(message, "NOT_FOUND");
-  }
+  override readonly reason: string = "NOT_FOUND";
 }
 
 /** A log has that name already. */
 export class ExistsError extends RefusedError {
   override name = "ExistsError";
-
-  constructor(message: string) {
-    super(message, "EXISTS");
-  }
+  override readonly reason: string = "EXISTS";
 }
 
 /** The log was deleted. A new log with its name is another log. */
 export class DeletedError extends RefusedError {
   override name = "DeletedError";
-
-  constructor(message: string) {
-    super(message, "DELETED");
-  }
+  override readonly reason: string = "DELETED";
 }
 
 /** A newer writer, or a newer reader of the cursor, has taken over. */
 export class FencedError extends RefusedError {
   override name = "FencedError";
-
-  constructor(message: string) {
-    super(message, "FENCED");
-  }
+  override readonly reason: string = "FENCED";
 }
 
 /** The log's tail is not where a conditional append expected it. */

@@ -2,8 +2,10 @@ import { status, type StatusObject } from "@grpc/grpc-js";
 import * as errors from "./errors.js";
 import { Error as Details, ErrorReason } from "./generated/wpd/log/v1/error.js";
 
+type End = Pick<StatusObject, "code" | "details"> & Partial<StatusObject>;
+
 const temporaryCodes = [status.UNAVAILABLE, status.UNKNOWN, status.INTERNAL, status.CANCELLED, status.DEADLINE_EXCEEDED];
-const unknownReasons = ["UNSPECIFIED", "UNCERTAIN", "MOVED"];
+const unknownReasons = ["UNSPECIFIED", "UNCERTAIN", "MOVED", "STORED"];
 const redirectReasons = ["MOVED", "ELSEWHERE"];
 
 /** What to do about errors of TLS, which only their text tells apart. */
@@ -21,14 +23,15 @@ export class Failure extends Error {
   /** As in the trailer wpd-reason. It is UNSPECIFIED if the error is from gRPC or a proxy, or has a newer reason. */
   readonly reason: string;
   /** The same call may succeed later, or at another node. */
-  readonly temporary: boolean;
+  temporary: boolean;
   /** The attempt may have taken effect. */
   inDoubt: boolean;
   readonly #text: string;
 
-  constructor(address: string, end: StatusObject) {
-    const [encoded] = end.metadata.get("wpd-error-bin");
-    const details = encoded instanceof Buffer ? Details.decode(encoded) : Details.create();
+  /** `given` is an error that came inside a response. */
+  constructor(address: string, end: End, given = Details.create()) {
+    const encoded = end.metadata?.get("wpd-error-bin")[0];
+    const details = Buffer.isBuffer(encoded) ? Details.decode(encoded) : given;
     super(`${address}: ${details.message || describe(end)}`);
     this.code = end.code;
     this.details = details;
@@ -75,7 +78,7 @@ export class Failure extends Error {
   }
 }
 
-function describe({ code, details }: StatusObject): string {
+function describe({ code, details }: End): string {
   const text = `${status[code]}: ${details.replace(/\.? Resolution note: $/, "").trim()}`;
   const advice = tlsAdvice.find(([pattern]) => pattern.test(details));
   return advice ? `${text}; ${advice[1]}` : text;
@@ -92,11 +95,9 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is errors
   return error instanceof errors.RefusedError && reasons.includes(error.reason);
 }
 
-/** Returns the error that a node of 0.8.0 leaves to its clients. */
-export function missedDeletions(what: string, where: string): errors.RefusedError {
-  const problem = `compaction has removed tombstones ${where}, so the read may miss deletions`;
-  const advice = "build the table anew from the earliest entry, or accept that with strict: false";
-  return new errors.RefusedError(`${what}: ${problem}; ${advice}`, "MISSED_DELETIONS");
+/** Returns the error for something that a node of 0.8.0 would get wrong without a word. */
+export function earlierRelease(what: string, feature: string): errors.RefusedError {
+  return new errors.RefusedError(`${what}: the node's release lacks ${feature}; upgrade the node`, "INVALID");
 }
 
 /** Returns the message of anything that can be thrown. */

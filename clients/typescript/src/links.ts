@@ -14,46 +14,37 @@ const what = "make a link";
 /** What precedes the seed of an Ed25519 key in PKCS #8: see RFC 8410. */
 const pkcs8Prefix = Buffer.from("302e020100300506032b657004220420", "hex");
 
-/** Makes a client's links. Only the first link of a token needs a node, so that a useless token shows here and not in a browser. */
-export class LinkSigner {
-  readonly #nodes: Nodes;
-  #checked: { secret: string; clusterId: string } | undefined;
+export async function makeLink(nodes: Nodes, baseUrl: string, scope: "log" | "prefix", name: string, options: LinkOptions): Promise<string> {
+  checkOptions(options, "lifetimeMs");
+  checkName(`the link's ${scope}`, name);
+  const lifetimeMs = checkInteger("lifetimeMs", options.lifetimeMs ?? 15 * 60_000, 1, 7 * 24 * 3600_000);
+  const isBase = /^https?:\/\/[^/?#\s][^?#\s]*$/.test(checkString("baseUrl", baseUrl)) && URL.canParse(baseUrl);
+  if (!isBase) throw new TypeError("baseUrl must be that of the HTTP API, such as https://logs.example.com, without a query or a fragment");
 
-  constructor(nodes: Nodes) {
-    this.#nodes = nodes;
+  const { secret, clusterId } = await checkSigner(nodes, options.signal);
+  const jwt = signClaims(secret, { aud: clusterId, exp: Math.ceil((Date.now() + lifetimeMs) / 1000), [scope]: name });
+  const entries = `${baseUrl.replace(/\/+$/, "")}/v1/entries`;
+  const escaped = name.split("/").map(encodeURIComponent).join("/");
+  return scope === "log" ? `${entries}/${escaped}?link=${jwt}` : `${entries}?prefix=${escaped}&link=${jwt}`;
+}
+
+/** Only the first link of a token needs a node, so that a useless token shows here and not in a browser. */
+async function checkSigner(nodes: Nodes, signal: AbortSignal | undefined) {
+  using attempts = new Attempts(nodes, what, signal);
+  attempts.startTimer();
+  const secret = await attempts.askForToken();
+  if (!secret?.startsWith("wpd_")) {
+    const problem = "a link is signed with the secret of a stored token, and this client has none (OIDC, certificates and the root token cannot sign)";
+    throw new RefusedError(`${what}: ${problem}: create a token with wpd token create, and connect with it`, "INVALID");
   }
-
-  async link(baseUrl: string, scope: "log" | "prefix", name: string, options: LinkOptions): Promise<string> {
-    checkOptions(options, "lifetimeMs");
-    checkName(`the link's ${scope}`, name);
-    const lifetimeMs = checkInteger("lifetimeMs", options.lifetimeMs ?? 15 * 60_000, 1, 7 * 24 * 3600_000);
-    const isBase = /^https?:\/\/[^/?#\s][^?#\s]*$/.test(checkString("baseUrl", baseUrl)) && URL.canParse(baseUrl);
-    if (!isBase) throw new TypeError("baseUrl must be that of the HTTP API, such as https://logs.example.com, without a query or a fragment");
-
-    const { secret, clusterId } = await this.#check(options.signal);
-    const jwt = signClaims(secret, { aud: clusterId, exp: Math.ceil((Date.now() + lifetimeMs) / 1000), [scope]: name });
-    const entries = `${baseUrl.replace(/\/+$/, "")}/v1/entries`;
-    const escaped = name.split("/").map(encodeURIComponent).join("/");
-    return scope === "log" ? `${entries}/${escaped}?link=${jwt}` : `${entries}?prefix=${escaped}&link=${jwt}`;
-  }
-
-  async #check(signal: AbortSignal | undefined) {
-    using attempts = new Attempts(this.#nodes, what, signal);
-    attempts.startTimer();
-    const secret = await attempts.askForToken();
-    if (!secret?.startsWith("wpd_")) {
-      const problem = "a link is signed with the secret of a stored token, and this client has none (OIDC, certificates and the root token cannot sign)";
-      throw new RefusedError(`${what}: ${problem}: create a token with wpd token create, and connect with it`, "INVALID");
-    }
-    if (secret === this.#checked?.secret) return this.#checked;
-    this.#checked = await repeat(this.#nodes, { what, signal: attempts.signal }, async (node, attempt) => {
-      const { clusterId, signsLinks } = await node.hello(attempt);
-      if (signsLinks) return { secret: attempt.token as string, clusterId };
-      const advice = "once all nodes run 0.9 or later and wpd cluster upgrade has raised the feature level to 9, create a new token with wpd token create";
-      throw new RefusedError(`${what}: this token cannot sign links: ${advice}`, "INVALID");
-    });
-    return this.#checked;
-  }
+  if (secret === nodes.linkSigner?.secret) return nodes.linkSigner;
+  nodes.linkSigner = await repeat(nodes, { what, signal: attempts.signal }, async (node, attempt) => {
+    const { clusterId, signsLinks } = await node.hello(attempt);
+    if (signsLinks) return { secret: attempt.token as string, clusterId };
+    const advice = "once all nodes run 0.9 or later and wpd cluster upgrade has raised the feature level to 9, create a new token with wpd token create";
+    throw new RefusedError(`${what}: this token cannot sign links: ${advice}`, "INVALID");
+  });
+  return nodes.linkSigner;
 }
 
 function signClaims(secret: string, claims: object): string {

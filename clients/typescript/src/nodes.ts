@@ -7,6 +7,7 @@ import type { Bytes } from "./entries.js";
 import { RefusedError } from "./errors.js";
 import { TailStarts } from "./tail-starts.js";
 import { type TokenSource, tokenSourceOf } from "./tokens.js";
+import type { Writer } from "./writer.js";
 
 export interface ConnectOptions extends CallOptions {
   /** A token's secret, or a function that is asked for it before each attempt of a call. Without TLS, it is sent only to the loopback. */
@@ -23,15 +24,28 @@ export interface ConnectOptions extends CallOptions {
 const streamsPerConnection = 256;
 const warningIntervalMs = 60_000;
 
-/** The nodes of a client. All calls go to one of them until it fails. */
+/** The nodes of a client, and the state that its calls share. All calls go to one node until it fails. */
 export class Nodes {
   readonly timeoutMs: number;
+  readonly count: number;
   readonly token: TokenSource | undefined;
   readonly tailStarts = new TailStarts();
+  /** The writers that the client must close. */
+  readonly writers = new Set<Writer>();
+  /** Those of Log.append, by log id. */
+  readonly sharedWriters = new Map<bigint, { writer: Writer; idle: NodeJS.Timeout }>();
+  /** The client waits for those writers, and would not wait for another. */
+  closing = false;
+  /** Transactional ids that no call uses now. They are reused, because a new one costs a write and a cluster has only so many. */
+  readonly idleAtomicIds: { id: string; sequence: bigint }[] = [];
+  /** The last token of which a node has said that it can sign links. */
+  linkSigner: { secret: string; clusterId: string } | undefined;
   readonly #credentials: Credentials;
   /** For each node, its first connection and those that further streams have needed. */
   readonly #connections: Connection[][];
-  readonly #closing = new AbortController();
+  readonly #closed = new AbortController();
+  /** Aborts when the client closes. */
+  readonly closed: AbortSignal = this.#closed.signal;
   #index = 0;
   #warnedAt = -Infinity;
 
@@ -39,6 +53,7 @@ export class Nodes {
     checkOptions(options, "token", "tokenFile", "tls", "timeoutMs");
     this.timeoutMs = checkInteger("timeoutMs", options.timeoutMs ?? 60_000, 1, 2 ** 31 - 1);
     const list = parseAddresses(addresses);
+    this.count = list.length;
     this.token = tokenSourceOf(options);
     this.#credentials = credentialsOf(options);
     const remote = list.find((address) => !isLoopback(address));
@@ -46,10 +61,6 @@ export class Nodes {
       throw new TypeError(`a token for ${remote} needs the option tls: without it, tokens are sent only to the loopback`);
     }
     this.#connections = list.map((address) => [new Connection(address, this.#credentials)]);
-  }
-
-  get count(): number {
-    return this.#connections.length;
   }
 
   /** The first connection to the current node. Short calls share it, and wait at the client if it is full. */
@@ -74,18 +85,13 @@ export class Nodes {
     process.emitWarning(message, { code: "WPD_RETRYING" });
   }
 
-  /** Aborts when the client closes. */
-  get closed(): AbortSignal {
-    return this.#closing.signal;
-  }
-
   /** Goes on to the next node, unless another call has left this one already. */
-  leave(node: Connection): void {
-    if (this.#connections[this.#index]?.includes(node)) this.#index = (this.#index + 1) % this.count;
+  leave(node: Connection | undefined): void {
+    if (node && this.#connections[this.#index]?.includes(node)) this.#index = (this.#index + 1) % this.count;
   }
 
   close(): void {
-    this.#closing.abort(new RefusedError("the client is closed", "CLOSED"));
+    this.#closed.abort(new RefusedError("the client is closed", "CLOSED"));
     for (const connection of this.#connections.flat()) connection.close();
   }
 }

@@ -90,7 +90,7 @@ export abstract class PageIterator<Item> implements AsyncIterableIterator<Item, 
     return true;
   }
 
-  async return(): Promise<IteratorResult<Item, undefined>> {
+  async return(): Promise<IteratorReturnResult<undefined>> {
     await this.close();
     return { done: true, value: undefined };
   }

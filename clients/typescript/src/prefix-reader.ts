@@ -1,13 +1,11 @@
 import { type CallOptions, checkFlag, checkOptions, checkString } from "./arguments.js";
 import { Attempts } from "./attempts.js";
-import { decodeEntry } from "./entries.js";
+import { decodeEntry, type Entry } from "./entries.js";
 import { DataLossError, TrimmedError } from "./errors.js";
-import { isRefusal, missedDeletions } from "./failure.js";
+import { isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
-import type { ReadPrefixResponse } from "./generated/wpd/log/v1/prefix.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
-import { describeMissed, emptyPageOf, type PrefixEntry, type PrefixPage } from "./prefix-page.js";
 import { prefixService } from "./rpc.js";
 import { checkMaxValueBytes, readValue, splitAtValues } from "./values.js";
 
@@ -24,14 +22,48 @@ export interface ReadPrefixOptions extends CallOptions {
   maxValueBytes?: number | undefined;
 }
 
-/** A reader forgets the LSNs of the logs that have had no entry for longest, so that deleted logs do not add up. */
-const lastLsnsMax = 65_536;
+export interface PrefixEntry extends Entry {
+  /** The log's name. */
+  log: string;
+  /** A log that is created again under the name has another id, and begins at LSN 1. */
+  logId: bigint;
+}
 
-interface Item {
+/** A log that no longer exists. Another log may have its name by now. */
+export interface DeletedLog {
   log: string;
   logId: bigint;
-  entry: wire.Entry;
 }
+
+/** The entries [fromLsn, toLsn) of a log were trimmed before the reader got them. */
+export interface PrefixTrim {
+  log: string;
+  logId: bigint;
+  /** 0 if only the end of the unread entries is known. */
+  fromLsn: bigint;
+  toLsn: bigint;
+}
+
+/** A part of the read of a prefix. Apply it and store its position in one transaction. It may have no entries. */
+export interface PrefixPage {
+  entries: PrefixEntry[];
+  /** A read from here returns exactly the entries after this page, except as its `mayRepeat` says. */
+  position: string;
+  /** Is set in one page. The reader then has all entries that were acknowledged when it began. */
+  caughtUp: boolean;
+  /** The logs that were deleted, or have expired, with entries that the reader has not had. */
+  deletedLogs: DeletedLog[];
+  /** The unread entries that were trimmed, where that does not cause a TrimmedError. */
+  trimmed: PrefixTrim[];
+  /** The position is too old for the node to tell whether unread entries were deleted or trimmed. */
+  mayHaveMissed: boolean;
+  /** The names of the logs whose entries in this page an earlier reader may have had. */
+  mayRepeat: string[];
+  /** With `strict: false`, the names of the logs in which compaction may have removed tombstones ahead of the reader. */
+  missedDeletions: string[];
+}
+
+type Item = { log: string; logId: bigint; entry: wire.Entry };
 
 /**
  * Iterates once over the entries of many logs. Each log's entries come in order. To store a position, use `pages`.
@@ -39,14 +71,9 @@ interface Item {
  */
 export class PrefixReader extends PageIterator<PrefixEntry> {
   readonly #nodes: Nodes;
-  readonly #prefix: string;
   readonly #what: string;
-  readonly #follow: boolean;
-  readonly #allowStale: boolean;
-  readonly #strict: boolean;
+  readonly #query: { prefix: string; follow: boolean; allowStale: boolean; strict: boolean };
   readonly #maxValueBytes: number;
-  /** The last LSN that was passed on, by log id. A resumed call may repeat entries: see PrefixPage.mayRepeat. */
-  readonly #lastLsns = new Map<bigint, bigint>();
   #position: string;
   #caughtUp = false;
   /** The page whose last entries the iterator has. It lacks its entries. */
@@ -59,12 +86,11 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     checkOptions(options, "from", "follow", "linearizable", "strict", "maxValueBytes");
     super(options.signal);
     this.#nodes = nodes;
-    this.#prefix = checkString("prefix", prefix);
     this.#what = `read the prefix "${prefix}"`;
     this.#position = checkString("from", options.from ?? "earliest");
-    this.#follow = checkFlag("follow", options.follow);
-    this.#allowStale = !checkFlag("linearizable", options.linearizable, true);
-    this.#strict = checkFlag("strict", options.strict, true);
+    const allowStale = !checkFlag("linearizable", options.linearizable, true);
+    const strict = checkFlag("strict", options.strict, true);
+    this.#query = { prefix: checkString("prefix", prefix), follow: checkFlag("follow", options.follow), allowStale, strict };
     this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);
     if (options.from === "tail") nodes.tailStarts.add((log) => log.startsWith(prefix), this.place());
   }
@@ -85,10 +111,7 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   pages(): AsyncIterableIterator<PrefixPage, undefined, CallOptions | undefined> {
     return {
       next: (options = {}) => this.#nextPage(options),
-      return: async () => {
-        await this.close();
-        return { done: true, value: undefined };
-      },
+      return: () => this.return(),
       [Symbol.asyncIterator]() {
         return this;
       },
@@ -139,26 +162,21 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
   /** @internal */
   protected override async *fetchPages(signal: AbortSignal): AsyncGenerator<PrefixEntry[], void> {
     using attempts = new Attempts(this.#nodes, this.#what, signal);
-    while (true) {
-      let responses = 0;
-      try {
-        const request = { prefix: this.#prefix, from: this.#position, follow: this.#follow, allowStale: this.#allowStale, strict: this.#strict };
-        for await (const response of attempts.download(prefixService.readPrefix, request, !this.#follow)) {
-          responses++;
-          const [missedIn] = response.missedDeletions;
-          if (this.#strict && missedIn !== undefined) throw missedDeletions(this.#what, `of log ${missedIn}`);
-          const items = this.#newItems(response);
-          if (responses > 1 || items.length > 0) attempts.progressed();
-          const page = emptyPageOf(response);
-          page.caughtUp &&= !this.#caughtUp; // each call says it again
-          this.#caughtUp ||= page.caughtUp;
-          if (!this.placed) this.#position = page.position;
-          yield* this.#partsOf(page, items, attempts.signal);
-        }
-        return;
-      } catch (thrown) {
-        await attempts.retry(thrown);
-      }
+    let responses = 0;
+    const request = () => {
+      responses = 0;
+      return { ...this.#query, from: this.#position };
+    };
+    for await (const response of attempts.download(prefixService.readPrefix, request, this.#query.follow ? "never" : "always")) {
+      responses++;
+      const items = response.logs.flatMap(({ log, logId, entries }) => entries.map((entry) => ({ log, logId, entry })));
+      if (responses > 1 || items.length > 0) attempts.progressed();
+      const { position, deletedLogs, trimmed, mayHaveMissed, mayRepeat, missedDeletions } = response;
+      const caughtUp = response.caughtUp && !this.#caughtUp; // each call says it again
+      const page = { entries: [], position, caughtUp, deletedLogs, trimmed, mayHaveMissed, mayRepeat, missedDeletions };
+      this.#caughtUp ||= page.caughtUp;
+      if (!this.placed) this.#position = page.position;
+      yield* this.#partsOf(page, items, attempts.signal);
     }
   }
 
@@ -176,25 +194,6 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     this.#passPage();
   }
 
-  #newItems(response: ReadPrefixResponse): Item[] {
-    const items: Item[] = [];
-    for (const { log, logId, entries } of response.logs) {
-      let lastLsn = this.#lastLsns.get(logId) ?? 0n;
-      for (const entry of entries) {
-        if (entry.lsn <= lastLsn) continue;
-        items.push({ log, logId, entry });
-        lastLsn = entry.lsn;
-      }
-      this.#lastLsns.delete(logId); // moves it to the end
-      this.#lastLsns.set(logId, lastLsn);
-    }
-    for (const oldest of this.#lastLsns.keys()) {
-      if (this.#lastLsns.size <= lastLsnsMax) break;
-      this.#lastLsns.delete(oldest);
-    }
-    return items;
-  }
-
   /** Reports whether the value still exists. If not, it adds a notice to the page. */
   async #loadValue(item: Item, page: PrefixPage, signal: AbortSignal): Promise<boolean> {
     const source = { name: item.log, logId: item.logId, incarnation: 0n, maxValueBytes: this.#maxValueBytes };
@@ -209,4 +208,15 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
       return false;
     }
   }
+}
+
+/** Describes the entries that a page says are gone or repeated. It returns "" if there are none. */
+function describeMissed(page: PrefixPage): string {
+  const names = (logs: { log: string }[]) => logs.map(({ log }) => log).join(", ");
+  const missed: string[] = [];
+  if (page.deletedLogs.length > 0) missed.push(`logs were deleted with unread entries: ${names(page.deletedLogs)}`);
+  if (page.trimmed.length > 0) missed.push(`unread entries were trimmed in: ${names(page.trimmed)}`);
+  if (page.mayHaveMissed) missed.push("the position is too old to tell whether unread entries were deleted or trimmed");
+  if (page.mayRepeat.length > 0) missed.push(`entries may have come twice from: ${page.mayRepeat.join(", ")}`);
+  return missed.join("; ");
 }

@@ -1,20 +1,34 @@
-import { type CallOptions, checkCursorName, checkFlag, checkOptions, checkUint64, wrongType } from "./arguments.js";
+import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkString, checkTime, checkUint64, wrongType } from "./arguments.js";
 import { Attempts } from "./attempts.js";
 import { type Cursors, type Opening, openingKey } from "./cursors.js";
-import { decodeEntry, type Entry, historyFrom, historyText, type LogRef, type Position, targetOf, toPosition } from "./entries.js";
-import { Failure, missedDeletions } from "./failure.js";
+import { decodeEntry, encodeStart, type Entry, historyFrom, historyText, type LogRef, type Position, type Start, targetOf, type WireStart } from "./entries.js";
+import { DataLossError } from "./errors.js";
+import { earlierRelease, isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
+import type { FilterEntriesRequest } from "./generated/wpd/log/v1/filter.js";
 import { type Level, ReadFrom } from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
-import { type DeepPartial, entryService } from "./rpc.js";
+import { type DeepPartial, entryService, filterService, type Method } from "./rpc.js";
 import { checkMaxValueBytes, readValue, splitAtValues } from "./values.js";
 
 export interface ReadOptions extends CallOptions {
-  /** The default is "earliest". With `cursor`, it applies only if the cursor is new. */
-  from?: "earliest" | "tail" | bigint | Position | undefined;
-  /** Ends the read before this LSN. */
+  /** The default is "earliest", or "tail" with `backward`. With `cursor`, it applies only if the cursor is new. */
+  from?: Start | undefined;
+  /** In the place of `from`: starts so many entries before the tail. */
+  last?: number | undefined;
+  /** Ends the read before this LSN, or with it if the read is backward. */
   to?: bigint | undefined;
+  /** Is like `to`, for the first entry that was appended then or later. */
+  until?: Date | undefined;
+  /** Ends the read after so many entries. */
+  limit?: number | undefined;
+  /** Returns only the entries that match this CEL expression, such as `json.amount > 100`. */
+  where?: string | undefined;
+  /** Returns the entries before `from`, newest first. */
+  backward?: boolean | undefined;
+  /** Is called once, inside `next`, when the program has taken all entries that the log had at the read's start. */
+  onCaughtUp?: (() => unknown) | undefined;
   /** Waits at the tail for new entries. */
   follow?: boolean | undefined;
   /**
@@ -36,9 +50,13 @@ export interface ReadOptions extends CallOptions {
 /** The tombstonesFrom of a reader that has no entry yet. */
 const holdsNothing = 2n ** 64n - 1n;
 
+/** ReadEntries and FilterEntries share their fields. */
+type Request = DeepPartial<FilterEntriesRequest>;
+type Response = wire.ReadEntriesResponse & { warnings?: string[] };
+
 /**
- * Iterates once over a log's entries, and resumes by itself after a failure. A read from the tail begins at once, and
- * any other with the first `next`.
+ * Iterates once over a log's entries, and resumes by itself after a failure. A read from the tail or of the last entries
+ * begins at once, and any other with the first `next`.
  */
 export class Reader extends PageIterator<Entry> {
   readonly #nodes: Nodes;
@@ -46,42 +64,42 @@ export class Reader extends PageIterator<Entry> {
   readonly #what: string;
   readonly #cursors: Cursors;
   readonly #cursor: string | undefined;
-  readonly #start: ReadFrom;
+  readonly #start: WireStart;
   readonly #maxValueBytes: number;
-  readonly #strict: boolean;
-  #follow: boolean;
-  #linearizable: boolean | undefined;
+  /** What each call of the read asks for, wherever it starts. */
+  readonly #query: ReturnType<typeof queryOf>;
+  /** The first of the options that a node of 0.8.0 would get wrong. */
+  readonly #newOption: string | undefined;
+  #onCaughtUp: (() => unknown) | undefined;
+  /** How many entries the limit still allows. */
+  #remaining: bigint | undefined;
   #opening: Opening | undefined;
-  #toLsn: bigint;
   #position: Position | undefined;
   /** Where the reader is after the last entry of the page. That can lie past a gap. */
   #pageEnd = 0n;
-  /** A failure that may have overtaken entries. It is thrown once those are read. */
-  #deferred: Failure | undefined;
+  #warned = false;
 
   /** @internal */
   constructor(nodes: Nodes, log: LogRef, cursors: Cursors, options: ReadOptions) {
-    checkOptions(options, "from", "to", "follow", "linearizable", "strict", "cursor", "maxValueBytes");
+    checkOptions(options, "from", "last", "to", "until", "limit", "where", "backward", "onCaughtUp", "follow", "linearizable", "strict", "cursor", "maxValueBytes");
     super(options.signal);
+    const { cursor, limit, onCaughtUp } = options;
+    if (onCaughtUp !== undefined && typeof onCaughtUp !== "function") throw wrongType("onCaughtUp", "a function", onCaughtUp);
     this.#nodes = nodes;
     this.#log = log;
     this.#what = `read log ${log.name}`;
     this.#cursors = cursors;
-    this.#cursor = options.cursor === undefined ? undefined : checkCursorName(options.cursor);
+    this.#cursor = cursor === undefined ? undefined : checkName("cursor", cursor);
     this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);
-    this.#follow = checkFlag("follow", options.follow);
-    this.#linearizable = options.linearizable === undefined ? undefined : checkFlag("linearizable", options.linearizable);
-    this.#strict = checkFlag("strict", options.strict, true);
-    this.#toLsn = options.to === undefined ? 0n : checkUint64("to", options.to);
-
-    const { from = "earliest" } = options;
-    this.#start = from === "tail" ? ReadFrom.READ_FROM_TAIL : ReadFrom.READ_FROM_EARLIEST;
-    if (from === "tail") nodes.tailStarts.add((name) => name === log.name, this.place());
-    if (from === "earliest" || from === "tail") return;
-    if (typeof from === "string") throw wrongType("from", `"earliest", "tail", a bigint or a position`, from);
-    this.#position = toPosition("from", from, log.id);
-    const { nextLsn } = this.#position;
-    if (this.#toLsn !== 0n && this.#toLsn < nextLsn) throw new RangeError(`to is ${this.#toLsn}, but must not be below from, which is ${nextLsn}`);
+    this.#query = queryOf(log, options);
+    this.#start = startOf(log, options);
+    this.#newOption = (["last", "where", "backward", "onCaughtUp"] as const).find((name) => options[name]);
+    this.#onCaughtUp = onCaughtUp;
+    this.#remaining = limit === undefined ? undefined : BigInt(checkInteger("limit", limit, 1));
+    this.#position = this.#start.position;
+    if (this.#pastEnd) throw new RangeError(`to is ${this.#query.toLsn}, but must not be below from, which is ${this.#start.value ?? 0n}`);
+    const dependsOnTail = [ReadFrom.READ_FROM_TAIL, ReadFrom.READ_FROM_LAST].includes(this.#start.from) && !this.#query.backward;
+    if (dependsOnTail) nodes.tailStarts.add((name) => name === log.name, this.place());
   }
 
   /** Where to read on after the last entry that the iterator has returned. It throws while the start is not known yet. */
@@ -100,67 +118,90 @@ export class Reader extends PageIterator<Entry> {
 
   /** @internal */
   protected override onItem(entry: Entry, lastOfPage: boolean): void {
-    (this.#position as Position).nextLsn = lastOfPage ? this.#pageEnd : entry.lsn + 1n;
+    (this.#position as Position).nextLsn = lastOfPage ? this.#pageEnd : this.#past(entry.lsn);
   }
 
   /** @internal */
   protected override async *fetchPages(signal: AbortSignal): AsyncGenerator<Entry[], void> {
     if (this.#cursor !== undefined) {
-      const { opening, position } = await this.#cursors.open(this.#cursor, this.#position ?? this.#start, signal);
+      const { opening, position } = await this.#cursors.open(this.#cursor, this.#start, signal);
       this.#opening = opening;
       this.#position = position;
       yield [];
     }
-    using attempts = new Attempts(this.#nodes, this.#what, signal);
-    while (!this.#pastEnd) {
-      try {
-        yield* this.#attempt(attempts);
-        break;
-      } catch (thrown) {
-        const endsAtDeferredLoss = this.#deferred && thrown instanceof Failure && thrown.reason === "REPLACED_VALUES";
-        if (endsAtDeferredLoss) break;
-        if (!this.#follow) attempts.startTimer();
-        if (!this.#defer(thrown)) await attempts.retry(thrown);
-      }
+    try {
+      yield* this.#read(signal);
+    } catch (error) {
+      if (error instanceof DataLossError) yield* this.#readUpTo(error, signal);
+      throw error;
     }
-    if (this.#deferred) throw this.#deferred.toError(this.#what);
+  }
+
+  /** grpc-js drops unread responses when an error arrives. This reads those before a loss again. */
+  async *#readUpTo({ fromLsn, toLsn }: DataLossError, signal: AbortSignal): AsyncGenerator<Entry[], void> {
+    const nextLsn = this.#position?.nextLsn;
+    const lossAhead = nextLsn === undefined || (this.#query.backward ? toLsn < nextLsn : fromLsn > nextLsn);
+    if (!lossAhead) return;
+    this.#query.toLsn = this.#query.backward ? toLsn : fromLsn;
+    try {
+      yield* this.#read(signal);
+    } catch (error) {
+      if (!isRefusal(error, "REPLACED_VALUES")) throw error; // the earlier end has caused it
+    }
+  }
+
+  async *#read(signal: AbortSignal): AsyncGenerator<Entry[], void> {
+    using attempts = new Attempts(this.#nodes, this.#what, signal);
+    const { where, follow, level } = this.#query;
+    const method = (where === "" ? entryService.readEntries : filterService.filterEntries) as unknown as Method<Request, Response>;
+    const awaitsTransactions = level.linearizable && !level.byDefault;
+    const timer = follow ? "never" : awaitsTransactions ? "after a failure" : "always";
+    for await (const response of attempts.download(method, () => this.#request(), timer)) {
+      if (response.nextLsn !== this.#position?.nextLsn) attempts.progressed();
+      this.#examine(response);
+      yield* this.#pagesOf(response, attempts.signal);
+      if (!response.caughtUp) continue;
+      const onCaughtUp = this.#onCaughtUp;
+      this.#onCaughtUp = undefined;
+      onCaughtUp?.();
+    }
   }
 
   /** At the end itself the node is still asked, because it may refuse a read that ends there. */
   get #pastEnd(): boolean {
-    return this.#toLsn !== 0n && this.#position !== undefined && this.#position.nextLsn > this.#toLsn;
+    const { toLsn, backward } = this.#query;
+    return !backward && toLsn !== 0n && this.#position !== undefined && this.#position.nextLsn > toLsn;
   }
 
-  async *#attempt(attempts: Attempts): AsyncGenerator<Entry[], void> {
-    const timed = !this.#follow && this.#linearizable !== true;
-    for await (const response of attempts.download(entryService.readEntries, this.#request(), timed)) {
-      const moved = response.nextLsn > (this.#position?.nextLsn ?? 0n);
-      if (moved) attempts.progressed();
-      yield* this.#pagesOf(response, attempts.signal);
-    }
+  #past(lsn: bigint): bigint {
+    return this.#query.backward ? lsn : lsn + 1n;
   }
 
-  #request(): DeepPartial<wire.ReadEntriesRequest> {
+  #request(): Request | undefined {
+    if (this.#pastEnd || this.#remaining === 0n) return undefined;
     const position = this.#position;
-    const level = { ...this.#freshness(), incarnation: position?.incarnation ?? 0n, history: historyText(position?.history) };
-    const wholeTopic = this.#strict && !this.#log.name.includes("~");
-    const request = { toLsn: this.#toLsn, follow: this.#follow, level, largeValues: true, strict: this.#strict, wholeTopic };
-    if (!position) return { ...request, logId: this.#log.id, from: this.#start };
-    const { nextLsn, tombstonesFrom } = position;
-    return { ...request, ...targetOf(this.#log, position), from: ReadFrom.READ_FROM_LSN, value: nextLsn, tombstonesFrom };
+    const level = { ...this.#query.level, incarnation: position?.incarnation, history: historyText(position?.history) };
+    const request = { ...this.#query, ...targetOf(this.#log, position), level, limit: this.#remaining, reportCaughtUp: Boolean(this.#onCaughtUp) };
+    if (!position) return { ...request, ...this.#start };
+    // The start's time may still lie ahead, as long as no entry has come.
+    const awaitsTime = this.#pageEnd === 0n && !this.#query.backward && this.#cursor === undefined;
+    const timeMicros = awaitsTime ? this.#start.timeMicros : undefined;
+    return { ...request, from: ReadFrom.READ_FROM_LSN, value: position.nextLsn, tombstonesFrom: position.tombstonesFrom, timeMicros };
   }
 
-  #freshness(): Partial<Level> {
-    const linearizable = this.#linearizable;
-    if (linearizable !== undefined) return { linearizable, allowStale: !linearizable };
-    return this.#follow ? {} : { linearizable: true, byDefault: true }; // a follower gets all entries anyway
+  #examine({ tombstonesFrom, cleaned, warnings = [] }: Response): void {
+    const isEarlierRelease = tombstonesFrom === undefined;
+    if (isEarlierRelease && this.#newOption) throw earlierRelease(this.#what, `the option ${this.#newOption}`);
+    if (isEarlierRelease && this.#query.strict && cleaned?.droppedTombstoneLsn) throw earlierRelease(this.#what, "strict reads of a compacted log");
+    if (warnings.length === 0 || this.#warned) return;
+    this.#warned = true;
+    process.emitWarning(`${this.#what}: ${warnings.join("; ")}`, { code: "WPD_FILTER" });
   }
 
-  async *#pagesOf(response: wire.ReadEntriesResponse, signal: AbortSignal): AsyncGenerator<Entry[], void> {
-    const { entries, nextLsn, incarnation } = response;
+  async *#pagesOf(response: Response, signal: AbortSignal): AsyncGenerator<Entry[], void> {
+    const { entries, nextLsn, incarnation, tombstonesFrom = 0n } = response;
     const logId = this.#log.id;
     const { placed } = this;
-    const tombstonesFrom = response.tombstonesFrom ?? this.#checkTombstones(response);
     const history = response.history === "" ? (this.#position?.history ?? 0n) : historyFrom(response.history);
     this.#position = { logId: this.#position?.logId ?? logId, nextLsn: this.#position?.nextLsn ?? nextLsn, incarnation, tombstonesFrom, history };
     if (!placed) yield [];
@@ -171,36 +212,37 @@ export class Reader extends PageIterator<Entry> {
         const source = { name: this.#log.name, logId, incarnation, maxValueBytes: this.#maxValueBytes };
         part[0] = { ...last, data: await readValue(this.#nodes, source, last, signal) };
       }
-      this.#pageEnd = last === entries.at(-1) ? nextLsn : last.lsn + 1n;
+      this.#pageEnd = last === entries.at(-1) ? nextLsn : this.#past(last.lsn);
+      if (this.#remaining !== undefined) this.#remaining -= BigInt(part.length);
       yield part.map(decodeEntry);
     }
     this.#position.nextLsn = nextLsn;
   }
+}
 
-  /** grpc-js drops unread responses when an error arrives. If those are still wanted, it prepares a read of them. */
-  #defer(thrown: unknown): boolean {
-    if (this.#deferred || !(thrown instanceof Failure)) return false;
-    const { from, conflict } = thrown.details;
-    const lossAhead = thrown.reason === "DATA_LOSS" && from > (this.#position?.nextLsn ?? 0n);
-    const logClosed = thrown.reason === "INVALID" && conflict && this.#follow;
-    if (!lossAhead && !logClosed) return false;
-    this.#deferred = thrown;
-    if (lossAhead) this.#toLsn = from;
-    if (logClosed) {
-      this.#follow = false;
-      this.#linearizable = true; // another node may not know the last entries yet
-    }
-    return true;
-  }
+function queryOf(log: LogRef, options: ReadOptions) {
+  const follow = checkFlag("follow", options.follow);
+  const strict = checkFlag("strict", options.strict, true);
+  const linearizable = checkFlag("linearizable", options.linearizable);
+  const byDefault = follow ? {} : { linearizable: true, byDefault: true }; // a follower gets all entries anyway
+  const level: Partial<Level> = options.linearizable === undefined ? byDefault : { linearizable, allowStale: !linearizable };
+  return {
+    toLsn: options.to === undefined ? 0n : checkUint64("to", options.to),
+    untilMicros: options.until === undefined ? 0n : checkTime("until", options.until),
+    where: checkString("where", options.where ?? ""),
+    backward: checkFlag("backward", options.backward),
+    wholeTopic: strict && !log.name.includes("~"),
+    largeValues: true,
+    follow,
+    strict,
+    level,
+  };
+}
 
-  /** Makes the check that a node of 0.8.0 lacks, and returns the response's tombstonesFrom. */
-  #checkTombstones({ cleaned, nextLsn }: wire.ReadEntriesResponse): bigint {
-    const position = this.#position;
-    if (!position) return this.#start === ReadFrom.READ_FROM_EARLIEST ? holdsNothing : 0n;
-    const needed = position.nextLsn === 1n ? holdsNothing : (position.tombstonesFrom ?? 0n);
-    if (nextLsn <= position.nextLsn) return needed; // it only tells the start
-    const { droppedTombstoneLsn: dropped = 0n, toLsn = 0n } = cleaned ?? {};
-    if (this.#strict && dropped >= position.nextLsn && dropped >= needed) throw missedDeletions(this.#what, `up to LSN ${dropped}`);
-    return toLsn < needed ? toLsn : needed;
-  }
+function startOf(log: LogRef, { from, last, backward, follow, cursor, onCaughtUp }: ReadOptions): WireStart {
+  const needsForward = follow || [last, cursor, onCaughtUp].some((option) => option !== undefined);
+  if (backward && needsForward) throw new TypeError("backward must not be given with last, follow, cursor or onCaughtUp");
+  if (last === undefined) return encodeStart("from", from ?? (backward ? "tail" : "earliest"), log.id);
+  if (from !== undefined) throw new TypeError("last and from must not be given together");
+  return { from: ReadFrom.READ_FROM_LAST, value: BigInt(checkInteger("last", last, 0)) };
 }

@@ -55,7 +55,7 @@ export class Receipt extends Promise<bigint> implements Append {
   readonly resolve: (lsn: bigint) => void;
   readonly #reject: (error: Error) => void;
   readonly #owner: Owner;
-  #observed = false;
+  observed = false;
   #countedIn: Failures | undefined;
   /** The receipt whose outcome this one passes on. */
   #source: Receipt | undefined;
@@ -75,10 +75,6 @@ export class Receipt extends Promise<bigint> implements Append {
     this.resolve = resolveThis;
     this.#reject = rejectThis;
     this.#owner = owner;
-  }
-
-  get observed(): boolean {
-    return this.#observed;
   }
 
   // `await`, `catch` and Promise.all call this too.
@@ -110,13 +106,13 @@ export class Receipt extends Promise<bigint> implements Append {
     void this.settled();
     this.#reject(error);
     failures.first ??= error;
-    if (this.#observed) return;
+    if (this.observed) return;
     failures.addUnobserved(1);
     this.#countedIn = failures;
   }
 
   #observe(): void {
-    if (this.#countedIn && !this.#observed) this.#countedIn.addUnobserved(-1);
-    this.#observed = true;
+    if (this.#countedIn && !this.observed) this.#countedIn.addUnobserved(-1);
+    this.observed = true;
   }
 }

@@ -3,8 +3,12 @@ import { asBuffer } from "./arguments.js";
 import { WpdError } from "./errors.js";
 import { CursorServiceDefinition } from "./generated/wpd/log/v1/cursor.js";
 import { EntryServiceDefinition } from "./generated/wpd/log/v1/entry.js";
+import { FenceServiceDefinition } from "./generated/wpd/log/v1/fence.js";
+import { FilterServiceDefinition } from "./generated/wpd/log/v1/filter.js";
+import { ForkServiceDefinition } from "./generated/wpd/log/v1/fork.js";
 import { type DeepPartial, LogServiceDefinition, type MessageFns } from "./generated/wpd/log/v1/log.js";
 import { PrefixServiceDefinition } from "./generated/wpd/log/v1/prefix.js";
+import { RetentionServiceDefinition } from "./generated/wpd/log/v1/retention.js";
 import { TransactionServiceDefinition } from "./generated/wpd/log/v1/transaction.js";
 import { TransferServiceDefinition } from "./generated/wpd/log/v1/transfer.js";
 
@@ -15,16 +19,11 @@ export type Fields<Request> = NoInfer<DeepPartial<Request>>;
 
 export interface Method<Request, Response> {
   path: string;
-  create: (fields: DeepPartial<Request>) => Request;
-  encode: (request: Request) => Buffer;
+  encode: (fields: DeepPartial<Request>) => Buffer;
   decode: (bytes: Buffer) => Response;
 }
 
-interface Definition<Request, Response> {
-  name: string;
-  requestType: MessageFns<Request>;
-  responseType: MessageFns<Response>;
-}
+type Definition<Request, Response> = { name: string; requestType: MessageFns<Request>; responseType: MessageFns<Response> };
 
 type Methods<Definitions> = {
   [Name in keyof Definitions]: Definitions[Name] extends Definition<infer Request, infer Response> ? Method<Request, Response> : never;
@@ -36,8 +35,7 @@ function methodsOf<Definitions extends object>(service: { fullName: string; meth
     const { name, requestType, responseType } = definition as Definition<unknown, unknown>;
     methods[key] = {
       path: `/${service.fullName}/${name}`,
-      create: (fields) => requestType.create(fields),
-      encode: (request) => asBuffer(requestType.encode(request).finish()),
+      encode: (fields) => asBuffer(requestType.encode(requestType.create(fields)).finish()),
       decode: (bytes) => responseType.decode(bytes),
     };
   }
@@ -46,8 +44,12 @@ function methodsOf<Definitions extends object>(service: { fullName: string; meth
 
 export const cursorService = methodsOf(CursorServiceDefinition);
 export const entryService = methodsOf(EntryServiceDefinition);
+export const fenceService = methodsOf(FenceServiceDefinition);
+export const filterService = methodsOf(FilterServiceDefinition);
+export const forkService = methodsOf(ForkServiceDefinition);
 export const logService = methodsOf(LogServiceDefinition);
 export const prefixService = methodsOf(PrefixServiceDefinition);
+export const retentionService = methodsOf(RetentionServiceDefinition);
 export const transactionService = methodsOf(TransactionServiceDefinition);
 export const transferService = methodsOf(TransferServiceDefinition);
 
@@ -55,4 +57,9 @@ export const transferService = methodsOf(TransferServiceDefinition);
 export function required<T>(value: T | undefined, name: string): T {
   if (value === undefined) throw new WpdError(`the node's answer lacks ${name}`);
   return value;
+}
+
+/** Yields the items of a listing. `list` returns the page after a name, which is empty at the end. */
+export async function* byName<Item extends { name: string }>(list: (after: string) => Promise<Item[]>): AsyncGenerator<Item, void> {
+  for (let page = await list(""); page.length > 0; page = await list((page.at(-1) as Item).name)) yield* page;
 }

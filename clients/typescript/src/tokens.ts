@@ -11,13 +11,10 @@ export function tokenSourceOf({ token, tokenFile }: ConnectOptions): TokenSource
   if (token !== undefined && tokenFile !== undefined) throw new TypeError("token and tokenFile must not be given together");
   const source = tokenFile === undefined ? token : fileSource(checkString("tokenFile", tokenFile));
   if (source === undefined) return undefined;
-  if (typeof source !== "function") {
-    const secret = checkToken(source);
-    return () => secret;
-  }
+  if (typeof source !== "function") checkToken(source);
   return async () => {
     try {
-      return checkToken(await source());
+      return checkToken(typeof source === "function" ? await source() : source);
     } catch (cause) {
       throw new RefusedError(`get the token: ${messageOf(cause)}`, "UNAUTHENTICATED", { cause });
     }

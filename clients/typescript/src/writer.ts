@@ -1,13 +1,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { abortable, ignore, onAbort } from "./abort.js";
+import { abortable, onAbort } from "./abort.js";
 import { AppendQueue, stopped } from "./append-queue.js";
 import { AppendSession } from "./append-session.js";
-import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkUint64 } from "./arguments.js";
-import { unknownOutcome } from "./attempts.js";
+import { type CallOptions, checkFlag, checkInteger, checkName, checkOptions, checkUint64, wrongType } from "./arguments.js";
+import { call, unknownOutcome } from "./attempts.js";
 import { encodeEntry, type LogRef, messageBytesMax, type NewEntry, sizeOf } from "./entries.js";
 import { RefusedError } from "./errors.js";
 import type { Nodes } from "./nodes.js";
 import { Failures, Receipt, reportAtExit } from "./receipt.js";
+import { retentionService } from "./rpc.js";
 
 /** The signal covers only the opening. */
 export interface WriterOptions extends CallOptions {
@@ -29,48 +30,47 @@ export class Writer {
   generation = 0n;
   /** @internal */
   failures = new Failures();
+  /** @internal */
+  readonly queue: AppendQueue;
+  /** @internal Why the writer takes no more appends. */
+  refusal: Error | undefined;
+  readonly #nodes: Nodes;
   readonly #what: string;
   readonly #stopOnError: boolean;
   readonly #maxBufferBytes: number;
-  readonly #queue: AppendQueue;
   readonly #session: AppendSession;
   readonly #closed: RefusedError;
-  /** The client's writers that it must close. */
-  readonly #open: Set<Writer>;
   #storedAtOpen = 0;
-  /** Why the writer takes no more appends. */
-  #refusal: Error | undefined;
   /** Of the last append in the queue. The queue settles it after all others. */
   #lastReceipt: Receipt | undefined;
   #room: PromiseWithResolvers<void> | undefined;
-  #closing: Promise<void> | undefined;
 
-  /** @internal */
-  static async open(nodes: Nodes, log: LogRef, open: Set<Writer>, options: WriterOptions): Promise<Writer> {
+  /** @internal It takes appends at once, and sends them when the producer is open. */
+  constructor(nodes: Nodes, log: LogRef, options: WriterOptions) {
     checkOptions(options, "producer", "term", "stopOnError", "maxBufferBytes");
     options.signal?.throwIfAborted();
-    const writer = new Writer(nodes, log, open, options);
-    const opened = await writer.#session.opened(options.signal);
-    writer.#storedAtOpen = Number(opened.lastSequence);
-    if (options.term !== undefined) writer.generation = opened.generation;
-    open.add(writer);
-    return writer;
-  }
-
-  private constructor(nodes: Nodes, log: LogRef, open: Set<Writer>, options: WriterOptions) {
     const what = `append to log ${log.name}`;
     const producer = options.producer === undefined ? undefined : checkName("producer", options.producer);
     const term = options.term === undefined ? 0n : checkUint64("term", options.term);
     this.log = log;
+    this.#nodes = nodes;
     this.#what = what;
-    this.#open = open;
     this.#stopOnError = checkFlag("stopOnError", options.stopOnError, producer !== undefined);
     this.#maxBufferBytes = checkInteger("maxBufferBytes", options.maxBufferBytes ?? 64 << 20, 1);
     this.#closed = new RefusedError(`${what}: the writer is closed`, "CLOSED");
-    this.#queue = new AppendQueue(what, this.#stopOnError);
+    this.queue = new AppendQueue(what, this.#stopOnError);
     const onSettled = (end?: Error) => this.#onSettled(end);
-    this.#session = new AppendSession(nodes, { what, log, producer, term, queue: this.#queue, onSettled });
-    reportAtExit(this.#queue, this.#session.ended);
+    this.#session = new AppendSession(nodes, { what, log, producer, term, queue: this.queue, onSettled });
+    reportAtExit(this.queue, this.#session.ended);
+  }
+
+  /** @internal */
+  async opened({ signal, term }: WriterOptions): Promise<this> {
+    const { lastSequence, generation } = await this.#session.opened(signal);
+    this.#storedAtOpen = Number(lastSequence);
+    if (term !== undefined) this.generation = generation;
+    this.#nodes.writers.add(this);
+    return this;
   }
 
   /** How many entries the named producer had stored when this writer was opened. */
@@ -108,17 +108,17 @@ export class Writer {
     options?.signal?.throwIfAborted();
     // A loop that only awaits ready would otherwise send nothing until it has filled the buffer.
     if (this.#session.batchDue) await nextTurn();
-    while (!this.#refusal && !this.#hasRoom) {
+    while (!this.refusal && !this.#hasRoom) {
       this.#room ??= Promise.withResolvers();
       await abortable(this.#room.promise, options?.signal);
     }
-    if (this.#refusal) throw this.#refusal;
+    if (this.refusal) throw this.refusal;
   }
 
   /** Waits for all earlier appends. It rejects with the first error of an append since the last flush. */
   async flush(options: CallOptions = {}): Promise<void> {
     checkOptions(options);
-    await abortable(this.#drained(), options.signal);
+    await abortable(this.drained(), options.signal);
     const { first } = this.#takeFailures();
     if (first) throw first;
   }
@@ -131,14 +131,25 @@ export class Writer {
     checkOptions(options);
     this.#stop(this.#closed);
     const withdraw = onAbort(options.signal, () => this.#session.end(this.#closed));
-    this.#closing ??= this.#session.ended.then(() => this.#session.cleanUp());
     await this.#session.ended;
     withdraw();
-    await abortable(this.#closing, options.signal).catch(ignore); // the signal only shortens the cleanup
-    this.#open.delete(this);
+    this.#nodes.writers.delete(this);
 
     const { first, unobserved } = this.#takeFailures();
     if (first && unobserved > 0) throw first;
+  }
+
+  /** Resolves if no other writer had taken over when it was called, and otherwise rejects with a FencedError. It stores nothing. */
+  async confirm(options: CallOptions = {}): Promise<void> {
+    checkOptions(options);
+    await this.#session.confirm(options.signal);
+  }
+
+  /** Is Log.trim for a writer with a term. It rejects with a FencedError, and trims nothing, if another writer has taken over. */
+  async trim(beforeLsn: bigint, options: CallOptions = {}): Promise<void> {
+    checkOptions(options);
+    const request = { logId: this.log.id, generation: generationOf(this, this.log), beforeLsn: checkUint64("beforeLsn", beforeLsn) };
+    await call(this.#nodes, retentionService.trimLogFenced, request, { what: `trim log ${this.log.name}`, signal: options.signal, conclusive: [] });
   }
 
   /** Waits until the writer has ended. Unless close has ended it, it rejects with the cause, such as a FencedError. */
@@ -153,15 +164,15 @@ export class Writer {
   }
 
   get #hasRoom(): boolean {
-    return this.#queue.bytes <= this.#maxBufferBytes / 2;
+    return this.queue.bytes <= this.#maxBufferBytes / 2;
   }
 
   #admit(size: number): void {
     if (size > messageBytesMax) {
-      throw new RangeError(`an entry may have ${messageBytesMax} bytes, with 12 more for itself and each header, but has ${size}; split it`);
+      throw new RangeError(`an entry may have ${messageBytesMax} bytes, with 12 more for itself and each header, but has ${size}; use appendValue`);
     }
-    if (this.#refusal) throw this.#refusal;
-    if (this.#queue.bytes >= this.#maxBufferBytes) {
+    if (this.refusal) throw this.refusal;
+    if (this.queue.bytes >= this.#maxBufferBytes) {
       const advice = "await writer.ready() before each append, or raise maxBufferBytes";
       throw new RefusedError(`${this.#what}: the buffer of ${this.#maxBufferBytes} bytes is full; ${advice}`, "BUFFER_FULL");
     }
@@ -174,20 +185,29 @@ export class Writer {
     return failures;
   }
 
-  async #drained(): Promise<void> {
+  /** @internal */
+  async drained(): Promise<void> {
     await this.#lastReceipt?.settled();
   }
 
   /** Refuses further appends, and ends the session once the earlier ones are settled. */
   #stop(reason: Error): void {
-    this.#refusal ??= reason;
-    void this.#drained().then(() => this.#session.end(reason));
+    this.refusal ??= reason;
+    void this.drained().then(() => this.#session.finish(reason));
   }
 
   #onSettled(end: Error | undefined): void {
-    this.#refusal ??= end;
+    this.refusal ??= end;
     if (!this.#hasRoom) return;
     this.#room?.resolve();
     this.#room = undefined;
   }
+}
+
+/** @internal Checks that a writer is the exclusive one of a log. Without a writer, it returns 0. */
+export function generationOf(writer: Writer | undefined, log: LogRef): bigint {
+  if (writer === undefined) return 0n;
+  if (!(writer instanceof Writer)) throw wrongType("writer", "a Writer", writer);
+  if (writer.log.id !== log.id || writer.generation === 0n) throw new TypeError(`the writer must be one of log ${log.name}, with a term`);
+  return writer.generation;
 }

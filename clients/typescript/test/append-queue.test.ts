@@ -119,9 +119,27 @@ test("a stored entry is never reported as refused, or with a made-up LSN", () =>
   sendSingly("forgotten", "overtaken");
   answer(1n, 0n);
   queue.noteStored(2n);
-  assert.equal(queue.takeBack(true), false);
   queue.fail(fenced, true);
   assert.deepEqual(verdicts, ["forgotten UnknownOutcomeError", "overtaken UnknownOutcomeError"]);
+});
+
+test("a new producer gets only the batches of which no copy can be stored", () => {
+  const { queue, verdicts, send, sendSingly } = newQueue();
+  sendSingly("twice");
+  queue.rewind();
+  send();
+  sendSingly("once");
+  queue.changeProducer(0n, limit);
+  queue.rewind();
+  assert.deepEqual(send(), ["1:once"]);
+  assert.deepEqual(verdicts, ["twice UnknownOutcomeError"]);
+});
+
+test("with stopOnError, no batch follows one whose producer was forgotten with it", () => {
+  const { queue, sendSingly } = newQueue(true);
+  sendSingly("a");
+  queue.rewind();
+  assert.throws(() => queue.changeProducer(0n, limit), { reason: "STOPPED" });
 });
 
 test("an answer out of turn is an error", () => {

@@ -8,6 +8,7 @@ import * as grpc from "@grpc/grpc-js";
 import { decodeEntry, encodeEntry } from "../src/entries.js";
 import type { AppendIfRequest } from "../src/generated/wpd/log/v1/entry.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
+import type { ConfigureLogRequest } from "../src/generated/wpd/log/v1/log.js";
 import type { AppendAtomicStreamRequest } from "../src/generated/wpd/log/v1/transaction.js";
 import { connect } from "../src/index.js";
 import { nodeError, startFake } from "./fake-node.js";
@@ -126,4 +127,25 @@ test("an entry that was read can be appended again unchanged", () => {
   assert.deepEqual(entry.key, Buffer.alloc(0));
   assert.deepEqual(entry.headers.map(([name]) => name), ["a", binary, "a"]);
   assert.deepEqual(encodeEntry(entry), message);
+});
+
+test("a tombstone has one mark, also as a copy", () => {
+  const message = encodeEntry({ key: "k", headers: { h: "v" }, tombstone: true });
+  assert.equal(decodeEntry(message).tombstone, true);
+  assert.deepEqual(encodeEntry(decodeEntry(message)), message);
+  assert.equal(decodeEntry(encodeEntry({ key: "k", data: "" })).tombstone, false);
+  for (const wrong of [{ data: "" }, { key: "k", data: "d" }]) assert.throws(() => encodeEntry({ ...wrong, tombstone: true }), /a key, and no data/);
+});
+
+test("configure keeps the other settings, also those of a change that came first", async (t) => {
+  const sent: ConfigureLogRequest[] = [];
+  const { log } = await startFake(t, {
+    getLog: (_: unknown, done: grpc.sendUnaryData<unknown>) => done(null, { log: { config: { zone: `z${sent.length}`, retentionBytes: 5n } } }),
+    configureLog({ request }: grpc.ServerUnaryCall<ConfigureLogRequest, unknown>, done: grpc.sendUnaryData<unknown>) {
+      sent.push(request);
+      done(sent.length === 1 ? nodeError(grpc.status.ABORTED, { reason: ErrorReason.ERROR_REASON_STALE }) : null, {});
+    },
+  });
+  await log.configure({ retentionBytes: 0 });
+  assert.deepEqual([sent[1]?.config?.zone, sent[1]?.config?.retentionBytes], ["z1", 0n]);
 });

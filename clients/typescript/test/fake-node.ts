@@ -5,6 +5,8 @@ import * as grpc from "@grpc/grpc-js";
 import { CursorServiceDefinition } from "../src/generated/wpd/log/v1/cursor.js";
 import { EntryServiceDefinition } from "../src/generated/wpd/log/v1/entry.js";
 import { Error as Details } from "../src/generated/wpd/log/v1/error.js";
+import { FenceServiceDefinition } from "../src/generated/wpd/log/v1/fence.js";
+import { FilterServiceDefinition } from "../src/generated/wpd/log/v1/filter.js";
 import { type DeepPartial, LogServiceDefinition, type MessageFns } from "../src/generated/wpd/log/v1/log.js";
 import { PrefixServiceDefinition } from "../src/generated/wpd/log/v1/prefix.js";
 import { TransactionServiceDefinition } from "../src/generated/wpd/log/v1/transaction.js";
@@ -22,6 +24,8 @@ interface Definition {
 const services = [
   CursorServiceDefinition,
   EntryServiceDefinition,
+  FenceServiceDefinition,
+  FilterServiceDefinition,
   LogServiceDefinition,
   PrefixServiceDefinition,
   TransactionServiceDefinition,
@@ -61,7 +65,7 @@ export function always(response: object): grpc.handleUnaryCall<unknown, unknown>
 /** Starts a node with the log "orders". It ends with the test. */
 export async function listen(t: TestContext, handlers: grpc.UntypedServiceImplementation, address = "127.0.0.1:0") {
   const server = new grpc.Server();
-  const defaults = { hello: always({}), getLog: always({ log: { name: "orders", id: 7n } }), deleteProducer: always({}) };
+  const defaults = { hello: always({}), getLog: always({ log: { name: "orders", id: 7n } }) };
   for (const service of services) server.addService(grpcDefinition(service), { ...defaults, ...handlers });
   const port = await promisify(server.bindAsync.bind(server))(address, grpc.ServerCredentials.createInsecure());
   t.after(() => server.forceShutdown());

@@ -13,7 +13,7 @@ type Read = grpc.ServerWritableStream<ReadEntriesRequest, unknown>;
 type PrefixRead = grpc.ServerWritableStream<ReadPrefixRequest, unknown>;
 
 function page(nextLsn: bigint, ...lsns: bigint[]) {
-  return { nextLsn, incarnation: 3n, entries: lsns.map((lsn) => ({ lsn })) };
+  return { nextLsn, incarnation: 3n, tombstonesFrom: 0n, entries: lsns.map((lsn) => ({ lsn })) };
 }
 
 async function collect(reader: AsyncIterable<Entry>, lsns: bigint[] = []): Promise<bigint[]> {
@@ -82,6 +82,7 @@ for (const kind of ["log", "prefix"]) {
         done(null, {});
       },
       appendStream(stream: grpc.ServerDuplexStream<AppendStreamRequest, unknown>) {
+        stream.on("end", () => stream.end());
         stream.on("data", ({ batch }: AppendStreamRequest) => {
           if (batch) order.push("append");
           stream.write(batch ? { appended: { sequence: batch.sequence, fromLsn: 5n } } : { opened: { resume: "r" } });
@@ -185,29 +186,65 @@ test("a first pass resumes with its tombstonesFrom", async (t) => {
   assert.deepEqual([requests[1]?.value, requests[1]?.tombstonesFrom], [3n, 9n]);
 });
 
-test("missed deletions are found at a node without the check", async (t) => {
+test("a read fails where a node of 0.8.0 would give a wrong result", async (t) => {
+  const readEntries = (call: Read) => void call.write({ nextLsn: 3n, entries: [{ lsn: 2n }], cleaned }, () => call.end());
+  const { log } = await startFake(t, { readEntries, filterEntries: readEntries });
+  assert.deepEqual(await collect(log.read({ strict: false })), [2n]);
+  for (const options of [{ strict: true }, { backward: true }, { last: 1 }, { where: "true" }, { onCaughtUp: () => assert.fail() }]) {
+    await assert.rejects(collect(log.read({ strict: false, ...options })), { reason: "INVALID", message: /upgrade the node/ });
+  }
+});
+
+test("a backward read resumes with the rest of its limit, and ends at it", async (t) => {
+  const requests: ReadEntriesRequest[] = [];
   const { log } = await startFake(t, {
     readEntries(call: Read) {
-      for (const response of [page(2n), { ...page(3n, 2n), cleaned }, { ...page(9n, 8n), cleaned }]) call.write(response);
+      requests.push(call.request);
+      call.write(requests.length === 1 ? page(7n, 9n, 8n) : page(6n, 6n));
+      call.emit("error", { code: grpc.status.UNAVAILABLE });
+    },
+  });
+  const reader = log.read({ backward: true, limit: 3 });
+  await reader.next();
+  assert.equal(reader.position.nextLsn, 9n);
+  assert.deepEqual(await collect(reader), [8n, 6n]);
+  assert.deepEqual(requests.map(({ value, limit }) => [value, limit]), [[0n, 3n], [7n, 1n]]);
+});
+
+test("a read from a time keeps it until an entry has come", async (t) => {
+  const times: bigint[] = [];
+  const { log } = await startFake(t, {
+    readEntries(call: Read) {
+      times.push(call.request.timeMicros);
+      call.write(times.length === 1 ? page(5n) : page(7n + BigInt(times.length), 6n + BigInt(times.length)));
+      call.emit("error", { code: grpc.status.UNAVAILABLE });
+    },
+  });
+  await collect(log.read({ from: new Date(1), follow: true, limit: 2 }));
+  assert.deepEqual(times, [1000n, 1000n, 0n]);
+});
+
+test("onCaughtUp comes once, between the old entries and the new", async (t) => {
+  const { log } = await startFake(t, {
+    readEntries(call: Read) {
+      for (const response of [page(1n), { ...page(3n, 1n, 2n), caughtUp: true }, { ...page(4n, 3n), caughtUp: true }]) call.write(response);
       call.end();
     },
   });
-  assert.deepEqual(await collect(log.read()), [2n, 8n]);
-  assert.deepEqual(await collect(log.read({ from: 2n, strict: false })), [2n, 8n]);
-  const reader = log.read({ from: 2n });
-  await assert.rejects(reader.next(), { reason: "MISSED_DELETIONS", message: /strict: false/ });
-  assert.equal(reader.position.nextLsn, 2n);
+  const seen: bigint[] = [];
+  await collect(log.read({ last: 2, follow: true, onCaughtUp: () => seen.push(0n) }), seen);
+  assert.deepEqual(seen, [1n, 2n, 0n, 3n]);
 });
 
 function prefixPage(position: string, ...lsns: bigint[]) {
   return { position, logs: [{ log: "a", logId: 1n, entries: lsns.map((lsn) => ({ lsn })) }] };
 }
 
-test("the read of a prefix skips what a resumed call repeats", async (t) => {
+test("the read of a prefix resumes at its position", async (t) => {
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {
       const resumed = call.request.from === "p1";
-      call.write(resumed ? prefixPage("p2", 2n, 3n) : prefixPage("p1", 1n, 2n));
+      call.write(resumed ? prefixPage("p2", 3n) : prefixPage("p1", 1n, 2n));
       if (resumed) call.end();
       else call.emit("error", { code: grpc.status.UNAVAILABLE });
     },
@@ -217,16 +254,16 @@ test("the read of a prefix skips what a resumed call repeats", async (t) => {
   assert.equal(reader.position, "p2");
 });
 
-test("the read of a prefix fails at missed deletions", async (t) => {
+test("the read of a prefix is linearizable and strict by default", async (t) => {
   const sent: unknown[] = [];
   const { client } = await startFake(t, {
     readPrefix(call: PrefixRead) {
       sent.push([call.request.strict, call.request.allowStale]);
-      call.write({ position: "p1", missedDeletions: ["table"] });
+      call.write({ position: "p1" });
       call.end();
     },
   });
-  await assert.rejects(collect(client.readPrefix("")), { reason: "MISSED_DELETIONS", message: /tombstones of log table/ });
+  await collect(client.readPrefix(""));
   await collect(client.readPrefix("", { linearizable: false, strict: false }));
   assert.deepEqual(sent, [[true, false], [false, true]]);
 });
@@ -271,7 +308,7 @@ test("a page of a prefix has all its entries, its position and its notices", asy
   assert.deepEqual(await collect(reader), [1n, 3n, 4n]);
   assert.equal(reader.position, "p1");
   assert.equal(warn.mock.callCount(), 1);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /deleted with unread entries: b; .* trimmed in: a; .* too old/);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /deleted with unread entries: b; .* trimmed in: a; .* too old.* twice from: a/);
 });
 
 for (const [name, code, reason] of [

@@ -4,31 +4,32 @@ import { EventEmitter, once } from "node:events";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import * as grpc from "@grpc/grpc-js";
-import type { AppendStreamRequest, StreamBatch } from "../src/generated/wpd/log/v1/entry.js";
+import type { AppendStreamRequest, StreamBatch, StreamOpen } from "../src/generated/wpd/log/v1/entry.js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
-import type { DeleteProducerRequest } from "../src/generated/wpd/log/v1/log.js";
-import { type ConnectOptions, UnavailableError, UnknownOutcomeError } from "../src/index.js";
+import { UnavailableError, UnknownOutcomeError } from "../src/index.js";
 import { always, nodeError, startFake } from "./fake-node.js";
 
 type Stream = grpc.ServerDuplexStream<AppendStreamRequest, unknown>;
 
 /** Starts a node that opens every stream, and leaves the batches to the test. */
-async function startNode(t: TestContext, options?: ConnectOptions) {
+async function startNode(t: TestContext, handlers?: grpc.UntypedServiceImplementation) {
   const events = new EventEmitter();
-  const producers: string[] = [];
+  const opens: StreamOpen[] = [];
   function appendStream(stream: Stream) {
-    stream.on("data", ({ open, batch }: AppendStreamRequest) => {
+    stream.on("data", ({ open, batch, finish }: AppendStreamRequest) => {
+      if (finish) events.emit("finish");
       if (batch) events.emit("batch", batch, stream);
       if (!open) return;
-      producers.push(open.producer);
+      opens.push(open);
       stream.write({ opened: { resume: "r" } });
     });
+    stream.on("end", () => stream.end());
   }
   async function nextBatch() {
     const [batch, stream] = (await once(events, "batch")) as [StreamBatch, Stream];
     return { batch, stream, answer: (fromLsn: bigint) => stream.write({ appended: { sequence: batch.sequence, fromLsn } }) };
   }
-  return { ...(await startFake(t, { appendStream }, options)), producers, nextBatch };
+  return { ...(await startFake(t, { appendStream, ...handlers })), events, opens, nextBatch };
 }
 
 test("append copies the caller's bytes", async (t) => {
@@ -144,35 +145,65 @@ test("a writer gives up on a node that answers no batch", async (t) => {
   await assert.rejects(writer.ready(), UnavailableError);
 });
 
-test("a writer without a name goes on under a new one if its own is deleted", async (t) => {
-  const { log, producers, nextBatch } = await startNode(t);
+test("a writer without a name goes on with a new producer if the log has forgotten its own", async (t) => {
+  const { log, opens, nextBatch } = await startNode(t);
   const receipt = (await log.writer()).append("a");
   const { stream } = await nextBatch();
-  stream.emit("error", nodeError(grpc.status.FAILED_PRECONDITION, { reason: ErrorReason.ERROR_REASON_UNKNOWN_PRODUCER, lastSequence: 0n }));
+  const forgotten = { reason: ErrorReason.ERROR_REASON_UNKNOWN_PRODUCER, lastSequence: 0n, resume: "new" };
+  stream.emit("error", nodeError(grpc.status.FAILED_PRECONDITION, forgotten));
   (await nextBatch()).answer(9n);
   assert.equal(await receipt, 9n);
-  assert.equal(new Set(producers).size, 2);
+  assert.deepEqual(opens.map(({ producer, resume }) => [producer, resume]), [["", ""], ["", "new"]]);
 });
 
-test("a log without room for a name loses only abandoned temporary names", async (t) => {
-  const deleted: string[] = [];
-  const producers = [
-    { name: "wpd-temp-1000-abandoned" },
-    { name: "wpd-temp-1000-busy", timeMicros: BigInt(Date.now()) * 1000n },
-    { name: `wpd-temp-${Date.now()}-new` },
-    { name: "yours" },
-  ];
-  const { log } = await startFake(t, {
-    listProducers: always({ producers }),
-    deleteProducer(call: grpc.ServerUnaryCall<DeleteProducerRequest, unknown>, done: grpc.sendUnaryData<unknown>) {
-      deleted.push(call.request.name);
-      done(null, {});
-    },
-    appendStream(stream: Stream) {
-      if (deleted.length > 0) stream.write({ opened: { resume: "r" } });
-      else stream.emit("error", nodeError(grpc.status.RESOURCE_EXHAUSTED, { reason: ErrorReason.ERROR_REASON_LIMIT }));
-    },
-  });
-  await log.writer();
-  assert.deepEqual(deleted, ["wpd-temp-1000-abandoned"]);
+test("the appends of a log's handles share a writer, which is given back when it is idle", async (t) => {
+  const { client, log, events, opens, nextBatch } = await startNode(t);
+  const other = await client.openLog("orders");
+  const appends = Promise.all([log.append("a"), other.append("b")]);
+  (await nextBatch()).answer(5n);
+  assert.deepEqual(await appends, [5n, 6n]);
+  assert.equal(opens.length, 1);
+  await once(events, "finish");
+
+  const last = log.append("c");
+  const closing = client.close();
+  await assert.rejects(log.append("d"), { reason: "CLOSED" });
+  (await nextBatch()).answer(7n);
+  assert.equal(await last, 7n);
+  await closing;
+});
+
+test("an append after a failed one gets a new writer", async (t) => {
+  const { log, nextBatch } = await startNode(t);
+  const fenced = log.append("a");
+  (await nextBatch()).stream.emit("error", nodeError(grpc.status.ABORTED, { reason: ErrorReason.ERROR_REASON_FENCED, lastSequence: 0n }));
+  await assert.rejects(fenced, { name: "FencedError" });
+  const next = log.append("b");
+  (await nextBatch()).answer(1n);
+  assert.equal(await next, 1n);
+});
+
+test("a program that has appended to a log ends without close", async (t) => {
+  const { address, nextBatch } = await startNode(t);
+  const program = `
+    const { connect } = await import(process.argv[1]);
+    console.log(await (await (await connect(process.argv[2])).openLog("orders")).append("a"));`;
+  const library = new URL("../src/index.js", import.meta.url).href;
+  const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", program, library, address], { signal: t.signal });
+  (await nextBatch()).answer(5n);
+  assert.equal((await running).stdout, "5n\n");
+});
+
+test("confirm asks again until the node has decided", async (t) => {
+  const answers = [{ reason: ErrorReason.ERROR_REASON_UNAVAILABLE }, { reason: ErrorReason.ERROR_REASON_FENCED }];
+  const checkFences = (_: unknown, done: grpc.sendUnaryData<unknown>) => done(null, { failures: [{ error: answers.shift() }] });
+  const { log } = await startNode(t, { checkFences });
+  await assert.rejects((await log.writer({ term: 1n })).confirm(), { name: "FencedError" });
+});
+
+test("a node of 0.8.0 is named as the cause", async (t) => {
+  const refusal = nodeError(grpc.status.INVALID_ARGUMENT, { reason: ErrorReason.ERROR_REASON_INVALID, message: "a stream needs the name of its producer" });
+  const { client, log } = await startFake(t, { appendStream: (stream: Stream) => void stream.emit("error", refusal), createLog: always({ log: {} }) });
+  await assert.rejects(log.append("a"), { reason: "INVALID", message: /upgrade the node/ });
+  await assert.rejects(client.createLog("a", { ttlMs: 1000 }), { reason: "INVALID", message: /lacks ttlMs/ });
 });

@@ -4,7 +4,7 @@ import { Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
-import type { WriteSnapshotRequest } from "../src/generated/wpd/log/v1/transfer.js";
+import type { AppendValueRequest, WriteSnapshotRequest } from "../src/generated/wpd/log/v1/transfer.js";
 import { nodeError, startFake } from "./fake-node.js";
 
 const busy = nodeError(grpc.status.UNAVAILABLE, { reason: ErrorReason.ERROR_REASON_UNAVAILABLE });
@@ -87,3 +87,21 @@ test("an array is sent again, and can be saved twice", async (t) => {
   await log.saveSnapshot(source, 2n);
   assert.deepEqual(stored, ["abcdef", "abcdef"]);
 });
+
+for (const stored of [true, false]) {
+  test(`a value whose answer is lost is sent again only if it is not stored: ${String(stored)}`, async (t) => {
+    const epochs: (bigint | undefined)[] = [];
+    const { log } = await startFake(t, {
+      openProducer(_: unknown, done: grpc.sendUnaryData<unknown>) {
+        const isStored = stored && epochs.length > 0;
+        done(null, { producerId: 4n, epoch: BigInt(epochs.length + 1), lastSequence: isStored ? 1n : 0n, lastLsn: 8n });
+      },
+      appendValue(call: grpc.ServerReadableStream<AppendValueRequest, unknown>, done: grpc.sendUnaryData<unknown>) {
+        call.once("data", ({ producer }: AppendValueRequest) => epochs.push(producer?.epoch));
+        call.on("end", () => done(epochs.length === 1 ? { code: grpc.status.UNAVAILABLE } : null, { lsn: 9n }));
+      },
+    });
+    assert.equal(await log.appendValue("value"), stored ? 8n : 9n);
+    assert.deepEqual(epochs, stored ? [1n] : [1n, 2n]);
+  });
+}
