@@ -1,6 +1,7 @@
 """What a program does with gRPC's stubs alone, in both forms."""
 
 import asyncio
+import functools
 import queue
 import time
 
@@ -20,6 +21,7 @@ def opening(log_id: int) -> pb.AppendStreamRequest:
     return pb.AppendStreamRequest(open=pb.StreamOpen(log_id=log_id, producer="bare"))
 
 
+@functools.cache
 def batches(data: bytes, count: int, size: int) -> list[pb.AppendStreamRequest]:
     """Returns ready-made requests for a new producer."""
     entries = [pb.Entry(data=data)] * size

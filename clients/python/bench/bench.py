@@ -1,6 +1,7 @@
 """Measures both forms of the library against bare stubs, with entries of 1 KiB, at a node that it starts.
 
-Each figure is the median ratio of pairs of runs, whose order alternates. The memory figures need Linux.
+Each figure is the median ratio of pairs of runs, whose order alternates. CPU is that ratio for the time that this process
+has computed, which a busy machine disturbs less. The memory figures need Linux.
 """
 
 import argparse
@@ -9,6 +10,7 @@ import concurrent.futures
 import contextlib
 import itertools
 import multiprocessing
+import operator
 import os
 import pathlib
 import signal
@@ -143,12 +145,16 @@ class Form:
 
 def compare(title: str, unit: str, pairs: int, measure: Callable[..., float], *arguments: object) -> None:
     results: dict[bool, list[float]] = {True: [], False: []}
+    cpu: dict[bool, list[float]] = {True: [], False: []}
     for pair in range(pairs):
         for library in (True, False) if pair % 2 else (False, True):
+            start = time.process_time()
             results[library].append(measure(library, *arguments))
-    ratios = sorted(ours / theirs for ours, theirs in zip(results[True], results[False], strict=True))
+            cpu[library].append(time.process_time() - start)
+    ratios = sorted(map(operator.truediv, results[True], results[False]))
+    cpu_ratio = statistics.median(map(operator.truediv, cpu[True], cpu[False]))
     medians = f"library {statistics.median(results[True]):.2f} {unit}, stubs {statistics.median(results[False]):.2f} {unit}"
-    print(f"{title:34} {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}); {medians}", flush=True)
+    print(f"{title:34} {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}); {medians}; CPU {cpu_ratio:.2f}", flush=True)
 
 
 def resident_mib() -> float:
@@ -211,6 +217,7 @@ def main() -> None:
     parser.add_argument("--pairs", type=int, default=7)
     parser.add_argument("--batches", type=int, default=800, help=f"of {bare.BATCH_ENTRIES} entries, for a pipelined run and a replay")
     parser.add_argument("--singles", type=int, default=200, help="appends of a run that makes one at a time")
+    parser.add_argument("--only", default="", help="run only the comparisons whose title contains this text")
     flags = parser.parse_args()
     count = flags.batches * bare.BATCH_ENTRIES
     with start_node(flags.wpd) as (address, node), wpd.connect(address) as client:
@@ -218,10 +225,16 @@ def main() -> None:
         submit(stored, count, bare.BATCH_ENTRIES)
         for name, aio in ("blocking", False), ("asyncio", True):
             form = Form(address, client, aio)
-            compare(f"{name}: submit", "MB/s", flags.pairs, form.pipelined, count, 1)
-            compare(f"{name}: submit_batch", "MB/s", flags.pairs, form.pipelined, count, bare.BATCH_ENTRIES)
-            compare(f"{name}: replay", "MB/s", flags.pairs, form.replay, stored, count)
-            compare(f"{name}: one at a time, p50", "ms", flags.pairs, form.single, flags.singles)
+            for title, unit, *workload in [
+                (f"{name}: submit", "MB/s", form.pipelined, count, 1),
+                (f"{name}: submit_batch", "MB/s", form.pipelined, count, bare.BATCH_ENTRIES),
+                (f"{name}: replay", "MB/s", form.replay, stored, count),
+                (f"{name}: one at a time, p50", "ms", form.single, flags.singles),
+            ]:
+                if flags.only in title:
+                    compare(title, unit, flags.pairs, *workload)
+        if flags.only:
+            return
         print(f"a slow reader of {count >> 10} MiB grows by {in_new_process(slow_reader_growth, address, stored.name):.0f} MiB")
         print(f"a writer in an outage grows by {in_new_process(outage_growth, address, node):.0f} MiB")
 

@@ -5,9 +5,12 @@ One coroutine serves both forms: with the blocking form, its calls block and ret
 
 import asyncio
 import base64
+import collections
 import inspect
 import json
+import pathlib
 import sys
+from datetime import datetime, timedelta, timezone
 
 import wpd
 
@@ -15,6 +18,8 @@ AIO = sys.argv[1:] == ["aio"]
 objects = {}
 clients = []
 page_loops = {}
+taken = collections.Counter()  # entries, by the name of their reader
+caught_up_after = collections.defaultdict(list)
 
 
 class SourceError(Exception):
@@ -43,12 +48,45 @@ def options(request, **names):
     return result
 
 
-def extras(entry):
-    return options(entry, key=("key", decode), headers=("headers", lambda pairs: [(name, decode(text)) for name, text in pairs]))
+def duration(ms):
+    return timedelta(milliseconds=ms)
+
+
+def moment(ms):
+    return datetime.fromtimestamp(0, timezone.utc) + duration(ms)
+
+
+def headers_of(pairs):
+    return [(name, decode(text)) for name, text in pairs]
+
+
+def fields_of(entry):
+    return options(entry, data=("data", decode), key=("key", decode), headers=("headers", headers_of), tombstone="tombstone")
 
 
 def new_entries(entries):
-    return [wpd.NewEntry(decode(entry["data"]), **extras(entry)) for entry in entries]
+    return [wpd.NewEntry(**fields_of(entry)) for entry in entries]
+
+
+def compaction_of(given):
+    if isinstance(given, bool):
+        return given
+    lags = options(given, min_lag=("minLagMs", duration), max_lag=("maxLagMs", duration))
+    return wpd.Compaction(**lags, **options(given, tombstone_age=("tombstoneAgeMs", duration), dirty_ratio="dirtyRatio"))
+
+
+def settings_of(config):
+    return options(
+        config or {},
+        max_entry_bytes="maxEntryBytes",
+        retention_age=("retentionAgeMs", duration),
+        retention_bytes="retentionBytes",
+        content_type="contentType",
+        ttl=("ttlMs", duration),
+        durability="durability",
+        encrypt="encrypt",
+        compaction=("compaction", compaction_of),
+    )
 
 
 def tls_of(tls):
@@ -68,8 +106,32 @@ def show_position(position):
     }
 
 
+def show_config(config):
+    compaction = config.compaction and {
+        "tombstoneAgeMs": config.compaction.tombstone_age // duration(1),
+        "minLagMs": config.compaction.min_lag // duration(1),
+        "maxLagMs": config.compaction.max_lag // duration(1),
+        "dirtyRatio": config.compaction.dirty_ratio,
+    }
+    return {
+        "maxEntryBytes": config.max_entry_bytes,
+        "retentionAgeMs": config.retention_age // duration(1),
+        "retentionBytes": config.retention_bytes,
+        "contentType": config.content_type,
+        "ttlMs": config.ttl // duration(1),
+        "durability": config.durability,
+        "encrypt": config.encrypt,
+        "compaction": compaction,
+    }
+
+
 def show_info(info):
-    return {"name": info.name, "id": str(info.id), "firstLsn": str(info.first_lsn), "tailLsn": str(info.tail_lsn)}
+    lsns = {"firstLsn": str(info.first_lsn), "tailLsn": str(info.tail_lsn)}
+    return {"name": info.name, "id": str(info.id), **lsns, "closed": info.closed, "config": show_config(info.config)}
+
+
+def show_cursor(cursor):
+    return {"name": cursor.name, "nextLsn": str(cursor.next_lsn), "lag": str(cursor.lag), "hold": cursor.hold}
 
 
 def show_result(result):
@@ -83,6 +145,7 @@ def show_entry(entry):
         "data": encode(entry.data),
         "key": None if entry.key is None else encode(entry.key),
         "headers": [[name, encode(data)] for name, data in entry.headers],
+        "tombstone": entry.tombstone,
     }
     if isinstance(entry, wpd.PrefixEntry):
         shown |= {"log": entry.log, "logId": str(entry.log_id)}
@@ -98,11 +161,22 @@ def show_error(error):
     return {"error": shown}
 
 
-async def append(writer, request):
+async def listed(items):
+    return [item async for item in items] if AIO else list(items)
+
+
+async def begin_append(on, entry):
+    """Returns a receipt, a task or an LSN."""
+    if not isinstance(on, wpd.Log | wpd.aio.Log):
+        return await on.submit(**fields_of(entry)) if AIO else on.submit(**fields_of(entry))
+    return asyncio.create_task(on.append(**fields_of(entry))) if AIO else on.append(**fields_of(entry))
+
+
+async def append(on, request):
     receipts = []
     for entry in request["entries"]:
         try:
-            receipts.append(await value(writer.submit(decode(entry["data"]), **extras(entry))))
+            receipts.append(await begin_append(on, entry))
         except Exception as error:
             receipts.append(error)
     if request.get("wait") is False:
@@ -112,20 +186,22 @@ async def append(writer, request):
         try:
             if isinstance(receipt, Exception):
                 raise receipt
-            results.append({"lsn": str(await receipt if AIO else receipt.result())})
+            results.append({"lsn": str(receipt.result() if isinstance(receipt, wpd.Receipt) else await value(receipt))})
         except Exception as error:
             results.append(show_error(error))
     return {"results": results}
 
 
-async def take(reader, count):
-    reply = {"entries": [], "done": False}
+async def take(name, count):
+    reader = objects[name]
+    reply = {"entries": [], "done": False, "caughtUpAfter": caught_up_after[name]}
     try:
         while len(reply["entries"]) < count and not reply["done"]:
             entry = await anext(reader, None) if AIO else next(reader, None)
             if entry is None:
                 reply["done"] = True
             else:
+                taken[name] += 1
                 reply["entries"].append(show_entry(entry))
     except Exception as error:
         reply |= show_error(error)
@@ -162,18 +238,31 @@ def start_of(request):
     position = request.get("position")
     if position is not None:
         return wpd.Position(int(position["logId"]), int(position["nextLsn"]), int(position["incarnation"]), int(position["tombstonesFrom"]))
-    start = request.get("from", "earliest")
-    return int(start) if start.lstrip("-").isdecimal() else start
+    if request.get("fromTimeMs") is not None:
+        return moment(request["fromTimeMs"])
+    start = request.get("from")
+    return int(start) if start and start.lstrip("-").isdecimal() else start
+
+
+def read(log, request):
+    name = request["as"]
+    settings = options(request, cursor="cursor", end=("to", int), follow="follow", linearizable="linearizable", strict="strict")
+    settings |= options(request, last="last", until=("untilMs", moment), limit="limit", where="where", backward="backward")
+    if request.get("onCaughtUp"):
+        settings["on_caught_up"] = lambda: caught_up_after[name].append(taken[name])
+    return log.read(start_of(request), **settings, **options(request, max_value_bytes="maxValueBytes"))
 
 
 async def open_object(on, request):
     match request["op"]:
         case "connect":
             settings = options(request, token="token", tls=("tls", tls_of), timeout=("timeoutMs", lambda ms: ms / 1000))
+            settings |= options(request, token_file="tokenFile", token=("tokenFunction", lambda path: pathlib.Path(path).read_text))
             clients.append(await value((wpd.aio if AIO else wpd).connect(request["addresses"], **settings)))
             return clients[-1]
         case "createLog":
-            return await value(on.create_log(request["name"], **options(request, exist_ok="existOk", max_entry_bytes="entryBytesMax")))
+            settings = options(request, exist_ok="existOk", max_entry_bytes="entryBytesMax") | settings_of(request.get("config"))
+            return await value(on.create_log(request["name"], **settings))
         case "openLog":
             return await value(on.open_log(request["name"]))
         case "readPrefix":
@@ -185,8 +274,9 @@ async def open_object(on, request):
             )
             return await value(on.writer(**settings))
         case "read":
-            settings = options(request, cursor="cursor", end=("to", int), follow="follow", linearizable="linearizable", strict="strict")
-            return on.read(start_of(request), **settings, **options(request, max_value_bytes="maxValueBytes"))
+            return read(on, request)
+        case "fork":
+            return await value(on.fork(request["name"], **options(request, at=("at", int))))
     raise NotImplementedError(request["op"])
 
 
@@ -200,16 +290,25 @@ async def serve(request):
         return {"name": opened.name, "id": str(opened.id)} if isinstance(opened, wpd.Log | wpd.aio.Log) else {}
     match request["op"]:
         case "listLogs":
-            logs = on.list_logs(**options(request, prefix="prefix"))
-            return {"logs": [show_info(info) async for info in logs] if AIO else [show_info(info) for info in logs]}
+            return {"logs": [show_info(info) for info in await listed(on.list_logs(**options(request, prefix="prefix")))]}
         case "deleteLog":
             await value(on.delete_log(request["name"]))
+        case "closeLog":
+            await value(on.close_log(request["name"], **options(request, writer=("writer", objects.get))))
+        case "appendIfByName":
+            create = ("create", lambda given: given if isinstance(given, bool) else wpd.LogConfig(**settings_of(given)))
+            arguments = request["name"], int(request["expectedTail"]), new_entries(request["entries"])
+            return show_result(await value(on.append_if(*arguments, **options(request, id="id", create=create))))
+        case "link":
+            link, target = (on.prefix_link, request["prefix"]) if "prefix" in request else (on.link, request["name"])
+            return {"url": await value(link(request["baseUrl"], target, **options(request, lifetime=("lifetimeMs", duration))))}
         case "appendAtomic":
             parts = [
                 wpd.AtomicPart(objects[p["log"]], new_entries(p["entries"]), **options(p, expected_tail=("ifTail", int)))
                 for p in request["parts"]
             ]
-            return {"results": [show_result(result) for result in await value(on.append_atomic(parts))]}
+            results = await value(on.append_atomic(parts, **options(request, id="id", sequence=("sequence", int))))
+            return {"results": [show_result(result) for result in results]}
         case "info":
             return {"info": show_info(await value(on.info()))}
         case "tail":
@@ -217,7 +316,19 @@ async def serve(request):
         case "trim":
             await value(on.trim(int(request["beforeLsn"])))
         case "appendIf":
-            return show_result(await value(on.append_if(int(request["expectedTail"]), new_entries(request["entries"]))))
+            arguments = int(request["expectedTail"]), new_entries(request["entries"])
+            return show_result(await value(on.append_if(*arguments, **options(request, id="id"))))
+        case "appendValue":
+            settings = options(request, headers=("headers", headers_of), writer=("writer", objects.get))
+            return {"lsn": str(await value(on.append_value(chunks(request), **settings)))}
+        case "configure":
+            await value(on.configure(**settings_of(request["config"])))
+        case "listCursors":
+            return {"cursors": [show_cursor(cursor) for cursor in await listed(on.list_cursors())]}
+        case "setCursor":
+            await value(on.set_cursor(request["name"], start_of(request), **options(request, hold="hold")))
+        case "confirm":
+            await value(on.confirm())
         case "getCursor":
             return {"nextLsn": str((await value(on.get_cursor(request["name"]))).next_lsn)}
         case "commitCursor":
@@ -243,7 +354,7 @@ async def serve(request):
         case "ended":
             await value(on.wait_closed())
         case "next":
-            return await take(on, request["count"])
+            return await take(request["on"], request["count"])
         case "nextPage":
             return await take_page(on)
         case "close":

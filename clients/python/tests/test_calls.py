@@ -10,13 +10,13 @@ import subprocess
 import sys
 import threading
 import unittest
+import unittest.mock
+from datetime import timedelta
 
 import grpc
-from support import PATIENCE, SOURCE, FakeNode, abort, calls, ending_of, page, pb
+from support import OPENED, PATIENCE, SOURCE, FakeNode, abort, calls, ending_of, page, pb, store
 
 import wpd
-
-OPENED = pb.AppendStreamResponse(opened=pb.StreamOpened(log_id=7, resume="resume"))
 
 
 class Base:
@@ -25,7 +25,6 @@ class Base:
         self.endings = queue.SimpleQueue()  # an event for each call that the node leaves waiting
         self.node.handlers[calls.READ_ENTRIES] = self.follow
         self.node.handlers[calls.APPEND_STREAM] = self.never_answer
-        self.node.handlers[calls.DELETE_PRODUCER] = lambda requests, context: [pb.DeleteProducerResponse()]
 
     def hold(self, context):
         ended = ending_of(context)
@@ -40,8 +39,8 @@ class Base:
     def never_answer(self, requests, context):
         next(requests)
         yield OPENED
-        next(requests)
-        self.hold(context)
+        if next(requests, pb.AppendStreamRequest()).HasField("batch"):
+            self.hold(context)
 
     def held_call(self):
         return self.endings.get(timeout=PATIENCE)
@@ -88,7 +87,6 @@ with wpd.connect({self.node.address!r}) as client:
                     self.assertEqual(child.returncode, -signal.SIGINT)
                 finally:
                     child.kill()
-        self.assertIn(calls.DELETE_PRODUCER.path, self.node.paths)
 
     def test_a_receipt_outlasts_its_timeout(self):
         def answer_late(requests, context):
@@ -97,7 +95,7 @@ with wpd.connect({self.node.address!r}) as client:
             next(requests)
             timed_out.wait(PATIENCE)
             yield pb.AppendStreamResponse(appended=pb.StreamAppended(sequence=1, from_lsn=5))
-            self.hold(context)
+            list(requests)
 
         timed_out = threading.Event()
         self.node.handlers[calls.APPEND_STREAM] = answer_late
@@ -172,11 +170,50 @@ with wpd.connect({self.node.address!r}) as client:
         self.assertRaises(wpd.UnknownOutcomeError, log.append_if, 1, [b"x"])
         self.assertRaises(wpd.TrimmedError, log.append_if, 1, [b"x"])
 
-    def test_exist_ok_needs_no_permission_to_create(self):
-        self.node.handlers[calls.CREATE_LOG] = lambda requests, context: abort(context, grpc.StatusCode.PERMISSION_DENIED, "NOT_ALLOWED")
+    @unittest.mock.patch("wpd._session._IDLE_SECONDS", 0)
+    def test_append_gives_its_producer_back_when_it_is_idle(self):
+        def store_until_closed(requests, context):
+            if (yield from store(requests, context)):
+                given_back.release()
+
+        given_back = threading.Semaphore(0)
+        self.node.handlers[calls.APPEND_STREAM] = store_until_closed
+        log = self.open_log()
+        for _ in range(2):
+            self.assertEqual(log.append(b"x"), 1)
+            self.assertTrue(given_back.acquire(timeout=PATIENCE))
+
+    def test_a_forgotten_producer_is_replaced(self):
+        def forget(requests, context):
+            self.node.handlers[calls.APPEND_STREAM] = store
+            yield from itertools.islice(store(requests, context), 2)
+            next(requests)
+            abort(context, grpc.StatusCode.NOT_FOUND, "UNKNOWN_PRODUCER", resume="new", last_sequence=0)
+
+        self.node.handlers[calls.APPEND_STREAM] = forget
+        writer = self.open_log().writer()
+        self.assertEqual([writer.append(b"x") for _ in range(3)], [1, 1, 2])
+
+    def test_exist_ok_works_at_an_older_node(self):
+        self.node.handlers[calls.CREATE_LOG] = lambda requests, context: abort(context, grpc.StatusCode.ALREADY_EXISTS, "EXISTS")
         self.open_log()
         self.assertEqual(self.client.create_log("log", exist_ok=True).id, 7)
-        self.assertRaises(wpd.RefusedError, self.client.create_log, "log")
+        self.assertRaises(wpd.ExistsError, self.client.create_log, "log")
+
+    def test_an_older_node_ignores_nothing_silently(self):
+        log = self.open_log()
+        for call in [
+            lambda: next(log.read(backward=True)),
+            lambda: log.read(last=1),
+            lambda: next(log.read(on_caught_up=print)),
+            lambda: log.configure(ttl=timedelta(0)),
+            lambda: self.client.create_log("log", ttl=timedelta(days=1)),
+            lambda: self.client.append_if("log", 1, [b"x"], create=wpd.LogConfig(ttl=timedelta(days=1))),
+            lambda: self.client.close_log("log"),
+            lambda: log.writer(producer="p").confirm(),
+        ]:
+            with self.subTest(line=call.__code__.co_firstlineno):
+                self.assertRaisesRegex(wpd.RefusedError, "upgrade the node", call)
 
     def test_a_snapshot_source_is_read_in_the_callers_thread(self):
         def write(requests, context):
@@ -231,10 +268,12 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
                 with self.assertRaisesRegex(wpd.RefusedError, "has stopped"):
                     await later
 
+    @unittest.mock.patch("wpd._reader._LINGER_SECONDS", 0)
     async def test_a_cancelled_read_can_go_on(self):
         reader = self.log.read(follow=True)
         self.assertEqual([(await anext(reader)).lsn for _ in range(2)], [1, 2])
         waiting = asyncio.ensure_future(anext(reader))
+        await asyncio.sleep(0)
         ended = await asyncio.to_thread(self.held_call)
         waiting.cancel()
         with self.assertRaises(asyncio.CancelledError):
@@ -283,23 +322,3 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
             self.assertEqual(results[:answered], list(range(1, answered + 1)))
             self.assertEqual({type(result) for result in results[answered:]}, {wpd.FencedError})
         self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 30, "a stream was resumed")
-
-    async def test_a_writer_takes_the_place_of_an_abandoned_one(self):
-        def open_stream(requests, context):
-            next(requests)
-            if not deleted:
-                abort(context, grpc.StatusCode.RESOURCE_EXHAUSTED, "LIMIT")
-            yield OPENED
-            self.hold(context)
-
-        def delete(requests, context):
-            deleted.append(next(requests).name)
-            return [pb.DeleteProducerResponse()]
-
-        deleted = []
-        producers = [pb.Producer(name="wpd-temp-1-idle"), pb.Producer(name="wpd-temp-1-busy", time_micros=2**62), pb.Producer(name="zoo")]
-        self.node.handlers[calls.APPEND_STREAM] = open_stream
-        self.node.handlers[calls.DELETE_PRODUCER] = delete
-        self.node.handlers[calls.LIST_PRODUCERS] = lambda requests, context: [pb.ListProducersResponse(producers=producers)]
-        await self.log.writer()
-        self.assertEqual(deleted, ["wpd-temp-1-idle"])

@@ -1,5 +1,6 @@
 import ast
 import graphlib
+import importlib.util
 import inspect
 import os
 import pathlib
@@ -9,6 +10,7 @@ import sys
 import tempfile
 import unittest
 import unittest.mock
+from datetime import datetime, timedelta
 
 from support import SOURCE, FakeNode, calls, pb
 
@@ -97,6 +99,19 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
         wpd.connect(node.address, token=" secret\n").close()
         self.assertEqual(sent, ["Bearer secret"])
 
+    @unittest.skipUnless(importlib.util.find_spec("jwt"), "it needs the extra for links")
+    def test_a_link_has_the_key_that_the_secret_gives(self):
+        import jwt
+
+        node = FakeNode(self)
+        node.handlers[calls.HELLO] = lambda requests, context: [pb.HelloResponse(cluster_id="fake", signs_links=True)]
+        with wpd.connect(node.address, token="wpd_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8") as client:
+            url, _, link = client.link("http://127.0.0.1/wpd/", "chat/a+b", lifetime=timedelta(hours=1)).partition("link=")
+            self.assertRegex(client.prefix_link("http://127.0.0.1", "a+"), r"/v1/entries\?prefix=a%2B&link=")
+        self.assertEqual((url, len(node.paths)), ("http://127.0.0.1/wpd/v1/entries/chat/a%2Bb?", 2))
+        key = jwt.PyJWK({"kty": "OKP", "crv": "Ed25519", "x": "7fPKY7fSkzHzppnqHyCfbyvwVILr_SnQJmM-04f9mck"}).key
+        self.assertEqual(jwt.decode(link, key, ["EdDSA"], audience="fake")["log"], "chat/a+b")
+
     def test_a_token_without_tls_goes_only_to_the_loopback(self):
         with unittest.mock.patch("grpc.insecure_channel", side_effect=InterruptedError) as dial:  # so nothing is ever dialled
             for remote in "node.invalid:1", "192.0.2.1:1", "[2001:db8::1]:1", "127.0.0.1.invalid:1", "127.0.0.1:1,node.invalid:1":
@@ -115,7 +130,7 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
                 (ValueError, lambda: wpd.connect(node.address, token="sec\nret")),
                 (ValueError, lambda: wpd.connect(node.address, tls=wpd.TLS(ca=b"ca.pem"))),
                 (ValueError, lambda: wpd.connect(node.address, timeout=float("nan"))),
-                (ValueError, lambda: client.create_log("a//b")),
+                (TypeError, lambda: client.create_log(b"a")),
                 (TypeError, lambda: client.create_log("a", retention_age=60)),
                 (ValueError, lambda: client.append_atomic([])),
                 (ValueError, lambda: client.read_prefix("a", "")),
@@ -127,6 +142,19 @@ descriptor_pool.Default().AddSerializedFile(file.SerializeToString())
                 (ValueError, lambda: log.writer(term=2**64)),
                 (ValueError, lambda: log.read("latest")),
                 (ValueError, lambda: log.read(5, end=4)),
+                (ValueError, lambda: log.read(datetime(2030, 1, 1))),
+                (ValueError, lambda: log.read(1, last=5)),
+                (ValueError, lambda: log.read(backward=True, follow=True)),
+                (ValueError, lambda: log.read(limit=0)),
+                (ValueError, lambda: log.append(tombstone=True)),
+                (ValueError, lambda: log.append(b"x", key=b"k", tombstone=True)),
+                (ValueError, lambda: log.configure(durability="disk")),
+                (ValueError, lambda: log.configure(retention_bytes=-1)),
+                (TypeError, lambda: log.configure(compaction="yes")),
+                (TypeError, lambda: log.configure(content_type=1)),
+                (ValueError, lambda: client.prefix_link("http://127.0.0.1", "")),
+                (ValueError, lambda: client.link("http://127.0.0.1?a", "log")),
+                (wpd.RefusedError, lambda: client.link("http://127.0.0.1", "log")),
                 (TypeError, lambda: log.save_snapshot("text", 1)),
                 (wpd.DeletedError, lambda: log.read(wpd.Position(log.id + 1, 1, 0))),
             ]:

@@ -1,16 +1,11 @@
 """Programs that exit without closing their writers, and programs that fork."""
 
-import os
+import itertools
 import signal
-import subprocess
-import sys
-import tempfile
 import unittest
 
 import grpc
-from support import PATIENCE, SOURCE, FakeNode, abort, calls, ending_of, page, pb
-
-OPENED = pb.AppendStreamResponse(opened=pb.StreamOpened(log_id=7, resume="resume"))
+from support import OPENED, PATIENCE, FakeNode, abort, calls, ending_of, page, pb, run_program
 
 SUBMIT = """
 writer = wpd.connect(address, timeout=timeout).open_log("log").writer()
@@ -42,7 +37,7 @@ with wpd.connect(address) as client:
     receipt = writer.submit(b"x")
     if os.fork() == 0:
         signal.alarm(30)
-        for call in lambda: wpd.connect(address), log.tail, lambda: writer.submit(b"x"), writer.wait_closed, lambda: next(reader):
+        for call in lambda: wpd.connect(address), log.tail, writer.submit, log.append, writer.wait_closed, lambda: next(reader):
             try:
                 call()
             except wpd.RefusedError as error:
@@ -75,13 +70,12 @@ class ProcessTest(unittest.TestCase):
     def setUp(self):
         self.node = FakeNode(self)
         self.node.handlers[calls.APPEND_STREAM] = self.store
-        self.node.handlers[calls.DELETE_PRODUCER] = lambda requests, context: [pb.DeleteProducerResponse()]
         self.stored = 0
 
     def store(self, requests, context):
         next(requests)
         yield OPENED
-        for request in requests:
+        for request in itertools.takewhile(lambda request: request.HasField("batch"), requests):
             self.stored += len(request.batch.entries)
             yield pb.AppendStreamResponse(appended=pb.StreamAppended(sequence=request.batch.sequence, from_lsn=request.batch.sequence))
 
@@ -96,11 +90,7 @@ class ProcessTest(unittest.TestCase):
         abort(context, grpc.StatusCode.ABORTED, "FENCED", last_sequence=0)
 
     def run_program(self, body, timeout=PATIENCE):
-        program = f"import asyncio, os, signal, sys, wpd\naddress = {self.node.address!r}\ntimeout = {timeout}\n{body}"
-        environment = os.environ | {"PYTHONPATH": str(SOURCE)}
-        with tempfile.NamedTemporaryFile("w", suffix=".py") as file:  # a spawned child imports it
-            print(program, file=file, flush=True)
-            return subprocess.run([sys.executable, file.name], env=environment, capture_output=True, text=True, timeout=PATIENCE / 2)
+        return run_program(self.node.address, body, timeout)
 
     def test_the_exit_flushes_through_a_broken_stream(self):
         def break_once(requests, context):
@@ -160,6 +150,5 @@ class ProcessTest(unittest.TestCase):
 
         self.node.handlers[calls.READ_ENTRIES] = follow
         result = self.run_program(FORK)
-        self.assertEqual(result.stdout.split(), ["True"] * 5 + ["0", "1", "2"], result.stderr)
+        self.assertEqual(result.stdout.split(), ["True"] * 6 + ["0", "1", "2"], result.stderr)
         self.assertEqual(self.node.paths.count(calls.APPEND_STREAM.path), 1, "the parent's stream broke")
-        self.assertEqual(self.node.paths.count(calls.DELETE_PRODUCER.path), 1)

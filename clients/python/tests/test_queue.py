@@ -11,16 +11,17 @@ from wpd._runtime import Asyncio
 
 
 def fence(**details):
-    return Failure("ABORTED", "fenced", {"wpd-reason": "FENCED", "wpd-error-bin": pb.Error(**details).SerializeToString()})
+    return Failure("ABORTED", "fenced", "FENCED", pb.Error(**details))
 
 
 class QueueTest(unittest.IsolatedAsyncioTestCase):
     def start(self, cost_max=1 << 20):
-        self.queue = Queue(Asyncio.event, cost_max)
+        self.queue = Queue(Asyncio(), cost_max)
         self.attach(0, resumed=False)
 
     def attach(self, last_sequence, resumed=True):
         self.sender = Asyncio.event()
+        self.queue.detach()
         self.queue.attach(self.sender, last_sequence, resumed=resumed)
 
     async def add(self, data):
@@ -101,6 +102,19 @@ class QueueTest(unittest.IsolatedAsyncioTestCase):
         places = [*await self.send(b"a"), await self.add(b"b")]
         self.queue.end(fence().to_error("append"), fence())
         self.assertEqual(await self.verdicts(places), ["UnknownOutcomeError", "FENCED"])
+
+    async def test_a_new_producer_gets_only_what_no_earlier_stream_has_got(self):
+        for stop, sent, verdict in (False, [(1, b"b")], 9), (True, [], "STOPPED"):
+            self.start()
+            places = await self.send(b"a")
+            self.attach(0)
+            places += await self.send(b"b")
+            self.queue.renumber(0, refusal("UNKNOWN_PRODUCER", ""), stop=stop)
+            self.attach(0)
+            self.assertEqual(self.sent(), sent)
+            if sent:
+                self.queue.answer(1, 9)
+            self.assertEqual(await self.verdicts(places), ["UnknownOutcomeError", verdict])
 
     async def test_a_full_buffer_keeps_the_order_of_calls(self):
         self.start(cost_max=1000)

@@ -1,6 +1,7 @@
 """What a read asks of its node, where it starts, and whose commit moves a cursor."""
 
 import asyncio
+import contextlib
 import dataclasses
 import itertools
 import pickle
@@ -98,11 +99,22 @@ class CompleteReadTest(BlockingBase, unittest.TestCase):
 
     def test_missed_deletions_are_found_at_a_node_without_the_check(self):
         self.serve(calls.READ_ENTRIES, lambda request, context: [page(next_lsn=2), cleaned_page(2), cleaned_page(3)])
-        self.assertEqual(len(list(self.log.read())), 2)
         self.assertEqual(len(list(self.log.read(2, strict=False))), 2)
         reader = self.log.read(2)
         self.assertRaisesRegex(wpd.RefusedError, "strict=False", next, reader)
         self.assertEqual(reader.position.next_lsn, 2)
+
+    def test_a_resumed_read_has_the_rest_of_its_limit(self):
+        def read(request, context):
+            yield pb.ReadEntriesResponse(next_lsn=request.value or 9, backward=True)
+            yield page((request.value or 9) - 1, next_lsn=(request.value or 9) - 1)
+            ending_of(context).wait(PATIENCE)
+
+        self.serve(calls.READ_ENTRIES, read)
+        reader = self.log.read(backward=True, limit=2)
+        lsns = [next(iter(reader)).lsn for _ in range(2)]  # each loop has its own call
+        self.assertEqual((lsns, list(reader), reader.position.next_lsn), ([8, 7], [], 7))
+        self.assertEqual([request.limit for request in self.requests], [2, 1])
 
     def test_a_prefix_read_fails_at_missed_deletions(self):
         self.serve(calls.READ_PREFIX, lambda request, context: [pb.ReadPrefixResponse(position="p0", missed_deletions=["table"])])
@@ -222,6 +234,41 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
         await self.time_out(entries)
         self.answering.set()
         self.assertEqual([entry.lsn for entry in [*await anext(batches), await anext(entries)]], [1, 1])
+
+    async def test_polls_that_are_shorter_than_a_round_trip_get_the_entry(self):
+        def slowly(*responses):
+            def respond(request, context):
+                seen = polls
+                with polled:
+                    polled.wait_for(lambda: polls > seen + 2 or self.answering.is_set())
+                return responses
+
+            return respond
+
+        async def poll(items):
+            nonlocal polls
+            for _ in range(1000):
+                with contextlib.suppress(asyncio.TimeoutError):
+                    return await asyncio.wait_for(anext(items), 0.005)
+                with polled:
+                    polls += 1
+                    polled.notify_all()
+            self.answering.set()
+            with polled:
+                polled.notify_all()
+            self.fail("no poll has got an entry")
+
+        polls = 0
+        polled = threading.Condition()
+        large = [pb.Entry(lsn=1, value_bytes=5)]
+        self.serve(calls.OPEN_CURSOR, slowly(pb.OpenCursorResponse(cursor=pb.Cursor(name="c", next_lsn=1, epoch=1))))
+        self.serve(calls.READ_ENTRIES, slowly(pb.ReadEntriesResponse(entries=large, next_lsn=2)))
+        self.serve(calls.READ_PREFIX, slowly(pb.ReadPrefixResponse(position="p", logs=[pb.PrefixEntries(log="a", entries=large)])))
+        self.serve(calls.READ_VALUE, slowly(pb.ReadValueResponse(data=b"large")))
+        self.assertEqual((await poll(self.log.read(cursor="c"))).data, b"large")
+        self.assertEqual((await poll(self.log.read().batches()))[0].data, b"large")
+        self.assertEqual((await poll(self.client.read_prefix("a").pages())).entries[0].data, b"large")
+        self.assertEqual(len(self.requests), 7, "a call was made again")
 
     async def test_a_listing_outlasts_a_timeout(self):
         def list_logs(request, context):

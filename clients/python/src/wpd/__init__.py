@@ -5,6 +5,7 @@ import pkgutil as _pkgutil
 from . import aio
 from ._blocking import Client, Log, PrefixReader, Reader, Receipt, Snapshot, Writer, connect
 from ._client import AtomicPart
+from ._config import Compaction, LogConfig, LogInfo
 from ._errors import (
     DataLossError,
     DeletedError,
@@ -18,13 +19,15 @@ from ._errors import (
     UnknownOutcomeError,
     WpdError,
 )
-from ._values import TLS, AppendResult, Cursor, DeletedLog, Entry, LogInfo, NewEntry, Position, PrefixEntry, PrefixPage, PrefixTrim
+from ._security import TLS
+from ._values import AppendResult, Cursor, DeletedLog, Entry, NewEntry, Position, PrefixEntry, PrefixPage, PrefixTrim
 
 __all__ = [
     "TLS",
     "AppendResult",
     "AtomicPart",
     "Client",
+    "Compaction",
     "Cursor",
     "DataLossError",
     "DeletedError",
@@ -33,6 +36,7 @@ __all__ = [
     "ExistsError",
     "FencedError",
     "Log",
+    "LogConfig",
     "LogInfo",
     "NewEntry",
     "NotFoundError",

@@ -1,17 +1,15 @@
 """Appends to several logs at once."""
 
 import secrets
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 
 from ._errors import RefusedError
 from ._generated import calls, pb
 from ._nodes import Nodes, Retry
-from ._values import AppendResult
 
 ENTRIES_MAX = 100_000
 PARTS_MAX = 256
 
-_WHAT = "append atomically"
 _UNARY_BYTES_MAX = 900_000
 _PIECE_BYTES = 256 << 10
 
@@ -46,8 +44,9 @@ class AtomicAppender:
         self._nodes = nodes
         self._free: list[tuple[str, int]] = []  # ids that no call uses, with their next sequence
 
-    async def append(self, parts: Sequence[pb.AtomicPart]) -> list[AppendResult]:
-        request = pb.AppendAtomicRequest(parts=parts)
+    async def append(self, request: pb.AppendAtomicRequest) -> pb.AppendAtomicResponse:
+        if request.id:
+            return await self._send(request)
         try:
             request.id, request.sequence = self._free.pop()
         except IndexError:
@@ -59,11 +58,10 @@ class AtomicAppender:
             self._free.append(following)
             raise
         self._free.append(following)
-        return [AppendResult(part.from_lsn, part.to_lsn) for part in response.parts]
+        return response
 
     async def _send(self, request: pb.AppendAtomicRequest) -> pb.AppendAtomicResponse:
-        retry = Retry(self._nodes, _WHAT, changes=True, final=["TAIL"])
+        retry = Retry(self._nodes, "append atomically", changes=True, final=["TAIL"])
         if request.ByteSize() <= _UNARY_BYTES_MAX:
             return await retry.unary(calls.APPEND_ATOMIC, request)
-        upload = self._nodes.runtime.upload
-        return (await retry.repeat(lambda node: upload(node, calls.APPEND_ATOMIC_STREAM, _pieces(request)))).appended
+        return (await retry.repeat(lambda: retry.upload(calls.APPEND_ATOMIC_STREAM, _pieces(request)))).appended

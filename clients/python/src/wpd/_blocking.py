@@ -1,43 +1,49 @@
-"""The blocking form. Each method runs the coroutine of the same name in the caller's thread. wpd.aio has the descriptions."""
+"""The blocking form. Each method runs the coroutine of the same name in the caller's thread, and has its description."""
 
-from collections.abc import Callable, Iterable, Iterator
-from datetime import timedelta
-from typing import Any, Generic, TypeVar
+import functools
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from . import _checks as check
-from . import _client, _log, _prefix, _reader, _snapshot, _writer
-from ._client import TIMEOUT, AtomicPart
+from . import _client, _log, _log_reader, _prefix, _reader, _snapshot, _writer
+from ._client import TIMEOUT
 from ._encoding import encode_entry
-from ._log import BUFFER_BYTES, VALUE_BYTES, Start
+from ._nodes import Nodes
 from ._queue import Batch
 from ._reader import Item, Place
-from ._runtime import Blocking, iterate, run
-from ._snapshot import Source
-from ._values import TLS, AppendResult, Cursor, Entry, Headers, LogInfo, NewEntry, Position, PrefixEntry, PrefixPage
+from ._runtime import Blocking, Closable, iterate, run
+from ._security import TLS, Token, TokenFile, token_source
+from ._values import Entry, Headers, Position, PrefixEntry
 
 Self = TypeVar("Self", bound="_Closable")
-Class = TypeVar("Class", bound=type)
+P = ParamSpec("P")
+T = TypeVar("T")
+U = TypeVar("U")
 
 
-def _documented_by(core: type) -> Callable[[Class], Class]:
-    """Gives a class and its methods the docstrings of their asyncio twins, for help()."""
+def _converts(method: Callable[Concatenate[Any, P], T], convert: Callable[[T], U]) -> Callable[Concatenate[Any, P], U]:
+    """Returns a method that calls one of the asyncio form, and converts the result."""
 
-    def copy(wrapper: Class) -> Class:
-        wrapper.__doc__ = core.__doc__
-        for name, member in vars(wrapper).items():
-            if callable(member) and not name.startswith("_"):
-                member.__doc__ = getattr(core, name).__doc__
-        return wrapper
+    @functools.wraps(method)
+    def call(self: Any, /, *arguments: P.args, **options: P.kwargs) -> U:
+        return convert(method(self._core, *arguments, **options))
 
-    return copy
+    return call
+
+
+def _blocks(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]:
+    return _converts(method, run)
+
+
+def _opens(method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[T], U]) -> Callable[Concatenate[Any, P], U]:
+    return _converts(method, lambda opening: wrap(run(opening)))
 
 
 class _Closable:
-    _core: Any
+    def __init__(self, core: Any) -> None:
+        self._core = core
 
-    def close(self) -> None:
-        """Does the same as the end of a "with" block. A writer is flushed first, and so are a client's."""
-        run(self._core.close())
+    close = _blocks(Closable.close)
 
     def __enter__(self: Self) -> Self:
         run(self._core.__aenter__())
@@ -66,41 +72,33 @@ class Receipt:
         return batch.lsn + index if batch.lsn else run(batch.lsn_at(index))
 
 
-@_documented_by(_writer.Writer)
 class Writer(_Closable):
+    __doc__ = _writer.Writer.__doc__
+
     def __init__(self, core: _writer.Writer) -> None:
         self._core: _writer.Writer = core
         self._queue = core._queue
+        self.stored_at_open = core.stored_at_open
 
-    @property
-    def stored_at_open(self) -> int:
-        """How many entries the named producer had stored when this writer opened."""
-        return self._core.stored_at_open
-
-    def append(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> int:
-        return run(self._core.append(data, key=key, headers=headers))
-
-    def submit(self, data: bytes, *, key: bytes | None = None, headers: Headers = ()) -> Receipt:
-        try:
-            entry = encode_entry(data, key, headers)
+    def submit(self, data: bytes = b"", *, key: bytes | None = None, headers: Headers = (), tombstone: bool = False) -> Receipt:
+        """Is like append, but waits only for room in the buffer."""
+        try:  # a coroutine for each entry would halve the speed
+            entry = encode_entry(data, key, headers, tombstone)
             return Receipt(self._queue.offer(entry) or run(self._queue.add([entry], atomic=False)))
         except BaseException as error:
             self._core._session.not_taken(error)
             raise
 
-    def submit_batch(self, entries: Iterable[bytes | NewEntry]) -> Receipt:
-        return Receipt(run(self._core.submit_batch(entries))._place)
-
-    def flush(self) -> None:
-        run(self._core.flush())
-
-    def wait_closed(self) -> None:
-        run(self._core.wait_closed())
+    append = _blocks(_writer.Writer.append)
+    submit_batch = _opens(_writer.Writer.submit_batch, lambda receipt: Receipt(receipt._place))
+    flush = _blocks(_writer.Writer.flush)
+    confirm = _blocks(_writer.Writer.confirm)
+    trim = _blocks(_writer.Writer.trim)
+    wait_closed = _blocks(_writer.Writer.wait_closed)
 
 
 class _BaseReader(_Closable, Generic[Item, Place]):
-    def __init__(self, core: _reader.BaseReader[Item, Place]) -> None:
-        self._core: _reader.BaseReader[Item, Place] = core
+    _core: _reader.BaseReader[Item, Place]
 
     @property
     def position(self) -> Place:
@@ -123,32 +121,22 @@ class _BaseReader(_Closable, Generic[Item, Place]):
 
     def batches(self) -> Iterator[list[Item]]:
         """Iterates over lists of the entries that have arrived together."""
-        try:
-            while run(self._core._fill()):
-                yield self._core._drain()
-        finally:
-            self._core._leave()
+        return iterate(self._core.batches())
 
 
-@_documented_by(_reader.Reader)
 class Reader(_BaseReader[Entry, Position]):
-    pass
+    __doc__ = _log_reader.Reader.__doc__
 
 
-@_documented_by(_prefix.PrefixReader)
 class PrefixReader(_BaseReader[PrefixEntry, str]):
-    _core: _prefix.PrefixReader
+    __doc__ = _prefix.PrefixReader.__doc__
 
-    def pages(self) -> Iterator[PrefixPage]:
-        try:
-            while page := run(self._core._next_page()):
-                yield page
-        finally:
-            self._core._leave()
+    pages = _converts(_prefix.PrefixReader.pages, iterate)
 
 
-@_documented_by(_snapshot.Snapshot)
 class Snapshot(_Closable):
+    __doc__ = _snapshot.Snapshot.__doc__
+
     def __init__(self, core: _snapshot.Snapshot) -> None:
         self._core: _snapshot.Snapshot = core
         self.position = core.position
@@ -157,15 +145,13 @@ class Snapshot(_Closable):
     def __iter__(self) -> Iterator[bytes]:
         return iterate(self._core)
 
-    def read(self, size: int | None = -1) -> bytes:
-        return run(self._core.read(size))
-
-    def readline(self) -> bytes:
-        return run(self._core.readline())
+    read = _blocks(_snapshot.Snapshot.read)
+    readline = _blocks(_snapshot.Snapshot.readline)
 
 
-@_documented_by(_log.Log)
 class Log:
+    __doc__ = _log.Log.__doc__
+
     def __init__(self, core: _log.Log) -> None:
         self._core = core
         self.name = core.name
@@ -174,113 +160,44 @@ class Log:
     def __repr__(self) -> str:
         return repr(self._core)
 
-    def info(self, *, linearizable: bool = True) -> LogInfo:
-        return run(self._core.info(linearizable=linearizable))
-
-    def tail(self, *, linearizable: bool = True) -> int:
-        return run(self._core.tail(linearizable=linearizable))
-
-    def trim(self, before_lsn: int) -> None:
-        run(self._core.trim(before_lsn))
-
-    def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry]) -> AppendResult:
-        return run(self._core.append_if(expected_tail, entries))
-
-    def writer(
-        self,
-        *,
-        producer: str | None = None,
-        term: int | None = None,
-        stop_on_error: bool | None = None,
-        max_buffer_bytes: int = BUFFER_BYTES,
-    ) -> Writer:
-        opening = self._core.writer(producer=producer, term=term, stop_on_error=stop_on_error, max_buffer_bytes=max_buffer_bytes)
-        return Writer(run(opening.__aenter__()))
-
-    def read(
-        self,
-        start: Start = "earliest",
-        end: int | None = None,
-        *,
-        follow: bool = False,
-        linearizable: bool | None = None,
-        strict: bool = True,
-        cursor: str | None = None,
-        max_value_bytes: int = VALUE_BYTES,
-    ) -> Reader:
-        reader = self._core.read(
-            start, end, follow=follow, linearizable=linearizable, strict=strict, cursor=cursor, max_value_bytes=max_value_bytes
-        )
-        return Reader(reader)
-
-    def get_cursor(self, name: str) -> Cursor:
-        return run(self._core.get_cursor(name))
-
-    def commit_cursor(self, name: str, position: int | Position) -> None:
-        run(self._core.commit_cursor(name, position))
-
-    def delete_cursor(self, name: str) -> None:
-        run(self._core.delete_cursor(name))
-
-    def save_snapshot(
-        self, source: Source, position: int | Position, *, writer: Writer | None = None, trim: bool = False, keep: int | None = None
-    ) -> None:
-        core_writer = None if writer is None else check.instance("writer", writer, Writer)._core
-        run(self._core.save_snapshot(source, position, writer=core_writer, trim=trim, keep=keep))
-
-    def read_snapshot(self) -> Snapshot:
-        return Snapshot(run(self._core.read_snapshot().__aenter__()))
+    info = _blocks(_log.Log.info)
+    tail = _blocks(_log.Log.tail)
+    trim = _blocks(_log.Log.trim)
+    configure = _blocks(_log.Log.configure)
+    fork = _opens(_log.Log.fork, lambda core: Log(core))
+    append = _blocks(_log.Log.append)
+    append_if = _blocks(_log.Log.append_if)
+    append_value = _blocks(_log.Log.append_value)
+    writer = _opens(_log.Log.writer, Writer)
+    read = _converts(_log.Log.read, Reader)
+    get_cursor = _blocks(_log.Log.get_cursor)
+    list_cursors = _converts(_log.Log.list_cursors, iterate)
+    set_cursor = _blocks(_log.Log.set_cursor)
+    commit_cursor = _blocks(_log.Log.commit_cursor)
+    delete_cursor = _blocks(_log.Log.delete_cursor)
+    save_snapshot = _blocks(_log.Log.save_snapshot)
+    read_snapshot = _opens(_log.Log.read_snapshot, Snapshot)
 
 
-@_documented_by(_client.Client)
 class Client(_Closable):
-    def __init__(self, core: _client.Client) -> None:
-        self._core: _client.Client = core
+    __doc__ = _client.Client.__doc__
 
-    def create_log(
-        self,
-        name: str,
-        *,
-        exist_ok: bool = False,
-        retention_age: timedelta | None = None,
-        retention_bytes: int | None = None,
-        max_entry_bytes: int | None = None,
-    ) -> Log:
-        creation = self._core.create_log(
-            name, exist_ok=exist_ok, retention_age=retention_age, retention_bytes=retention_bytes, max_entry_bytes=max_entry_bytes
-        )
-        return Log(run(creation))
-
-    def open_log(self, name: str) -> Log:
-        return Log(run(self._core.open_log(name)))
-
-    def list_logs(self, prefix: str = "", *, linearizable: bool = True) -> Iterator[LogInfo]:
-        return iterate(self._core.list_logs(prefix, linearizable=linearizable))
-
-    def delete_log(self, name: str) -> None:
-        run(self._core.delete_log(name))
-
-    def append_atomic(self, parts: Iterable[AtomicPart]) -> list[AppendResult]:
-        return run(self._core.append_atomic(parts))
-
-    def read_prefix(
-        self,
-        prefix: str,
-        start: str = "earliest",
-        *,
-        follow: bool = False,
-        linearizable: bool = True,
-        strict: bool = True,
-        max_value_bytes: int = VALUE_BYTES,
-    ) -> PrefixReader:
-        reader = self._core.read_prefix(
-            prefix, start, follow=follow, linearizable=linearizable, strict=strict, max_value_bytes=max_value_bytes
-        )
-        return PrefixReader(reader)
+    create_log = _opens(_client.Client.create_log, Log)
+    open_log = _opens(_client.Client.open_log, Log)
+    list_logs = _converts(_client.Client.list_logs, iterate)
+    delete_log = _blocks(_client.Client.delete_log)
+    close_log = _blocks(_client.Client.close_log)
+    append_if = _blocks(_client.Client.append_if)
+    append_atomic = _blocks(_client.Client.append_atomic)
+    read_prefix = _converts(_client.Client.read_prefix, PrefixReader)
+    link = _blocks(_client.Client.link)
+    prefix_link = _blocks(_client.Client.prefix_link)
 
 
-def connect(addresses: str | Iterable[str], *, token: str | None = None, tls: bool | TLS = False, timeout: float = TIMEOUT) -> Client:
-    return Client(run(_client.open_client(Blocking(), addresses, token, tls, timeout)))
+def connect(
+    addresses: str | Iterable[str], *, token: Token = None, token_file: TokenFile = None, tls: bool | TLS = False, timeout: float = TIMEOUT
+) -> Client:
+    return Client(run(_client.open_client(Nodes(Blocking(), addresses, token_source(token, token_file), tls, timeout))))
 
 
 connect.__doc__ = _client.connect.__doc__

@@ -1,13 +1,11 @@
-"""Checks of arguments. Each returns its argument, or raises TypeError or ValueError."""
+"""Checks of arguments. Each raises TypeError or ValueError, or returns its argument, a time in microseconds. Nodes check all else."""
 
-import re
+from datetime import datetime, timedelta, timezone
 from typing import TypeVar
 
 T = TypeVar("T")
 
-_LOG_NAME = re.compile(r"[A-Za-z0-9._/-]{1,255}")
-_PARTITION = re.compile(r"~[0-9]+\Z")
-_CURSOR_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]{0,127}")
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 def instance(name: str, value: object, kind: type[T]) -> T:
@@ -39,23 +37,27 @@ def binary(name: str, value: object) -> bytes:
     return bytes(value)
 
 
-def log_name(name: str) -> str:
-    valid = _LOG_NAME.fullmatch(instance("a log's name", name, str)) and not {"", ".", ".."} & set(name.split("/"))
-    if not valid:
-        raise ValueError(f"a log's name has 1 to 255 of A-Z a-z 0-9 . _ / -, and no part that is empty, '.' or '..'; got {name!r}")
-    return name
+def duration(name: str, value: object) -> int:
+    return integer(f"{name} in microseconds", instance(name, value, timedelta) // timedelta(microseconds=1), low=0, high=2**63 - 1)
 
 
-def log_or_partition(name: str) -> str:
-    """Also takes the name of a topic's partition, such as views~0."""
-    log_name(_PARTITION.sub("", instance("a log's name", name, str)))
-    return name
+def moment(name: str, value: object) -> int:
+    time = instance(name, value, datetime)
+    if time.utcoffset() is None:
+        raise ValueError(f"{name} must have a time zone, as in datetime.now(timezone.utc)")
+    return max((time - EPOCH) // timedelta(microseconds=1), 1)  # for a node, 0 is no time at all
 
 
-def cursor_name(name: str) -> str:
-    if not _CURSOR_NAME.fullmatch(instance("a cursor's name", name, str)):
-        raise ValueError(f"a cursor's name has 1 to 128 of A-Z a-z 0-9 . _ -, and does not begin with a dot; got {name!r}")
-    return name
+def exclusive(name: str, **others: bool) -> None:
+    for other, is_given in others.items():
+        if is_given:
+            raise ValueError(f"{name} cannot be combined with {other}")
+
+
+def name(value: str) -> str:
+    if not instance("a name", value, str):
+        raise ValueError("a name must not be empty")
+    return value
 
 
 def text(name: str, value: str, bytes_max: int) -> str:

@@ -1,26 +1,30 @@
 """The client."""
 
-import contextlib
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from types import TracebackType
 from typing import Protocol
+from urllib.parse import quote
 
-from . import _atomic
+from . import _atomic, _log
 from . import _checks as check
+from ._config import Compaction, Durability, LogConfig, LogInfo, apply_settings, log_info, require_ttl
 from ._encoding import messages
-from ._errors import NotFoundError, RefusedError
+from ._errors import ExistsError, refusal
 from ._generated import calls, pb
-from ._log import VALUE_BYTES, Log
-from ._nodes import Nodes
+from ._log import Log
+from ._nodes import Nodes, Retry
 from ._prefix import PrefixReader
-from ._runtime import Asyncio, Opening, Resumable, Runtime, is_interrupt
-from ._values import TLS, AppendResult, LogInfo, NewEntry, Position, log_info
-from ._writer import Writer
+from ._reader import VALUE_BYTES
+from ._runtime import Asyncio, Closable, Opening
+from ._security import TLS, Token, TokenFile, sign_link, token_source
+from ._values import AppendResult, NewEntry, Position
+from ._writer import AnyWriter, Writers, generation_of
 
 TIMEOUT = 60.0
+_LINK_LIFETIME = timedelta(minutes=15)
+_LINK_LIFETIME_MAX = timedelta(days=7)
 
 
 class BlockingLog(Protocol):
@@ -38,13 +42,14 @@ class AtomicPart:
     expected_tail: int | Position | None = None
 
 
-class Client:
-    """The connections to one cluster. Keep one for the whole program."""
+class Client(Closable):
+    """The connections to one cluster. Keep one for the whole program. Closing it flushes its writers, and ends all calls."""
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
-        self._writers: set[Writer] = set()
+        self._writers = Writers(nodes)
         self._atomic = _atomic.AtomicAppender(nodes)
+        self._signer = ""  # the last secret that a node has accepted for links
 
     async def create_log(
         self,
@@ -54,59 +59,70 @@ class Client:
         retention_age: timedelta | None = None,
         retention_bytes: int | None = None,
         max_entry_bytes: int | None = None,
+        content_type: str | None = None,
+        ttl: timedelta | None = None,
+        compaction: bool | Compaction | None = None,
+        durability: Durability | None = None,
+        encrypt: bool | None = None,
     ) -> Log:
-        """Creates an empty log. With exist_ok, it opens an existing one instead, which keeps its own settings."""
-        config = pb.LogConfig()
-        if retention_age is not None:
-            micros = check.instance("retention_age", retention_age, timedelta) // timedelta(microseconds=1)
-            config.retention_age_micros = check.integer("retention_age in microseconds", micros, high=2**63 - 1)
-        if retention_bytes is not None:
-            config.retention_bytes = check.integer("retention_bytes", retention_bytes)
-        if max_entry_bytes is not None:
-            config.entry_bytes_max = check.integer("max_entry_bytes", max_entry_bytes, high=8 << 20)
-        request = pb.CreateLogRequest(name=check.log_name(name), config=config)
+        """Creates an empty log with the settings of LogConfig. With exist_ok, it opens an existing one instead, which keeps its own."""
+        config = apply_settings(pb.LogConfig(), locals())
+        request = pb.CreateLogRequest(name=check.name(name), config=config, exist_ok=exist_ok)
+        what = f"create log {name!r}"
+        if ttl:
+            await require_ttl(self._nodes, what)
         try:
-            response = await self._nodes.change(f"create log {name!r}", calls.CREATE_LOG, request, final=["EXISTS"] if exist_ok else [])
-        except RefusedError as error:
-            # A token may allow to use a log, but not to create it.
-            if exist_ok and error.reason in ("EXISTS", "NOT_ALLOWED"):
-                with contextlib.suppress(NotFoundError):
-                    return await self.open_log(name)
-            raise
-        return Log(self._nodes, response.log, self._writers)
+            return Log(self._nodes, (await self._nodes.change(what, calls.CREATE_LOG, request)).log, self._writers)
+        except ExistsError:
+            if not exist_ok or encrypt:
+                raise
+        return await self.open_log(name)  # a node of 0.8.0 ignores exist_ok
 
     async def open_log(self, name: str) -> Log:
         """Returns the handle of an existing log."""
-        request = pb.GetLogRequest(name=check.log_or_partition(name), id_only=True)
+        request = pb.GetLogRequest(name=check.name(name), id_only=True)
         return Log(self._nodes, (await self._nodes.ask(f"open log {name!r}", calls.GET_LOG, request)).log, self._writers)
 
     def list_logs(self, prefix: str = "", *, linearizable: bool = True) -> AsyncIterator[LogInfo]:
         """Iterates over the logs whose names begin with prefix, by name. linearizable=False accepts an older list and older tails."""
         check.instance("prefix", prefix, str)
-        after = ""
 
-        async def rest() -> AsyncGenerator[LogInfo, None]:
-            nonlocal after
-            while True:
-                request = pb.ListLogsRequest(prefix=prefix, after=after, allow_stale=not linearizable)
-                logs = (await self._nodes.ask("list logs", calls.LIST_LOGS, request)).logs
-                if not logs:
-                    return
-                for log in logs:
-                    info = log_info(log, linearizable)
-                    after = log.name
-                    yield info
+        async def page_after(name: str) -> list[LogInfo]:
+            request = pb.ListLogsRequest(prefix=prefix, after=name, allow_stale=not linearizable)
+            return [log_info(log, linearizable) for log in (await self._nodes.ask("list logs", calls.LIST_LOGS, request)).logs]
 
-        return Resumable(rest)
+        return _log.listing(page_after)
 
     async def delete_log(self, name: str) -> None:
         """Deletes a log with its entries, cursors and snapshots."""
         log = await self.open_log(name)
         await self._nodes.remove(f"delete log {name!r}", calls.DELETE_LOG, pb.DeleteLogRequest(log_id=log.id))
 
-    async def append_atomic(self, parts: Iterable[AtomicPart]) -> list[AppendResult]:
-        """Stores the entries of all parts, or none. It returns one result for each part."""
-        encoded = []
+    async def close_log(self, name: str, *, writer: AnyWriter | None = None) -> None:
+        """Makes a log refuse all further entries, for ever. Its followers then end. An exclusive log needs its writer."""
+        log = await self.open_log(name)
+        request = pb.CloseLogRequest(log_id=log.id, generation=generation_of(writer, log.id))
+        await self._nodes.change(f"close log {name!r}", calls.CLOSE_LOG, request)
+
+    async def append_if(
+        self, name: str, expected_tail: int, entries: Iterable[bytes | NewEntry], *, id: str | None = None, create: bool | LogConfig = False
+    ) -> AppendResult:
+        """Is Log.append_if by name. With create, a missing log counts as empty, and is created if expected_tail is 1."""
+        request = pb.AppendIfRequest(log=check.name(name), if_tail=check.integer("expected_tail", expected_tail))
+        if create is not False:
+            request.create.SetInParent()
+            apply_settings(request.create, {} if create is True else vars(check.instance("create", create, LogConfig)))
+        if request.create.ttl_micros:
+            await require_ttl(self._nodes, f"create log {name!r}")
+        return await _log.append_if(self._nodes, request, entries, id)
+
+    async def append_atomic(self, parts: Iterable[AtomicPart], *, id: str | None = None, sequence: int = 0) -> list[AppendResult]:
+        """Stores the entries of all parts, or none, and returns a result for each. With the same id and sequence, so does a repeat."""
+        request = pb.AppendAtomicRequest(sequence=check.integer("sequence", sequence, low=0))
+        if id is not None:
+            request.id = check.text("id", id, 512)
+        elif sequence:
+            raise ValueError("sequence needs id")
         names = []
         for part in parts:
             handle = check.instance("a part", part, AtomicPart).log
@@ -114,11 +130,11 @@ class Client:
             if log._nodes is not self._nodes:
                 raise ValueError(f"log {log.name!r} was opened by another client")
             tail = 0 if part.expected_tail is None else log._place("expected_tail", part.expected_tail)[0]
-            encoded.append(pb.AtomicPart(log_id=log.id, if_tail=tail, entries=messages(part.entries, _atomic.ENTRIES_MAX)))
+            request.parts.add(log_id=log.id, if_tail=tail, entries=messages(part.entries, _atomic.ENTRIES_MAX))
             names.append(log.name)
-        check.integer("the number of parts", len(encoded), high=_atomic.PARTS_MAX)
+        check.integer("the number of parts", len(names), high=_atomic.PARTS_MAX)
         await self._nodes.await_tail_starts(*names)
-        return await self._atomic.append(encoded)
+        return [AppendResult(part.from_lsn, part.to_lsn) for part in (await self._atomic.append(request)).parts]
 
     def read_prefix(
         self,
@@ -136,7 +152,6 @@ class Client:
         """
         if not re.fullmatch(r"[A-Za-z0-9_-]+", check.instance("start", start, str)):
             raise ValueError(f'start must be "earliest", "tail" or the position of a prefix reader, not {start!r}')
-        check.integer("max_value_bytes", max_value_bytes, low=0)
         check.instance("prefix", prefix, str)
         request = pb.ReadPrefixRequest(prefix=prefix, from_=start, follow=follow, allow_stale=not linearizable, strict=strict)
         reader = PrefixReader(self._nodes, request, max_value_bytes)
@@ -144,25 +159,42 @@ class Client:
             reader._start_now(lambda name: name.startswith(prefix))
         return reader
 
-    async def close(self) -> None:
-        """Closes the open writers, which flushes them, and then ends all calls and connections."""
-        await self.__aexit__(None, None, None)
+    async def link(self, base_url: str, name: str, *, lifetime: timedelta | None = None) -> str:
+        """Returns a URL at which a browser can read a log, by default for 15 minutes. base_url is that of the HTTP API."""
+        return await self._link(base_url, f"/{quote(check.name(name))}?", {"log": name}, lifetime)
 
-    async def __aenter__(self) -> "Client":
-        return self
+    async def prefix_link(self, base_url: str, prefix: str, *, lifetime: timedelta | None = None) -> str:
+        """Is like link, for all logs under a prefix."""
+        return await self._link(base_url, f"?prefix={quote(check.text('prefix', prefix, 255))}&", {"prefix": prefix}, lifetime)
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        async with contextlib.AsyncExitStack() as stack:
-            stack.push_async_callback(self._nodes.close)
-            for writer in list(self._writers):
-                if is_interrupt(error):
-                    stack.push_async_callback(writer._abort)
-                else:
-                    stack.push_async_exit(writer)
+    async def _link(self, base_url: str, target: str, scope: dict[str, str], lifetime: timedelta | None) -> str:
+        if not re.fullmatch(r"https?://[^\s/?#]+[^\s?#]*", check.instance("base_url", base_url, str)):
+            raise ValueError("base_url must be http://HOST or https://HOST, perhaps with a path, and without a query")
+        lifetime = _LINK_LIFETIME if lifetime is None else check.instance("lifetime", lifetime, timedelta)
+        if not timedelta(0) < lifetime <= _LINK_LIFETIME_MAX:
+            raise ValueError(f"lifetime must be above 0 and at most {_LINK_LIFETIME_MAX.days} days, not {lifetime}")
+        retry = Retry(self._nodes, "make a link")
+        secret = retry.current_secret()
+        if not secret.startswith("wpd_"):
+            problem = "a link is signed with the secret of a stored token, and this client has none"
+            advice = "create a token with wpd token create, and connect with it"
+            raise refusal("INVALID", f"{problem} (OIDC, certificates and the root token cannot sign): {advice}")
+        if secret != self._signer:
+            if not (await retry.unary(calls.HELLO, pb.HelloRequest())).signs_links:
+                condition = "once all nodes run 0.9 or later and wpd cluster upgrade has raised the feature level to 9"
+                raise refusal("INVALID", f"this token cannot sign links: {condition}, create a new token with wpd token create")
+            secret = retry.secret
+            self._signer = secret
+        return f"{base_url.rstrip('/')}/v1/entries{target}link={sign_link(secret, self._nodes.cluster_id, lifetime.total_seconds(), scope)}"
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            await self._writers.__aexit__(kind, error, traceback)
+        finally:
+            await self._nodes.close()
 
 
-async def open_client(runtime: Runtime, addresses: str | Iterable[str], token: str | None, tls: bool | TLS, timeout: float) -> Client:
-    nodes = Nodes(runtime, addresses, token, tls, timeout)
+async def open_client(nodes: Nodes) -> Client:
     try:
         await nodes.greet()
     except BaseException:
@@ -172,10 +204,11 @@ async def open_client(runtime: Runtime, addresses: str | Iterable[str], token: s
 
 
 def connect(
-    addresses: str | Iterable[str], *, token: str | None = None, tls: bool | TLS = False, timeout: float = TIMEOUT
+    addresses: str | Iterable[str], *, token: Token = None, token_file: TokenFile = None, tls: bool | TLS = False, timeout: float = TIMEOUT
 ) -> Opening[Client]:
     """Connects to a cluster at any of the addresses, which are HOST:PORT. One string may have several, with commas.
 
-    A call that breaks is repeated at the next address, until it has got no further for timeout seconds.
+    A call that breaks is repeated at the next address, until it has got no further for timeout seconds. If token is a function,
+    each attempt calls it. Each also reads token_file.
     """
-    return Opening(open_client(Asyncio(), addresses, token, tls, timeout))
+    return Opening(open_client(Nodes(Asyncio(), addresses, token_source(token, token_file), tls, timeout)))

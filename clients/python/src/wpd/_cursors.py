@@ -5,9 +5,8 @@ import weakref
 
 from ._errors import NotFoundError, refusal
 from ._generated import calls, pb
+from ._log_reader import Reader
 from ._nodes import Nodes
-from ._reader import Reader
-from ._values import Cursor
 
 
 class Cursors:
@@ -39,13 +38,9 @@ class Cursors:
         request = pb.OpenCursorRequest(log_id=self._log_id, name=name, start=start)
         return (await self._nodes.ask(self._what("open", name), calls.OPEN_CURSOR, request)).cursor
 
-    async def _get(self, name: str) -> pb.Cursor:
+    async def get(self, name: str) -> pb.Cursor:
         request = pb.GetCursorRequest(log_id=self._log_id, name=name)
         return (await self._nodes.ask(self._what("get", name), calls.GET_CURSOR, request)).cursor
-
-    async def get(self, name: str) -> Cursor:
-        cursor = await self._get(name)
-        return Cursor(cursor.next_lsn, cursor.lag)
 
     async def commit(self, name: str, lsn: int, incarnation: int, opening: tuple[str, int] | None) -> None:
         """opening has the name and the epoch of the cursor whose reader gave the LSN, if that is known."""
@@ -56,14 +51,14 @@ class Cursors:
     async def _implied_epoch(self, name: str) -> int:
         with self._lock:
             newest = self._newest.get(name)
-            reading = {epoch for reader, (cursor, epoch) in self._readers.items() if cursor == name and reader._download.calling}
+            reading = {epoch for reader, (cursor, epoch) in self._readers.items() if cursor == name and reader._download.stream}
         if reading - {newest}:
             problem = "a fenced reader of this Log still reads, and the commit may be its own: pass the position of the reader"
             raise refusal("FENCED", f"{self._what('commit', name)}: {problem}")
         if newest is not None:
             return newest
         try:
-            return (await self._get(name)).epoch  # to open the cursor would fence its reader
+            return (await self.get(name)).epoch  # to open the cursor would fence its reader
         except NotFoundError:
             return (await self._open(name, pb.CursorStart(from_=pb.READ_FROM_EARLIEST))).epoch
 

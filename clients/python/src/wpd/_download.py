@@ -1,5 +1,7 @@
 """A stream of responses that outlives its calls."""
 
+import math
+import time
 from collections.abc import Callable
 from typing import Generic
 
@@ -16,32 +18,29 @@ class Download(Generic[Request, Response]):
     def __init__(
         self, nodes: Nodes, what: str, method: Method[Request, Response], request: Callable[[], Request], *, patient: bool = False
     ) -> None:
-        self._runtime = nodes.runtime
         self._retry = Retry(nodes, what)
         self._method = method
         self._request = request
-        self._patient = patient
-        self._stream: Stream[Response] | None = None
+        self._patient = patient  # it outlasts any outage
         self._closed = False
+        self.stream: Stream[Response] | None = None
+        self.timed = not patient  # a silent node fails it
         self.responses = 0  # of the present call
-
-    @property
-    def calling(self) -> bool:
-        return self._stream is not None
 
     async def receive(self) -> Response | None:
         """Returns None once it is closed, or when a call ends with OK. After that, or after an error, it makes a new call."""
+        since = time.monotonic() if self.timed else math.inf
         while not self._closed:
-            stream = self._stream
-            if stream is None or _process.forked:  # in a fork, node() raises
-                stream = self._runtime.download(self._retry.node(), self._method, self._request())
-                self._stream = stream
-                self.responses = 0
-                continue  # close() may have missed it
+            stream = self.stream
             try:
-                response = await stream.receive()
+                if stream is None or _process.forked:  # in a fork, open() raises
+                    self.stream = self._retry.open(self._method, self._request().SerializeToString())
+                    self.responses = 0
+                    continue  # close() may have missed it
+                with self._retry.limit(stream, since):
+                    response = await stream.receive()
             except Failure as failure:
-                if stream is self._stream:  # otherwise hang_up() has caused it
+                if stream is self.stream:  # otherwise hang_up() has caused it
                     self.hang_up()
                     await self._retry.failed(failure, patient=self._patient)
                 continue
@@ -49,8 +48,7 @@ class Download(Generic[Request, Response]):
                 self.hang_up()
                 raise
             if response is None:
-                self.hang_up()
-                return None
+                break
             self.responses += 1
             # A call that always breaks after its first response gets no further, and a follower may get no other for long.
             if self.responses > 1 or self._patient:
@@ -61,8 +59,8 @@ class Download(Generic[Request, Response]):
 
     def hang_up(self) -> None:
         """Ends the present call."""
-        stream = self._stream
-        self._stream = None
+        stream = self.stream
+        self.stream = None
         if stream:
             stream.close()
 

@@ -78,6 +78,7 @@ _ADVICE = {
     "requires TLS": "pass tls=True, or tls=wpd.TLS(ca=...)",
     "certificate.verify.failed": "pass the authority that has signed the node's certificate as TLS.ca",
     "hostname verification|not in peer certificate": "connect to a name that the node's certificate has, or pass it as TLS.server_name",
+    "a stream needs the name of its producer": "upgrade the node, or give the writer a name",
     "wrong.version.number": "if the node has no TLS, leave out tls",
 }
 
@@ -88,35 +89,37 @@ def refusal(reason: str, message: str) -> RefusedError:
     return error
 
 
+def outdated_node(what: str) -> RefusedError:
+    return refusal("INVALID", f"{what}: the node's release is too old for that; upgrade the node")
+
+
+def missed_deletions(what: str, where: str) -> RefusedError:
+    """Returns the error that a node of 0.8.0 leaves to its clients."""
+    advice = "upgrade the node, build the table anew from the earliest entry, or accept that with strict=False"
+    return refusal("MISSED_DELETIONS", f"{what}: compaction has removed tombstones {where}, so the read may miss deletions; {advice}")
+
+
 class Failure(Exception):
     """A call that has ended with another status than OK. It never reaches the user."""
 
-    def __init__(self, code: str, message: str, trailers: dict[str, str | bytes]) -> None:
+    def __init__(self, code: str, message: str, reason: str = "", detail: pb.Error | None = None) -> None:
         advice = [text for cause, text in _ADVICE.items() if re.search(cause, message, re.IGNORECASE)]
         super().__init__("; ".join([message, *advice]))
         self.code = code
-        self.reason = str(trailers.get("wpd-reason", "")).removeprefix("UNSPECIFIED")
-        encoded = trailers.get("wpd-error-bin")
-        self.detail = pb.Error.FromString(encoded) if isinstance(encoded, bytes) else pb.Error()
-
-    @property
-    def broken(self) -> bool:
-        """Whether the same call may succeed later, or at another node."""
-        return self.code in _BROKEN_CODES or self.reason in ("MOVED", "ELSEWHERE")
-
-    @property
-    def unsent(self) -> bool:
-        """Whether the call has failed for lack of a connection."""
-        return self.code == "UNAVAILABLE" and str(self).startswith(_UNSENT_PREFIXES)
-
-    @property
-    def in_doubt(self) -> bool:
-        """Whether the call may have taken effect."""
-        return self.reason in ("", "UNCERTAIN", "MOVED", "STORED") and not self.unsent
+        self.reason = reason.removeprefix("UNSPECIFIED")
+        self.detail = detail or pb.Error()
+        # The same call may succeed later, or at another node.
+        self.broken = code in _BROKEN_CODES or reason in ("MOVED", "ELSEWHERE")
+        # The call has failed for lack of a connection.
+        self.unsent = code == "UNAVAILABLE" and message.startswith(_UNSENT_PREFIXES)
+        # The call may have taken effect.
+        self.in_doubt = self.reason in ("", "UNCERTAIN", "MOVED", "STORED") and not self.unsent and code != "UNIMPLEMENTED"
 
     def to_error(self, what: str) -> WpdError:
         """Returns the error for a failure that is final."""
         message = f"{what}: {self}"
+        if self.code == "UNIMPLEMENTED":
+            return outdated_node(message)
         if not self.reason:
             return UnavailableError(f"{message} (gRPC status {self.code})")
         if self.reason == "DATA_LOSS":

@@ -1,30 +1,60 @@
 """The handle of a log."""
 
+import collections
 import functools
 import uuid
-from collections.abc import AsyncIterable, Iterable
-from typing import Literal
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from datetime import datetime, timedelta
+from typing import Literal, TypeVar
 
 from . import _checks as check
-from . import _snapshot
+from . import _upload
+from ._config import Compaction, Durability, LogInfo, apply_settings, log_info, require_ttl
 from ._cursors import Cursors
-from ._encoding import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, messages
-from ._errors import refusal
+from ._encoding import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, encode_entry, message, messages
+from ._errors import RefusedError, UnknownOutcomeError, refusal
 from ._generated import calls, pb
+from ._log_reader import Reader
 from ._nodes import Nodes
-from ._queue import Queue
-from ._reader import Reader
-from ._runtime import Opening
-from ._session import Session
-from ._snapshot import Snapshot, Source
-from ._values import AppendResult, Cursor, LogInfo, NewEntry, Position, log_info
-from ._writer import Writer
+from ._reader import VALUE_BYTES
+from ._runtime import Loop, Opening
+from ._snapshot import Snapshot
+from ._upload import Source
+from ._values import AppendResult, Cursor, Headers, NewEntry, Position
+from ._writer import BUFFER_BYTES, AnyWriter, Writer, Writers, generation_of
 
-Start = Literal["earliest", "tail"] | int | Position
+Start = Literal["earliest", "tail"] | int | Position | datetime
+Named = TypeVar("Named", LogInfo, Cursor)
 
-BUFFER_BYTES = 64 << 20
-VALUE_BYTES = 64 << 20
-_PRIMARY = "wpd-primary"  # Exclusive writers fence each other anyway, so one name serves them all.
+
+def listing(page_after: Callable[[str], Awaitable[list[Named]]]) -> AsyncIterator[Named]:
+    """Iterates over all pages of a list that is sorted by name."""
+    ready: collections.deque[Named] = collections.deque()
+    after = ""
+
+    async def take() -> Named:
+        nonlocal after
+        if not ready:
+            ready.extend(await page_after(after))
+        if not ready:
+            raise StopAsyncIteration
+        after = ready[0].name
+        return ready.popleft()
+
+    return Loop(take)
+
+
+async def append_if(nodes: Nodes, request: pb.AppendIfRequest, entries: Iterable[bytes | NewEntry], id: str | None) -> AppendResult:
+    request.id = uuid.uuid4().hex if id is None else check.text("id", id, 128)
+    request.entries.extend(messages(entries, BATCH_ENTRIES_MAX))
+    check.integer("the size of the entries", request.ByteSize(), high=BATCH_BYTES_MAX)
+    await nodes.await_tail_starts(request.log)
+    try:
+        response = await nodes.change(f"append to log {request.log!r}", calls.APPEND_IF, request, final=["TAIL"])
+    except UnknownOutcomeError as error:
+        error.args = (f"{error}; a repeat is safe only if both calls have the same id argument",)
+        raise
+    return AppendResult(response.from_lsn, response.to_lsn)
 
 
 def _level(linearizable: bool | None, follow: bool) -> pb.Level:
@@ -35,10 +65,14 @@ def _level(linearizable: bool | None, follow: bool) -> pb.Level:
     return pb.Level(linearizable=True, by_default=True)
 
 
+def _cursor(cursor: pb.Cursor) -> Cursor:
+    return Cursor(cursor.next_lsn, cursor.lag, cursor.name, cursor.hold)
+
+
 class Log:
     """One log. It is bound to the log's id, so it never reaches a later log of the same name."""
 
-    def __init__(self, nodes: Nodes, log: pb.Log, writers: set[Writer]) -> None:
+    def __init__(self, nodes: Nodes, log: pb.Log, writers: Writers) -> None:
         self._nodes = nodes
         self._writers = writers
         self._cursors = Cursors(nodes, log.name, log.id)
@@ -59,6 +93,15 @@ class Log:
             raise refusal("DELETED", f"{name} is a position in the log with id {where.log_id}, but log {self.name!r} has id {self.id}")
         return where.next_lsn, where.incarnation
 
+    def _start(self, name: str, start: Start) -> pb.CursorStart:
+        if isinstance(start, datetime):
+            return pb.CursorStart(from_=pb.READ_FROM_TIME, time_micros=check.moment(name, start))
+        if not isinstance(start, str):
+            return pb.CursorStart(from_=pb.READ_FROM_LSN, value=self._place(name, start)[0])
+        if start not in ("earliest", "tail"):
+            raise ValueError(f'{name} must be "earliest", "tail", an LSN, a Position or a datetime, not {start!r}')
+        return pb.CursorStart(from_=pb.READ_FROM_TAIL if start == "tail" else pb.READ_FROM_EARLIEST)
+
     async def info(self, *, linearizable: bool = True) -> LogInfo:
         """Describes the log. linearizable=False accepts an older tail."""
         request = pb.GetLogRequest(id=self.id, allow_stale=not linearizable)
@@ -66,7 +109,7 @@ class Log:
 
     async def tail(self, *, linearizable: bool = True) -> int:
         """Returns the LSN after all entries that were acknowledged before the call. linearizable=False accepts an older one."""
-        request = pb.GetTailRequest(log_id=self.id, level=pb.Level(linearizable=linearizable, allow_stale=not linearizable))
+        request = pb.GetTailRequest(log_id=self.id, level=_level(linearizable, follow=False))
         return (await self._nodes.ask(self._what("get the tail of"), calls.GET_TAIL, request)).tail_lsn
 
     async def trim(self, before_lsn: int) -> None:
@@ -74,18 +117,58 @@ class Log:
         request = pb.TrimLogRequest(log_id=self.id, before_lsn=check.integer("before_lsn", before_lsn))
         await self._nodes.change(self._what("trim"), calls.TRIM_LOG, request)
 
-    async def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry]) -> AppendResult:
+    async def configure(
+        self,
+        *,
+        retention_age: timedelta | None = None,
+        retention_bytes: int | None = None,
+        max_entry_bytes: int | None = None,
+        content_type: str | None = None,
+        ttl: timedelta | None = None,
+        compaction: bool | Compaction | None = None,
+        durability: Durability | None = None,
+    ) -> None:
+        """Changes the settings that are given, and keeps all others. LogConfig describes them."""
+        settings = locals().copy()
+        apply_settings(pb.LogConfig(), settings)  # a wrong argument raises before any call
+        what = self._what("configure")
+        if ttl is not None:
+            await require_ttl(self._nodes, what)
+        while True:
+            log = (await self._nodes.ask(what, calls.GET_LOG, pb.GetLogRequest(id=self.id, id_only=True))).log
+            log.config.ClearField("ttl_micros")  # to set it again would count as a change
+            request = pb.ConfigureLogRequest(log_id=self.id, config_version=log.config_version, config=apply_settings(log.config, settings))
+            try:
+                await self._nodes.change(what, calls.CONFIGURE_LOG, request, final=["STALE"])
+                return
+            except RefusedError as error:
+                if error.reason != "STALE":
+                    raise
+
+    async def fork(self, name: str, *, at: int | Position | None = None) -> "Log":
+        """Creates a log that shares this one's entries before at, by default the tail. It has this one's settings."""
+        request = pb.ForkLogRequest(log_id=self.id, name=check.name(name), at_lsn=0 if at is None else self._place("at", at)[0])
+        return Log(self._nodes, (await self._nodes.change(self._what("fork"), calls.FORK_LOG, request)).log, self._writers)
+
+    async def append(self, data: bytes = b"", *, key: bytes | None = None, headers: Headers = (), tombstone: bool = False) -> int:
+        """Stores an entry once, and returns its LSN when it is durable. Concurrent calls share their writes, and keep their order."""
+        return await self._writers.append(self.name, self.id, encode_entry(data, key, headers, tombstone))
+
+    async def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry], *, id: str | None = None) -> AppendResult:
         """Stores all entries if the first gets the expected LSN, and otherwise raises TailMismatchError.
 
-        The first entry gets the header wpd.id, and wpd.count too if there are several.
+        A repeat with the same id returns the first result. The first entry gets the header wpd.id, and wpd.count too if there are several.
         """
-        tail, incarnation = self._place("expected_tail", expected_tail)
-        request = pb.AppendIfRequest(log=self.name, if_log_id=self.id, if_tail=tail, incarnation=incarnation, id=uuid.uuid4().hex)
-        request.entries.extend(messages(entries, BATCH_ENTRIES_MAX))
-        check.integer("the size of the entries", request.ByteSize(), high=BATCH_BYTES_MAX)
+        request = pb.AppendIfRequest(log=self.name, if_log_id=self.id)
+        request.if_tail, request.incarnation = self._place("expected_tail", expected_tail)
+        return await append_if(self._nodes, request, entries, id)
+
+    async def append_value(self, source: Source, *, headers: Headers = (), writer: AnyWriter | None = None) -> int:
+        """Stores up to 2 GiB as one value, whole or not at all, and returns its LSN. source and writer are as in save_snapshot."""
+        head = pb.AppendValueRequest(log_id=self.id, headers=message(b"", None, headers, False).headers)
+        head.producer.generation = generation_of(writer, self.id)
         await self._nodes.await_tail_starts(self.name)
-        response = await self._nodes.change(self._what("append to"), calls.APPEND_IF, request, final=["TAIL"])
-        return AppendResult(response.from_lsn, response.to_lsn)
+        return await _upload.append_value(self._nodes, self._what("append a value to"), head, source)
 
     def writer(
         self,
@@ -101,25 +184,18 @@ class Log:
         A term fences all other writers, unless the log has seen a higher one. With stop_on_error, no entry is stored after one
         that has failed. That is the default with a producer's name, so that the count points to the first missing entry.
         """
-        if stop_on_error is None:
-            stop_on_error = producer is not None
         opening = pb.StreamOpen(log_id=self.id)
         if term is not None:
             opening.term = check.integer("term", term)
-            opening.producer = _PRIMARY
         if producer is not None:
             opening.producer = check.text("producer", producer, 255)
-        queue = Queue(self._nodes.runtime.event, check.integer("max_buffer_bytes", max_buffer_bytes))
-        session = Session(self._nodes, self.name, opening, queue, stop_on_error=stop_on_error)
-
-        async def start() -> Writer:
-            return Writer(self._nodes, queue, session, await session.start(), self._writers)
-
-        return Opening(start())
+        if stop_on_error is None:
+            stop_on_error = producer is not None
+        return Opening(self._writers.open(self.name, opening, check.integer("max_buffer_bytes", max_buffer_bytes), stop_on_error))
 
     def read(
         self,
-        start: Start = "earliest",
+        start: Start | None = None,
         end: int | None = None,
         *,
         follow: bool = False,
@@ -127,8 +203,18 @@ class Log:
         strict: bool = True,
         cursor: str | None = None,
         max_value_bytes: int = VALUE_BYTES,
+        last: int | None = None,
+        until: datetime | None = None,
+        limit: int | None = None,
+        where: str | None = None,
+        backward: bool = False,
+        on_caught_up: Callable[[], object] | None = None,
     ) -> Reader:
-        """Returns the entries from start to before the LSN end, or to the tail. With follow, it waits at the tail.
+        """Returns the entries from start, by default "earliest", to before the LSN end, or to the tail. With follow, it waits there.
+
+        last starts so many entries before the tail. until ends before a time, and limit after so many entries. where is a filter
+        in CEL. backward returns the entries before start, by default the tail, newest first. The loop calls on_caught_up once,
+        when it has taken all entries that the log had at the start.
 
         By default, the read has all entries that were acknowledged before it, or it fails. linearizable=False accepts what the
         node knows, up to the first open transaction. True waits for open transactions without a limit, also before it follows.
@@ -137,35 +223,64 @@ class Log:
 
         With a cursor, the read starts where that is, and fences the cursor's earlier readers. A new cursor is created at start.
         """
-        level = _level(linearizable, follow)
-        request = pb.ReadEntriesRequest(log_id=self.id, follow=follow, large_values=True, level=level, strict=strict)
-        request.whole_topic = strict and "~" not in self.name
-        if start in ("earliest", "tail"):
-            request.from_ = pb.READ_FROM_TAIL if start == "tail" else pb.READ_FROM_EARLIEST
-        elif isinstance(start, str):
-            raise ValueError(f'start must be "earliest", "tail", an LSN or a Position, not {start!r}')
+        if backward:
+            check.exclusive("backward", follow=follow, cursor=cursor is not None, on_caught_up=on_caught_up is not None)
+        if last is not None:
+            check.exclusive("last", start=start is not None, backward=backward)
+            origin = pb.CursorStart(from_=pb.READ_FROM_LAST if last else pb.READ_FROM_TAIL, value=check.integer("last", last, low=0))
+        elif start is None:
+            origin = pb.CursorStart(from_=pb.READ_FROM_TAIL if backward else pb.READ_FROM_EARLIEST)
         else:
-            request.from_ = pb.READ_FROM_LSN
-            request.value, request.level.incarnation = self._place("start", start)
-        if isinstance(start, Position):
+            origin = self._start("start", start)
+        kind = (
+            pb.ReadEntriesRequest
+            if where is None
+            else functools.partial(pb.FilterEntriesRequest, where=check.instance("where", where, str))
+        )
+        request = kind(
+            log_id=self.id, follow=follow, backward=backward, large_values=True, level=_level(linearizable, follow), strict=strict
+        )
+        request.whole_topic = strict and "~" not in self.name
+        request.report_caught_up = on_caught_up is not None
+        if cursor is None:
+            request.from_ = origin.from_
+            request.value = origin.value
+            request.time_micros = origin.time_micros
+        if cursor is None and isinstance(start, Position):
             request.tombstones_from = start.tombstones_from
+            request.level.incarnation = start.incarnation
             request.level.history = start.history
         if end is not None:
-            request.to_lsn = check.integer("end", end, low=max(request.value, 1))
-        open_cursor = None
+            request.to_lsn = check.integer("end", end, low=1 if backward or last else max(origin.value, 1))
+        if until is not None:
+            request.until_micros = check.moment("until", until)
+        if limit is not None:
+            request.limit = check.integer("limit", limit)
+        reader = Reader(self._nodes, self._what("read"), request, max_value_bytes)
+        reader._on_caught_up = on_caught_up
         if cursor is not None:
-            creation = pb.CursorStart(from_=request.from_, value=request.value)
-            open_cursor = functools.partial(self._cursors.open, check.cursor_name(cursor), creation)
-            request.level.incarnation = 0
-            request.level.history = ""
-        reader = Reader(self._nodes, self._what("read"), request, check.integer("max_value_bytes", max_value_bytes, low=0), open_cursor)
-        if start == "tail":
+            reader._open_cursor = functools.partial(self._cursors.open, check.name(cursor), origin)
+        if origin.from_ in (pb.READ_FROM_TAIL, pb.READ_FROM_LAST) and not backward:
             reader._start_now(lambda name: name == self.name)
         return reader
 
     async def get_cursor(self, name: str) -> Cursor:
         """Returns where a cursor is, and fences no reader."""
-        return await self._cursors.get(check.cursor_name(name))
+        return _cursor(await self._cursors.get(check.name(name)))
+
+    def list_cursors(self) -> AsyncIterator[Cursor]:
+        """Iterates over the log's cursors, by name."""
+
+        async def page_after(name: str) -> list[Cursor]:
+            request = pb.ListCursorsRequest(log_id=self.id, after=name)
+            return list(map(_cursor, (await self._nodes.ask(self._what("list the cursors of"), calls.LIST_CURSORS, request)).cursors))
+
+        return listing(page_after)
+
+    async def set_cursor(self, name: str, to: Start, *, hold: bool | None = None) -> None:
+        """Creates a cursor or moves it anywhere, which fences its reader. With hold, its unread entries are not trimmed."""
+        request = pb.SetCursorRequest(log_id=self.id, name=check.name(name), to=self._start("to", to), hold=hold)
+        await self._nodes.change(self._what(f"set cursor {name!r} of"), calls.SET_CURSOR, request)
 
     async def commit_cursor(self, name: str, position: int | Position) -> None:
         """Moves a cursor forward to its reader's position. It raises FencedError if the cursor has got a newer reader.
@@ -174,20 +289,14 @@ class Log:
         commit fences no reader, and creates the cursor if necessary.
         """
         lsn, incarnation = self._place("position", position)
-        await self._cursors.commit(check.cursor_name(name), lsn, incarnation, position._cursor if isinstance(position, Position) else None)
+        await self._cursors.commit(check.name(name), lsn, incarnation, position._cursor if isinstance(position, Position) else None)
 
     async def delete_cursor(self, name: str) -> None:
         """Removes a cursor."""
-        await self._cursors.delete(check.cursor_name(name))
+        await self._cursors.delete(check.name(name))
 
     async def save_snapshot(
-        self,
-        source: Source | AsyncIterable[bytes],
-        position: int | Position,
-        *,
-        writer: Writer | None = None,
-        trim: bool = False,
-        keep: int | None = None,
+        self, source: Source, position: int | Position, *, writer: AnyWriter | None = None, trim: bool = False, keep: int | None = None
     ) -> None:
         """Stores the state that results from the entries before position, whole or not at all.
 
@@ -199,9 +308,8 @@ class Log:
             keep = 2 if trim else 1
         head = pb.WriteSnapshotRequest(log_id=self.id, trim=trim, keep=check.integer("keep", keep, high=8))
         head.next_lsn, head.incarnation = self._place("position", position)
-        if writer is not None:
-            head.generation = check.instance("writer", writer, Writer)._generation_in(self.id)
-        await _snapshot.save(self._nodes, self._what("save a snapshot of"), head, source)
+        head.generation = generation_of(writer, self.id)
+        await _upload.save_snapshot(self._nodes, self._what("save a snapshot of"), head, source)
 
     def read_snapshot(self) -> Opening[Snapshot]:
         """Opens the newest snapshot."""

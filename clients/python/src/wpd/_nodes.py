@@ -3,23 +3,23 @@
 import asyncio
 import contextlib
 import functools
-import ipaddress
 import logging
+import math
 import random
 import re
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable
-from typing import TypeVar
-
-import grpc
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator
+from typing import Any, TypeVar
 
 from . import _checks as check
-from . import _process
+from . import _process, _security
 from ._errors import DeletedError, Failure, NotFoundError, UnavailableError, WpdError, refusal, unknown_outcome
 from ._generated import calls, pb
 from ._method import Method, Request, Response
-from ._runtime import Node, Runtime
-from ._values import TLS
+from ._runtime import Requests, Runtime, Stream
+from ._security import TLS
+from ._watchdog import Watchdog
 
 T = TypeVar("T")
 
@@ -33,13 +33,15 @@ _CHANNEL_OPTIONS = [
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.min_reconnect_backoff_ms", _CONNECT_SECONDS * 1000),  # despite its name, the timeout of a connection attempt
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
     ("grpc.enable_retries", 0),
+    ("grpc.enable_http_proxy", 0),  # like the wpd command; otherwise https_proxy would get even the loopback's tokens
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.max_receive_message_length", 128 << 20),
     ("grpc.max_metadata_size", 64 << 10),
 ]
 _ADDRESS = re.compile(r"(\[[^\s\]]+\]|[^\s:/,]+):(\d{1,5})")
+_STREAMS_MAX = 128  # on one connection; a node allows 256 by default, and counts an ended one a little longer
+_REDIAL_SECONDS = 0.5
 _PAUSE_MIN = 0.02
 _PAUSE_MAX = 1.0
 _WARN_AFTER = 2.0
@@ -58,83 +60,81 @@ def _parse_addresses(addresses: str | Iterable[str]) -> list[str]:
     return parsed
 
 
-def _is_loopback(address: str) -> bool:
-    host = address.rpartition(":")[0].strip("[]")
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
-
-
-def _credentials(tls: TLS) -> object:
-    pems = {"ca": tls.ca, "key": tls.key, "cert": tls.cert}
-    for name, pem in pems.items():
-        if pem is not None and b"-----BEGIN " not in check.binary(f"TLS.{name}", pem):
-            raise ValueError(f"TLS.{name} must be the content of a PEM file")
-    if (tls.cert is None) != (tls.key is None):
-        raise ValueError("TLS needs both cert and key, or neither")
-    return grpc.ssl_channel_credentials(*pems.values())
+class Connection:
+    def __init__(self, address: str, channel: Any) -> None:
+        self.address = address
+        self.channel = channel
+        self.streams: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()
+        self.dialled = time.monotonic()
+        self.retired = False  # it takes no more calls
+        _process.connections.add(self)
 
 
 class Nodes:
     """All calls go to one node, until one of them breaks there."""
 
-    def __init__(self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, tls: bool | TLS, timeout: float) -> None:
+    def __init__(
+        self, runtime: Runtime, addresses: str | Iterable[str], token: Callable[[], str] | None, tls: bool | TLS, timeout: float
+    ) -> None:
         _process.begin()
         self.runtime = runtime
         self.timeout = check.seconds("timeout", timeout)
-        parsed = _parse_addresses(addresses)
-        metadata: tuple[tuple[str, str], ...] = ()
-        if token is not None:
-            token = check.instance("token", token, str).strip()
-            if not re.fullmatch(r"[!-~]+", token):
-                raise ValueError("token must be one word of printable ASCII")
-            remote = [address for address in parsed if not _is_loopback(address)]
-            if remote and tls is False:
-                raise ValueError(f"a token for {remote[0]} needs tls: without it, tokens are sent only to the loopback")
-            metadata = (("authorization", f"Bearer {token}"),)
+        self.token = token
+        self._addresses = _parse_addresses(addresses)
+        self._current = 0
+        self._connections: set[Connection] = set()
         if tls is False:
-            dial = functools.partial(runtime.grpc.insecure_channel, options=_CHANNEL_OPTIONS)
+            remote = [address for address in self._addresses if not _security.is_loopback(address)]
+            if remote and token:
+                raise ValueError(f"a token for {remote[0]} needs tls: without it, tokens are sent only to the loopback")
+            self._dial = functools.partial(runtime.grpc.insecure_channel, options=_CHANNEL_OPTIONS)
         else:
             settings = TLS() if tls is True else check.instance("tls", tls, TLS)
-            credentials = _credentials(settings)
             options: list[tuple[str, object]] = [*_CHANNEL_OPTIONS]
             if settings.server_name is not None:
                 options.append(("grpc.ssl_target_name_override", check.text("TLS.server_name", settings.server_name, 255)))
-            dial = functools.partial(runtime.grpc.secure_channel, credentials=credentials, options=options)
-        self._all = [Node(address, dial, metadata) for address in parsed]
-        self._current = 0
+            self._dial = functools.partial(runtime.grpc.secure_channel, credentials=_security.credentials(settings), options=options)
+        self.cluster_id = ""
         self.closed = False
         self.closing = runtime.event()
+        self.watchdog = Watchdog(runtime)
         # With asyncio, the tasks in which readers find their start at the tail. Each has a test for the names of its logs.
-        self.tail_starts: dict[asyncio.Task[WpdError | None], Callable[[str], bool]] = {}
+        self.tail_starts: dict[asyncio.Task[Any], Callable[[str], bool]] = {}
 
     async def greet(self) -> None:
         """Waits for a node. All later calls are refused by any other cluster, where the ids of logs mean other logs."""
         retry = Retry(self, "connect")
-        retry.timeout = min(self.timeout, _CONNECT_SECONDS + _CONNECT_SECONDS * len(self._all))
-        hello = await retry.unary(calls.HELLO, pb.HelloRequest())
-        for node in self._all:
-            node.metadata += (("wpd-cluster", hello.cluster_id),)
+        retry.timeout = min(self.timeout, _CONNECT_SECONDS + _CONNECT_SECONDS * len(self._addresses))
+        self.cluster_id = (await retry.unary(calls.HELLO, pb.HelloRequest())).cluster_id
 
-    @property
-    def current(self) -> Node:
-        return self._all[self._current]
+    def connection(self) -> Connection:
+        """Returns a connection to the current node that has room for a further stream."""
+        address = self._addresses[self._current]
+        for connection in self._connections.copy():
+            if connection.address == address and not connection.retired and len(connection.streams) < _STREAMS_MAX:
+                return connection
+        connection = Connection(address, self._dial(f"dns:///{address}"))
+        self._connections.add(connection)
+        return connection
 
-    def leave(self, node: Node) -> None:
-        if node is self.current:
-            self._current = (self._current + 1) % len(self._all)
+    async def leave(self, failed: Connection, *, unconnected: bool) -> None:
+        """Goes on to the next node. A channel without a connection is replaced, because it would look up its name ever more rarely."""
+        if failed.address == self._addresses[self._current]:
+            self._current = (self._current + 1) % len(self._addresses)
+        if unconnected and time.monotonic() > failed.dialled + _REDIAL_SECONDS:
+            failed.retired = True
+        for connection in self._connections.copy():
+            if connection.retired and not connection.streams:
+                self._connections.discard(connection)
+                await self.runtime.close(connection)
 
-    async def await_connection(self, timeout: float) -> None:
-        """Waits until the current node answers. Older releases of gRPC get on with a reconnection only during a call."""
-        with contextlib.suppress(Failure):  # the next call tells why
-            await self.runtime.unary(self.current, calls.HELLO, pb.HelloRequest(), timeout, wait=True)
-
-    async def await_tail_starts(self, *logs: str) -> None:
+    async def await_tail_starts(self, *logs: str, patient: bool = False) -> None:
         """Precedes an append to these logs. Otherwise it could overtake an earlier read from the tail, which would miss it."""
         tasks = [task for task, reads in self.tail_starts.items() if any(map(reads, logs))]
         if tasks:
-            await asyncio.wait(tasks)
+            _, pending = await asyncio.wait(tasks, timeout=None if patient else self.timeout)
+            if pending:
+                raise UnavailableError(f"append: an earlier read from the tail has not found its start for {self.timeout:g} s")
 
     async def ask(self, what: str, method: Method[Request, Response], request: Request) -> Response:
         """Makes a call that changes nothing, or whose change does not matter if the call fails."""
@@ -155,92 +155,142 @@ class Nodes:
 
     async def close(self) -> None:
         self.closed = True
-        if _process.forked:
-            return
-        self.closing.set()
-        for node in self._all:
-            for connection in node.connections:
+        if not _process.forked:
+            self.closing.set()
+            for connection in self._connections.copy():
                 await self.runtime.close(connection)
 
 
 class Retry:
-    """The attempts of one call. The client's timeout counts from the first failure after the last progress."""
+    """The attempts of one call. It fails once it has waited for the client's timeout without progress."""
 
     def __init__(self, nodes: Nodes, what: str, *, changes: bool = False, final: Collection[str] = ()) -> None:
         self._nodes = nodes
-        self._what = what
         self._changes = changes
         self._final = final
-        self._node = nodes.current
-        self._deadline: float | None = None
-        self._warn_at: float | None = None
-        self._pause = _PAUSE_MIN
-        self._cause = ""  # the last failure, with its node
+        self.cause = ""  # the last failure, with its node
+        self.what = what
         self.timeout = nodes.timeout
         self.in_doubt = False  # an attempt may have made the change
-
-    def node(self) -> Node:
-        """Returns the node for the next attempt."""
-        if _process.forked:
-            raise _process.fork_error()
-        if self._nodes.closed:
-            raise self._verdict(refusal("CLOSED", f"{self._what}: the client is closed"))
-        self._node = self._nodes.current
-        return self._node
+        self.secret = ""  # the token of the last attempt
+        self.progress()
 
     def progress(self) -> None:
-        self._deadline = None
-        self._warn_at = None
+        self.since = math.inf  # when the wait began that has met a failure
+        self._warn_at = math.inf
         self._pause = _PAUSE_MIN
+
+    def current_secret(self) -> str:
+        try:
+            return _security.secret_of(self._nodes.token()) if self._nodes.token else ""
+        except Exception as error:
+            raise self.verdict(refusal("UNAUTHENTICATED", f"{self.what}: get the token: {error}")) from error
+
+    def check_usable(self) -> None:
+        if _process.forked:
+            raise _process.fork_error()
+        self._nodes.runtime.caller()
+        if self._nodes.closed:
+            raise self.verdict(refusal("CLOSED", f"{self.what}: the client is closed"))
+
+    def open(self, method: Method[Any, Response], requests: Requests, timeout: float | None = None) -> Stream[Response]:
+        """Begins an attempt at the current node."""
+        self.check_usable()
+        nodes = self._nodes
+        self.secret = self.current_secret()
+        headers = {"wpd-cluster": nodes.cluster_id, "authorization": self.secret and f"Bearer {self.secret}"}
+        metadata = tuple((name, value) for name, value in headers.items() if value)
+        self._connection = nodes.connection()
+        return nodes.runtime.stream(self._connection, method, requests, metadata=metadata, timeout=timeout)
+
+    @contextlib.contextmanager
+    def limit(self, stream: Stream[Any], since: float | Callable[[], float]) -> Iterator[None]:
+        """Cancels the stream if a wait lasts for the timeout. since is the wait's start, or infinite while there is none."""
+        start = since if callable(since) else lambda: since
+
+        def is_overdue() -> bool:
+            return time.monotonic() > start() + self.timeout
+
+        try:
+            with self._nodes.watchdog.watch(is_overdue, stream.close):
+                yield
+        except Failure as failure:
+            self.since = min(self.since, start())
+            if failure.code == "CANCELLED" and is_overdue():
+                raise Failure("DEADLINE_EXCEEDED", "the node does not answer") from None
+            raise
 
     async def failed(self, failure: Failure, *, patient: bool = False) -> None:
         """Pauses before the next attempt, or raises the call's error. A patient call outlasts the timeout."""
         self.in_doubt = self.in_doubt or (self._changes and failure.in_doubt)
-        if not failure.broken:
-            error = failure.to_error(self._what)
-            raise (error if failure.reason in self._final else self._verdict(error)) from None
+        has_new_token = failure.reason == "UNAUTHENTICATED" and self.current_secret() != self.secret
+        if not failure.broken and not has_new_token:
+            error = failure.to_error(self.what)
+            raise (error if failure.reason in self._final else self.verdict(error)) from None
         if self._nodes.closed:
-            return  # node() raises
-        self._nodes.leave(self._node)
+            return  # open() raises
+        await self._nodes.leave(self._connection, unconnected=failure.unsent)
         now = time.monotonic()
-        if self._deadline is None:
-            self._deadline = now + self.timeout
-        if failure.code != "DEADLINE_EXCEEDED" or not self._cause:  # the timeout must not hide what a node has said
-            self._cause = f"{self._node.address}: {failure}"
-        if now >= self._deadline and not patient:
-            message = f"{self._what}: no node has served it for {self.timeout:g} s; {self._cause}"
-            raise self._verdict(UnavailableError(message)) from None
+        self.since = math.inf if patient else min(self.since, now)
+        if failure.code != "DEADLINE_EXCEEDED" or not self.cause:  # the timeout must not hide what a node has said
+            self.cause = f"{self._connection.address}: {failure}"
+        left = self.since + self.timeout - now
+        if left <= 0:
+            raise self.verdict(UnavailableError(f"{self.what}: no node has served it for {self.timeout:g} s; {self.cause}")) from None
         self._report(failure, now)
         pause = max(self._pause * random.uniform(0.5, 1), failure.detail.retry_micros / 1e6)
         self._pause = min(2 * self._pause, _PAUSE_MAX)
-        if patient:
-            self._deadline = None
-        else:
-            pause = min(pause, self._deadline - now)
-        await (self._nodes.await_connection(pause) if failure.unsent else self._nodes.closing.wait(pause))
+        await self._nodes.closing.wait(min(pause, left))
 
     def _report(self, failure: Failure, now: float) -> None:
-        if self._warn_at is None:
-            self._warn_at = now + _WARN_AFTER
-        level = logging.INFO
-        if now >= self._warn_at:
-            level = logging.WARNING
+        level = logging.WARNING if now >= self._warn_at else logging.INFO
+        if level == logging.WARNING:
             self._warn_at = now + _WARN_EVERY
-        logger.log(level, "%s: trying again after a failure at %s: %s", self._what, self._node.address, failure)
+        elif self._warn_at == math.inf:
+            self._warn_at = now + _WARN_AFTER
+        logger.log(level, "%s: trying again after a failure at %s: %s", self.what, self._connection.address, failure)
 
-    def _verdict(self, error: WpdError) -> WpdError:
+    def verdict(self, error: WpdError) -> WpdError:
         return unknown_outcome(error) if self.in_doubt else error
 
-    async def repeat(self, attempt: Callable[[Node], Awaitable[T]]) -> T:
+    async def repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
-                return await attempt(self.node())
+                return await attempt()
             except Failure as caught:
                 failure = caught
             await self.failed(failure)
 
     async def unary(self, method: Method[Request, Response], request: Request) -> Response:
-        deadline = time.monotonic() + self.timeout
-        self._deadline = deadline
-        # The last attempt gets time enough to fail for its own cause, which tells whether it was sent.
-        return await self.repeat(lambda node: self._nodes.runtime.unary(node, method, request, max(deadline - time.monotonic(), 1)))
+        return await self.repeat(lambda: self.call(method, request))
+
+    async def call(self, method: Method[Request, Response], request: Request) -> Response:
+        """Makes one attempt. The last gets time enough to fail for its own cause, which tells whether it was sent."""
+        since = min(self.since, time.monotonic())
+        timeout = max(since + self.timeout - time.monotonic(), 1)
+        try:
+            with contextlib.closing(self.open(method, request.SerializeToString(), timeout)) as stream:
+                return await _only_response(stream)
+        except Failure:
+            self.since = since
+            raise
+
+    async def upload(self, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
+        """Makes one attempt. It iterates in the caller's thread or task, and an error of the iterator cancels the call."""
+        since = math.inf
+        with contextlib.closing(self.open(method, None)) as stream, self.limit(stream, lambda: since):
+            async for request in requests:
+                since = time.monotonic()
+                if not await stream.send(request.SerializeToString()):
+                    return await _only_response(stream)
+                since = math.inf
+            since = time.monotonic()
+            await stream.send(None)
+            return await _only_response(stream)
+
+
+async def _only_response(stream: Stream[Response]) -> Response:
+    response = await stream.receive()
+    if response is None or await stream.receive() is not None:
+        raise Failure("INTERNAL", "the node has not sent exactly one response")
+    return response

@@ -1,14 +1,14 @@
 """The reader of all logs under a prefix."""
 
 import collections
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncIterator
 
 from ._download import Download
-from ._errors import DataLossError, DeletedError, TrimmedError, WpdError
+from ._errors import DataLossError, DeletedError, TrimmedError, missed_deletions
 from ._generated import calls, pb
 from ._nodes import Nodes, logger
-from ._reader import BaseReader, missed_deletions
-from ._runtime import Resumable
+from ._reader import BaseReader
+from ._runtime import Loop
 from ._values import DeletedLog, PrefixEntry, PrefixPage, PrefixTrim
 
 # A reader forgets the LSNs of the logs that have had no entry for longest, so that deleted logs do not add up.
@@ -18,87 +18,55 @@ _LAST_LSNS_MAX = 65_536
 class PrefixReader(BaseReader[PrefixEntry, str]):
     """The entries of all logs under a prefix. A log's entries are in order, and there is no order between logs.
 
-    To store a position, use pages. After a TrimmedError or a DataLossError that has resume, another loop goes on after
-    the missing entries.
+    To store a position, use pages: position moves only at the end of each. After a TrimmedError or a DataLossError that
+    has resume, another loop goes on after the missing entries.
     """
 
     def __init__(self, nodes: Nodes, request: pb.ReadPrefixRequest, max_value_bytes: int) -> None:
-        self._what = f"read prefix {request.prefix!r}"
-
-        def resumed() -> pb.ReadPrefixRequest:
-            copy = pb.ReadPrefixRequest()
-            copy.CopyFrom(request)
-            copy.from_ = self._after
-            return copy
-
-        super().__init__(nodes, Download(nodes, self._what, calls.READ_PREFIX, resumed, patient=request.follow), max_value_bytes)
-        self._strict = request.strict
-        self._before = request.from_  # the position before the last response
-        self._after = request.from_
+        what = f"read prefix {request.prefix!r}"
+        super().__init__(nodes, what, Download(nodes, what, calls.READ_PREFIX, lambda: request, patient=request.follow), max_value_bytes)
+        self._request = request  # its start is the position after the last response
+        self._before = request.from_  # the position before that
         self._caught_up = False
         self._page: PrefixPage | None = None  # of the last response, without entries, until its notices are told
         # By log id, because entries can come again after a broken call: see PrefixPage.may_repeat.
         self._last_lsns: collections.OrderedDict[int, int] = collections.OrderedDict()
 
-    @property
-    def position(self) -> str:
-        """Where to go on. It moves at the end of each page, so a read from there gets an unfinished page again."""
-        if not self._placed:
-            raise WpdError(f"{self._what}: the position is not known until the reader is entered, or iterated")
-        return self._before if self._ready or self._held or self._page else self._after
-
-    @property
-    def _placed(self) -> bool:
-        return self._after not in ("earliest", "tail")
+    def _position(self) -> str | None:
+        position = self._before if self._ready or self._held or self._page else self._request.from_
+        return None if position in ("earliest", "tail") else position
 
     def pages(self) -> AsyncIterator[PrefixPage]:
         """Iterates over pages instead of entries. A page has its position, and says which unread entries are gone.
 
         A loop over entries tells that only in a warning of the logger "wpd".
         """
-        return Resumable(self._pages)
+        return Loop(self._next_page, self._leave)
 
-    async def _pages(self) -> AsyncGenerator[PrefixPage, None]:
-        try:
-            while page := await self._next_page():
-                yield page
-        finally:
-            self._leave()
-
-    async def _next_page(self) -> PrefixPage | None:
-        """Returns None at the end. If it is interrupted, the next call goes on with the same page."""
-        await self._await_start()
-        if not (self._page or self._ready or self._held):
-            await self._or_hang_up(self._receive_page())
+    async def _next_page(self) -> PrefixPage:
+        """If it is interrupted, the next call goes on with the same page."""
+        while not self._ended and (self._held or not (self._page or self._ready)):
+            await self._step()
         if self._ended:
-            return None
+            raise StopAsyncIteration
         page = self._open_page()
-        while self._held and not self._ended:
-            if self._held[0]._message.value_bytes:
-                await self._release_value_of(page)
-            else:
-                self._ready.append(self._held.popleft())
-        if self._ended:
-            return None
         page.entries.extend(self._drain())
         self._page = None
         return page
 
-    async def _receive(self) -> None:
-        self._warn_of_missed()
-        await self._receive_page()
-        self._warn_of_missed()
-
-    async def _receive_page(self) -> None:
+    async def _step(self) -> None:
         try:
-            response: pb.ReadPrefixResponse | None = await self._download.receive()
+            await super()._step()
         except (TrimmedError, DataLossError) as gap:
-            self._after = gap.resume or self._after
+            self._request.from_ = gap.resume or self._request.from_
             raise
+
+    async def _receive(self) -> None:
+        response: pb.ReadPrefixResponse | None = await self._download.receive()
         if response is None:
             self._ended = True
             return
-        if self._strict and response.missed_deletions:
+        if self._request.strict and response.missed_deletions:
             raise missed_deletions(self._what, f"of log {response.missed_deletions[0]!r}")
         entries = []
         for run in response.logs:
@@ -106,16 +74,17 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
             log_id = run.log_id
             last = self._last_lsns.get(log_id, 0)
             entries += [PrefixEntry(message, log, log_id) for message in run.entries if message.lsn > last]
-        self._before = self._after
+        is_first = self._position() is None and not entries
+        self._before = response.position if is_first else self._request.from_
         self._page = self._page_of(response)
         self._take(entries)
         self._note_lsns(response)
-        self._after = response.position
+        self._request.from_ = response.position
         self._caught_up |= response.caught_up
 
     def _open_page(self) -> PrefixPage:
         """Returns the page of the entries that are held. If its notices were told already, the page has none."""
-        self._page = self._page or self._page_of(pb.ReadPrefixResponse(position=self._after))
+        self._page = self._page or self._page_of(pb.ReadPrefixResponse(position=self._request.from_))
         return self._page
 
     def _page_of(self, response: pb.ReadPrefixResponse) -> PrefixPage:
@@ -137,8 +106,7 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
         while len(self._last_lsns) > _LAST_LSNS_MAX:
             self._last_lsns.popitem(last=False)
 
-    def _warn_of_missed(self) -> None:
-        """Tells the notices of the page to a program that takes entries."""
+    def _notify(self) -> None:
         page = self._page
         if not page:
             return
@@ -150,22 +118,15 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
             logger.warning("%s: the position is too old to tell whether unread entries were deleted or trimmed", self._what)
         self._page = None
 
-    async def _release_value(self) -> None:
-        await self._release_value_of(self._open_page())
-        self._warn_of_missed()
-
-    async def _release_value_of(self, page: PrefixPage) -> None:
-        """Makes the large value that is held first ready. If it is gone, the page gets a notice."""
-        entry = self._held[0]
+    async def _release_value(self, entry: PrefixEntry) -> None:
+        """If the value is gone, the page gets a notice."""
         try:
-            await super()._release_value()
+            await self._read_value(entry, pb.ReadValueRequest(log_id=entry.log_id, lsn=entry.lsn))
         except TrimmedError:
-            page.trimmed.append(PrefixTrim(entry.log, entry.log_id, entry.lsn, entry.lsn + 1))
+            self._open_page().trimmed.append(PrefixTrim(entry.log, entry.log_id, entry.lsn, entry.lsn + 1))
             self._held.popleft()
         except DeletedError:
-            if DeletedLog(entry.log, entry.log_id) not in page.deleted_logs:
-                page.deleted_logs.append(DeletedLog(entry.log, entry.log_id))
+            deleted_logs = self._open_page().deleted_logs
+            if DeletedLog(entry.log, entry.log_id) not in deleted_logs:
+                deleted_logs.append(DeletedLog(entry.log, entry.log_id))
             self._held.popleft()
-
-    def _value_request(self, entry: PrefixEntry) -> pb.ReadValueRequest:
-        return pb.ReadValueRequest(log_id=entry.log_id, lsn=entry.lsn)

@@ -23,17 +23,10 @@ class Session(Protocol):
     def disown(self, error: RefusedError, /) -> None: ...
 
 
-class Connection(Protocol):
-    """A connection with its open calls, which a fork must not free."""
-
-    streams: weakref.WeakSet[Any]
-    short_calls: weakref.WeakSet[Any]
-
-
 forked = False  # this process is a fork of one that had connected, so it must not touch gRPC
 sessions: set[Session] = set()  # of the writers that are not closed
 unconfirmed = False  # a writer has reported entries that may not be stored
-connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+connections: weakref.WeakSet[Any] = weakref.WeakSet()  # each has its open streams
 
 _REPORT_SECONDS = 1
 
@@ -85,7 +78,7 @@ def _after_fork() -> None:
     forked = True
     unconfirmed = False
     # To free a call or a channel would end it on the parent's socket. Only a leaked reference outlasts the exit.
-    inherited = [(connection, *connection.streams, *connection.short_calls) for connection in connections]
+    inherited = [(connection, *connection.streams) for connection in connections]
     ctypes.pythonapi.Py_IncRef(ctypes.py_object(inherited))
     while sessions:
         sessions.pop().disown(fork_error())

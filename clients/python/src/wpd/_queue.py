@@ -1,13 +1,14 @@
 """A writer's entries, from their submission to their verdicts. It makes no calls."""
 
 import collections
+import math
 import threading
 import time
-from collections.abc import Callable
+from typing import Any
 
 from ._encoding import BATCH_ENTRIES_MAX, encode_batch
 from ._errors import Failure, UnknownOutcomeError, WpdError, refusal, unknown_outcome
-from ._runtime import Event
+from ._runtime import Event, Runtime
 
 UNANSWERED_MAX = 64  # the log remembers the LSNs of so many batches
 BATCH_BYTES = 256 << 10
@@ -59,14 +60,14 @@ def cost_of(entries: list[bytes]) -> int:
 class Queue:
     """Safe for threads. Batches get their verdicts in order, and a batch that was sent stays unchanged until the log refuses it."""
 
-    def __init__(self, event: Callable[[], Event], cost_max: int) -> None:
-        self._event = event
+    def __init__(self, runtime: Runtime, cost_max: int) -> None:
+        self._runtime = runtime
         self._cost_max = cost_max
-        self._lock = threading.Lock()  # never held across an await
+        self._lock: Any = threading.RLock()  # never held across an await
         self._batches: collections.deque[Batch] = collections.deque()  # those without a verdict
         self._open: Batch | None = None  # the last of them, while it takes more entries
         self._cost = 0
-        self._waiting: collections.deque[Event] = collections.deque()  # for room, in the order of their calls
+        self._waiting: collections.OrderedDict[object, Event] = collections.OrderedDict()  # the callers that wait for room
         self._failed: list[Batch] = []  # since the last flush
         self._sender: Event | None = None  # wakes the sender of the present stream
         self._sent = 0  # how many of the batches that stream has
@@ -74,20 +75,33 @@ class Queue:
         self._stored = 0  # the log has the entries up to this sequence
         self._sent_earlier = 0  # earlier streams have got the entries up to this sequence
         self._resent = 0  # no new batch is sent until the batches up to this sequence are answered
-        self._refusal: WpdError | None = None  # for all new entries
+        self.refusal: WpdError | None = None  # for all new entries
         self._stop: WpdError | None = None  # the refusal at which the queue has stopped
+        self._is_attached = False  # a stream has opened
+        self.changed = time.monotonic()  # when it got an answer, or an entry while it was idle
 
     @property
     def idle(self) -> bool:
         return not self._batches
 
-    @property
-    def has_open_batch(self) -> bool:
-        return self._open is not None
+    def waiting_since(self) -> float:
+        """Returns since when a caller has waited for the node without an answer."""
+        return self.changed if self._batches or not self._is_attached else math.inf
+
+    def check_open(self) -> None:
+        if self.refusal:
+            raise self.refusal.with_traceback(None)
+
+    def _check_not_nested(self, caller: object = None) -> None:
+        """A call from a signal handler would wait for ever for the call that it has interrupted."""
+        if self._lock._is_owned() or caller in self._waiting:
+            raise RuntimeError("a signal handler cannot use the writer that it has interrupted: set a flag there, or call sys.exit")
 
     def offer(self, entry: bytes) -> tuple[Batch, int] | None:
         """Adds an entry to the open batch, if it fits there and need not wait. This is the path of most entries."""
         cost = len(entry) + ENTRY_OVERHEAD
+        if self._lock._is_owned():  # add() raises
+            return None
         with self._lock:
             batch = self._open
             if batch is None or self._waiting or self._cost + cost > self._cost_max:
@@ -102,36 +116,41 @@ class Queue:
 
     async def add(self, entries: list[bytes], *, atomic: bool) -> tuple[Batch, int]:
         """Waits for room, and adds the entries. If the wait is cancelled, they are not added."""
-        turn: Event | None = None
+        caller = self._runtime.caller()
+        self._check_not_nested(caller)
+        cost = cost_of(entries)
         try:
             while True:
                 with self._lock:
-                    if self._refusal:
-                        raise self._refusal.with_traceback(None)
-                    first_in_line = not self._waiting or self._waiting[0] is turn
-                    fits = self._cost + cost_of(entries) <= self._cost_max or not self._batches
-                    if first_in_line and fits:
-                        return self._add_locked(entries, atomic)
-                    if turn is None:
-                        turn = self._event()
-                        self._waiting.append(turn)
-                    turn.clear()
+                    self.check_open()
+                    is_first = next(iter(self._waiting), caller) == caller
+                    if is_first and (self._cost + cost <= self._cost_max or not self._batches):
+                        previous = self._open
+                        batch, index = self._add_locked(entries, cost, atomic)
+                        break
+                    turn = self._runtime.event()
+                    self._waiting[caller] = turn
                 await turn.wait()
         finally:
-            if turn:
-                with self._lock:
-                    self._waiting.remove(turn)
+            with self._lock:
+                if self._waiting.pop(caller, None):
                     self._wake_waiting_locked()
+        # A loop of submissions must let the sender run before the buffer is full. But if it did so for each new batch,
+        # the sender would take that at once, with a single entry.
+        if atomic or previous not in (None, batch):
+            await self._runtime.let_others_run()
+        return batch, index
 
-    def _add_locked(self, entries: list[bytes], atomic: bool) -> tuple[Batch, int]:
-        cost = cost_of(entries)
+    def _add_locked(self, entries: list[bytes], cost: int, atomic: bool) -> tuple[Batch, int]:
         self._cost += cost
         batch = None if atomic else self._open
         if batch and batch.cost + cost <= BATCH_BYTES and len(batch.entries) < BATCH_ENTRIES_MAX:
             batch.cost += cost
             batch.entries += entries
             return batch, len(batch.entries) - 1
-        batch = Batch(entries, self._event(), atomic=atomic)
+        if not self._batches:
+            self.changed = time.monotonic()
+        batch = Batch(entries, self._runtime.event(), atomic=atomic)
         self._open = None  # Ctrl-C between these steps must not leave an earlier batch open
         self._batches.append(batch)
         self._open = None if atomic else batch
@@ -140,7 +159,7 @@ class Queue:
 
     def _wake_waiting_locked(self) -> None:
         if self._waiting:
-            self._waiting[0].set()
+            next(iter(self._waiting.values())).set()
 
     def _wake_sender_locked(self) -> None:
         if self._sender and self._sent < min(len(self._batches), UNANSWERED_MAX):
@@ -148,6 +167,7 @@ class Queue:
 
     async def drain(self, timeout: float | None = None) -> bool:
         """Waits for the verdicts of all batches so far. Returns False if the timeout has passed first."""
+        self._check_not_nested()
         with self._lock:
             last = self._batches[-1] if self._batches else None
             self._wake_sender_locked()
@@ -177,14 +197,16 @@ class Queue:
                 self._next_sequence = last_sequence + 1
                 self._resent = 0
             self._stored = last_sequence
-            self._sent_earlier = self._next_sequence - 1
+            self._is_attached = True
             self._sender = sender
             self._sent = 0
             self._wake_sender_locked()
 
     def detach(self) -> None:
+        """Precedes the opening of a stream, and makes all that was sent count as sent on an earlier one."""
         with self._lock:
             self._sender = None
+            self._sent_earlier = self._next_sequence - 1
 
     def take(self, sender: Event) -> bytes | None:
         """Returns the next request for a stream, if one may be sent."""
@@ -208,6 +230,7 @@ class Queue:
             if not self._sent or self._batches[0].sequence != sequence:
                 raise WpdError(f"the node has answered sequence {sequence}, which is not that of the oldest unanswered batch")
             self._sent -= 1
+            self.changed = time.monotonic()
             self._decide_locked(self._batches.popleft(), lsn, None if lsn else _lsn_lost("the log no longer remembers it"))
             self._wake_sender_locked()
 
@@ -231,31 +254,40 @@ class Queue:
         would make the log forget them. A batch of several appends is sent again in pieces, so that only the bad one fails.
         """
         with self._lock:
+            self.changed = time.monotonic()
             self._stored = last_sequence
             self._resent = last_sequence
-            self._next_sequence = last_sequence + 1
             index = next((i for i, batch in enumerate(self._batches) if batch.sequence == last_sequence + 1), None)
             if index is None:
                 raise error
-            later = [self._batches.pop() for _ in range(len(self._batches) - index)][::-1]
-            for batch in later:
-                batch.sequence = 0
-            refused = later.pop(0)
+            refused, *later = self._take_back_locked(index, last_sequence)
             if len(refused.entries) > 1 and not refused.atomic:
-                refused.pieces = [Batch([entry], self._event()) for entry in refused.entries]
+                refused.pieces = [Batch([entry], self._runtime.event()) for entry in refused.entries]
                 refused.entries = []
                 refused.done.set()
                 self._batches += refused.pieces + later
-            elif stop:
-                stopped = _stopped_at(error)
-                self._refuse_new_locked(stopped)
-                self._stop = error
-                self._decide_locked(refused, 0, error)
-                for batch in later:
-                    self._decide_locked(batch, 0, stopped)
             else:
                 self._decide_locked(refused, 0, error)
-                self._batches += later
+                self._go_on_locked(later, error if stop else None)
+
+    def _take_back_locked(self, index: int, last_sequence: int) -> list[Batch]:
+        """Removes the batches from an index on, which are not stored. The next batch to be sent will follow last_sequence."""
+        self._sender = None
+        self._next_sequence = last_sequence + 1
+        batches = [self._batches.pop() for _ in range(len(self._batches) - index)][::-1]
+        for batch in batches:
+            batch.sequence = 0
+        return batches
+
+    def _go_on_locked(self, later: list[Batch], stop: WpdError | None) -> None:
+        """Puts back the batches after a failed one, or fails them too."""
+        if stop is None:
+            self._batches += later
+            return
+        self.refuse_new(_stopped_at(stop))
+        self._stop = stop
+        for batch in later:
+            self._decide_locked(batch, 0, _stopped_at(stop))
 
     @property
     def stopped(self) -> WpdError | None:
@@ -265,34 +297,33 @@ class Queue:
     def stop(self, cause: BaseException) -> None:
         """Stops at an entry that was never added, unless the queue takes no entries anyway."""
         with self._lock:
-            if not self._refusal:
+            if not self.refusal:
                 self._stop = _stopped_at(cause)
-                self._refuse_new_locked(self._stop)
+                self.refuse_new(self._stop)
 
     def disown(self, error: WpdError) -> None:
         """Ends the copy of the queue in a forked process. The parent sends the entries, and gets their errors."""
-        self._lock = threading.Lock()  # a thread of the parent may have held it
+        self._lock = threading.RLock()  # a thread of the parent may have held it
         self.refuse_new(error)
         self.end(unknown_outcome(error))
         self._failed = []
 
-    def refuse_new(self, error: WpdError) -> None:
+    def refuse_new(self, error: WpdError, *, if_idle: bool = False) -> None:
         with self._lock:
-            self._refuse_new_locked(error)
+            if self.idle or not if_idle:
+                self._open = None
+                self.refusal = self.refusal or error
+                self._wake_waiting_locked()
 
-    def _refuse_new_locked(self, error: WpdError) -> None:
-        self._open = None
-        self._refusal = self._refusal or error
-        self._wake_waiting_locked()
-
-    def restart(self, failure: Failure) -> bool:
-        """Prepares the batches for a new producer, unless the old one may have stored any."""
+    def renumber(self, last_sequence: int, error: WpdError, *, stop: bool) -> None:
+        """Prepares the batches for a new producer, but for those that the forgotten one may have stored."""
         with self._lock:
-            if any(self._may_be_stored(batch, failure) for batch in self._batches):
-                return False
-            for batch in self._batches:
-                batch.sequence = 0
-            return True
+            unknown = None
+            while self._batches and 0 < self._batches[0].sequence <= self._sent_earlier:
+                unknown = unknown_outcome(error)
+                self._decide_locked(self._batches.popleft(), 0, unknown)
+            self._resent = 0
+            self._go_on_locked(self._take_back_locked(0, last_sequence), unknown if stop else None)
 
     def _may_be_stored(self, batch: Batch, failure: Failure | None) -> bool:
         if not batch.sequence:
@@ -306,7 +337,7 @@ class Queue:
         with self._lock:
             self._sender = None
             self._sent = 0
-            self._refuse_new_locked(error)
+            self.refuse_new(error)
             stored = max(self._stored, failure.detail.last_sequence if failure else 0)
             while self._batches:
                 batch = self._batches.popleft()

@@ -6,188 +6,55 @@ complete them without an event loop, in the caller's own thread.
 
 import asyncio
 import contextlib
+import functools
 import math
 import queue
+import sys
 import threading
 import time
-import weakref
-from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
+import traceback
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from typing import Any, Generic, TypeVar
 
 import grpc
+import grpc.experimental.gevent
 
 from . import _process
 from ._errors import Failure
-from ._method import Method, Request, Response
+from ._generated import pb
+from ._method import Method, Response
 
 _STATUS_SECONDS = 1
 _CLOSE_SECONDS = 1
 _WAKE_SECONDS = 0.25
-_STREAMS_MAX = 128  # on one connection; a node allows 256 by default, and counts an ended one a little longer
+_GEVENT_THREADS = 1000  # gRPC keeps one waiting for each connection in use, and gevent allows only ten by default
 
 T = TypeVar("T")
-Closable = TypeVar("Closable", bound=contextlib.AbstractAsyncContextManager[Any])
+Self = TypeVar("Self", bound="Closable")
 
 
-class Connection:
-    def __init__(self, channel: Any) -> None:
-        self.channel = channel
-        self.streams: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()  # of readers and writers
-        self.short_calls: weakref.WeakSet[Stream[Any]] = weakref.WeakSet()  # only with asyncio
-        _process.connections.add(self)
+class Closable:
+    async def close(self) -> None:
+        """Does the same as the end of a "with" block."""
+        await self.__aexit__(None, None, None)
 
-
-class Node:
-    def __init__(self, address: str, dial: Callable[[str], Any], metadata: tuple[tuple[str, str], ...]) -> None:
-        self.address = address
-        self.metadata = metadata
-        self.connections: list[Connection] = []
-        self._dial = dial
-
-    def connection(self) -> Connection:
-        """Returns a connection that has room for a further stream."""
-        for connection in self.connections:
-            if len(connection.streams) < _STREAMS_MAX:
-                return connection
-        connection = Connection(self._dial(f"dns:///{self.address}"))
-        self.connections.append(connection)
-        return connection
-
-
-class Event(ABC):
-    @abstractmethod
-    def set(self) -> None: ...
-
-    @abstractmethod
-    def clear(self) -> None: ...
-
-    @abstractmethod
-    async def wait(self, timeout: float | None = None) -> bool:
-        """Returns False if the timeout has passed first."""
-
-
-class Stream(ABC, Generic[Response]):
-    """The responses of a call. The caller must close it, which cancels the call."""
-
-    def __init__(self, call: Any, calls: "weakref.WeakSet[Stream[Any]]") -> None:
-        self._call = call
-        self._calls = calls
-        calls.add(self)
-
-    @abstractmethod
-    async def receive(self) -> Response | None:
-        """Returns None once the call has ended with OK, and raises Failure after any other end."""
-
-    def close(self) -> None:
-        self._calls.discard(self)
-        if not _process.forked:
-            self._call.cancel()
-
-
-class Runtime(ABC):
-    """Each call raises Failure unless it ends with OK."""
-
-    grpc: Any  # the module that makes channels
-    event: Callable[[], Event]
-
-    @abstractmethod
-    async def unary(
-        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
-    ) -> Response:
-        """With wait, the call waits for a connection instead of failing without one."""
-
-    @abstractmethod
-    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]: ...
-
-    @abstractmethod
-    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
-        """Iterates in the caller's thread or task. An error of the iterator cancels the call."""
-
-    @abstractmethod
-    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
-        """Iterates over the encoded requests in the background."""
-
-    @abstractmethod
-    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
-        """Runs work in the background. The caller must keep the result until the work has ended."""
-
-    @abstractmethod
-    async def close(self, connection: Connection) -> None: ...
-
-    @abstractmethod
-    async def let_others_run(self) -> None: ...
-
-
-def _stub(kind: Any, method: Method[Request, Response]) -> Any:
-    return kind(method.path, method.request.SerializeToString, method.response.FromString)
-
-
-def _failure(error: Any) -> Failure:
-    return Failure(error.code().name, error.details() or "", dict(tuple(error.trailing_metadata() or ())))
-
-
-def _cancelled() -> Failure:
-    return Failure("CANCELLED", "the call was cancelled", {})
-
-
-def run(work: Coroutine[Any, Any, T]) -> T:
-    """Completes a coroutine that waits only through Blocking."""
-    try:
-        work.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    work.close()
-    raise RuntimeError("the blocking client cannot await: use wpd.aio.connect")
-
-
-def iterate(items: AsyncIterator[T]) -> Iterator[T]:
-    """Iterates like run()."""
-
-    async def step() -> T:
-        return await anext(items)
-
-    with contextlib.suppress(StopAsyncIteration):
-        while True:
-            yield run(step())
-
-
-class Resumable(Generic[T]):
-    """Iterates over one asynchronous generator after another. Each must go on where the last one was interrupted.
-
-    A timeout ends a generator for good, and its next step would then pass for the end of the items.
-    """
-
-    __slots__ = ("_begin", "_loop")
-
-    def __init__(self, begin: Callable[[], AsyncGenerator[T, None]]) -> None:
-        self._begin = begin
-        self._loop: Any = begin()
-
-    def __aiter__(self) -> "Resumable[T]":
+    async def __aenter__(self: Self) -> Self:
         return self
 
-    def __anext__(self) -> Coroutine[Any, Any, T]:
-        if self._loop.ag_frame is None:
-            self._loop = self._begin()
-        step: Coroutine[Any, Any, T] = self._loop.__anext__()
-        return step
-
-    async def aclose(self) -> None:
-        await self._loop.aclose()
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        raise NotImplementedError
 
 
-class Opening(Generic[Closable]):
+class Opening(Generic[Self]):
     """The result of an asyncio call that opens something. Await it, or enter it with "async with"."""
 
-    def __init__(self, opening: Coroutine[Any, Any, Closable]) -> None:
+    def __init__(self, opening: Awaitable[Self]) -> None:
         self._opening = opening
 
-    def __await__(self) -> Generator[Any, None, Closable]:
+    def __await__(self) -> Generator[Any, None, Self]:
         return self._opening.__await__()
 
-    async def __aenter__(self) -> Closable:
+    async def __aenter__(self) -> Self:
         self._opened = await self._opening
         return self._opened
 
@@ -195,23 +62,63 @@ class Opening(Generic[Closable]):
         await self._opened.__aexit__(*exception)
 
 
+class Loop(AsyncIterator[T]):
+    """An iterator that outlasts a timeout. That would end a generator, whose next step would then pass for the end of the items."""
+
+    def __init__(self, take: Callable[[], Coroutine[Any, Any, T]], leave: Callable[[], None] = lambda: None) -> None:
+        self._take = take
+        self._leave = leave
+
+    def __anext__(self) -> Coroutine[Any, Any, T]:
+        return self._take()
+
+    def __del__(self) -> None:
+        self._leave()
+
+
+def run(work: Awaitable[T]) -> T:
+    """Completes a coroutine that waits only through Blocking."""
+    steps = work.__await__()
+    try:
+        next(steps)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    steps.close()
+    raise RuntimeError("the blocking client cannot await: use wpd.aio.connect")
+
+
+def iterate(items: AsyncIterator[T]) -> Iterator[T]:
+    """Iterates like run()."""
+    with contextlib.suppress(StopAsyncIteration):
+        while True:
+            yield run(anext(items))
+
+
 def is_interrupt(error: BaseException | None) -> bool:
     """Reports whether a block is left by Ctrl-C or a cancellation, so that its cleanup must not wait for a node."""
     return isinstance(error, KeyboardInterrupt | asyncio.CancelledError)
 
 
-def _get(signals: queue.SimpleQueue[bool], timeout: float | None = None) -> bool:
-    """Waits for a signal. It wakes now and then, because a Ctrl-C that has come just before a wait does not end that."""
+def _failure(code: Any, message: str | None, metadata: Any) -> Failure:
+    trailers = dict(tuple(metadata or ()))
+    return Failure(code.name, message or "", trailers.get("wpd-reason", ""), pb.Error.FromString(trailers.get("wpd-error-bin", b"")))
+
+
+def _may_be_failed_write(failure: Failure) -> bool:
+    return failure.code == "INTERNAL" and not failure.reason
+
+
+def _get(items: queue.SimpleQueue[T], timeout: float | None = None) -> T | None:
+    """Waits for an item. It wakes now and then, because a Ctrl-C that has come just before a wait does not end that."""
     deadline = math.inf if timeout is None else time.monotonic() + timeout
     while (left := deadline - time.monotonic()) > 0:
-        try:
-            return signals.get(timeout=min(left, _WAKE_SECONDS))
-        except queue.Empty:
-            continue
-    return False
+        with contextlib.suppress(queue.Empty):
+            return items.get(timeout=min(left, _WAKE_SECONDS))
+    return None
 
 
-class _ThreadEvent(Event):
+class _ThreadEvent:
     """Cheaper than threading.Event, whose cost shows in the latency of a single append."""
 
     def __init__(self) -> None:
@@ -227,222 +134,256 @@ class _ThreadEvent(Event):
         self._is_set = False
 
     async def wait(self, timeout: float | None = None) -> bool:
+        """Returns False if the timeout has passed first."""
         waiter: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._waiters.append(waiter)  # before the flag is read, so that no set() is missed
         try:
-            return self._is_set or _get(waiter, timeout)
+            return self._is_set or _get(waiter, timeout) is not None
         finally:
             self._waiters.remove(waiter)
 
 
-class _BlockingStream(Stream[Response]):
-    async def receive(self) -> Response | None:
-        try:
-            return next(self._call, None)
-        except grpc.RpcError as error:
-            raise _failure(error) from None
-
-
-class Blocking(Runtime):
-    grpc = grpc
-    event = _ThreadEvent
-
-    async def unary(
-        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
-    ) -> Response:
-        try:
-            response: Response = _stub(node.connection().channel.unary_unary, method)(
-                request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait
-            )
-        except grpc.RpcError as error:
-            raise _failure(error) from None
-        return response
-
-    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
-        connection = node.connection()
-        return _BlockingStream(_stub(connection.channel.unary_stream, method)(request, metadata=node.metadata), connection.streams)
-
-    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
-        outbox: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
-        wanted: queue.SimpleQueue[bool] = queue.SimpleQueue()
-
-        def take() -> Request | None:
-            wanted.put(True)
-            return outbox.get()
-
-        call = _stub(node.connection().channel.stream_unary, method).future(iter(take, None), metadata=node.metadata)
-        call.add_done_callback(lambda _: wanted.put(True))
-        try:
-            async for request in requests:
-                _get(wanted)
-                if call.done():
-                    break
-                outbox.put(request)
-            outbox.put(None)
-            response: Response = call.result()
-        except grpc.RpcError as error:
-            raise _failure(error) from None
-        finally:
-            call.cancel()
-            outbox.put(None)
-        return response
-
-    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
-        connection = node.connection()
-        stub = connection.channel.stream_stream(method.path, None, method.response.FromString)
-        return _BlockingStream(stub(iterate(requests), metadata=node.metadata), connection.streams)
-
-    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
-        thread = threading.Thread(target=run, args=[work], name="wpd", daemon=True)
-        thread.start()
-        return thread
-
-    async def close(self, connection: Connection) -> None:
-        # If Ctrl-C has interrupted the start of a call, gRPC waits for that call for ever.
-        closer = threading.Thread(target=connection.channel.close, name="wpd", daemon=True)
-        try:
-            closer.start()
-        except RuntimeError:  # Python starts no threads during its exit
-            connection.channel.close()
-        else:
-            closer.join(_CLOSE_SECONDS)
-
-    async def let_others_run(self) -> None:
-        """Does nothing, because threads are preempted."""
-
-
-class _AsyncEvent(Event):
-    def __init__(self) -> None:
-        self._event = asyncio.Event()
-
-    def set(self) -> None:
-        self._event.set()
-
-    def clear(self) -> None:
-        self._event.clear()
-
-    async def wait(self, timeout: float | None = None) -> bool:
+class _AsyncEvent(asyncio.Event):
+    async def wait(self, timeout: float | None = None) -> bool:  # type: ignore[override]
         if timeout is None:
-            return await self._event.wait()
+            return await super().wait()
         # Before Python 3.12, asyncio.wait_for can swallow a cancellation.
-        waiter = asyncio.ensure_future(self._event.wait())
+        waiter = asyncio.ensure_future(super().wait())
         try:
             await asyncio.wait([waiter], timeout=timeout)
         finally:
             waiter.cancel()
-        return self._event.is_set()
+        return self.is_set()
 
 
-def _may_be_failed_write(failure: Failure) -> bool:
-    return failure.code == "INTERNAL" and not failure.reason
+Event = _ThreadEvent | _AsyncEvent
+Requests = bytes | AsyncIterator[bytes] | None
+"""The only request of a call, all of them for iteration in the background, or None if the caller sends them."""
 
 
-class _AsyncStream(Stream[Response]):
-    def __init__(self, call: Any, calls: "weakref.WeakSet[Stream[Any]]") -> None:
-        super().__init__(call, calls)
-        self._cancelled = False
+def _stub(channel: Any, method: Method[Any, Any], requests: Requests) -> Any:
+    kind = channel.unary_stream if isinstance(requests, bytes) else channel.stream_stream
+    return kind(method.path, None, method.response.FromString)
+
+
+def _in_thread(function: Callable[[], T], timeout: float | None = None) -> T | None:
+    """Calls a function where no signal handler can interrupt it. It returns None if the timeout has passed first."""
+    outcome: queue.SimpleQueue[tuple[T | None, Exception | None]] = queue.SimpleQueue()
+
+    def call() -> None:
+        try:
+            outcome.put((function(), None))
+        except Exception as error:
+            outcome.put((None, error))
+
+    try:
+        threading.Thread(target=call, name="wpd", daemon=True).start()
+    except RuntimeError:  # Python 3.12 starts no threads during its exit
+        call()
+    result, error = _get(outcome, timeout) or (None, None)
+    if error:
+        raise error
+    return result
+
+
+@contextlib.contextmanager
+def _blocking_grpc() -> Iterator[None]:
+    """Translates gRPC's errors. It also frees a lock of gRPC that Ctrl-C has left locked, which would stop all calls of the channel."""
+    try:
+        yield
+    except grpc.RpcError as error:
+        raise _failure(error.code(), error.details(), error.trailing_metadata()) from None
+    except BaseException as error:
+        if isinstance(error, ValueError) and "Cannot invoke RPC" in str(error):  # another thread has just closed the channel
+            raise Failure("UNAVAILABLE", str(error), "UNAVAILABLE") from None
+        for frame, _ in traceback.walk_tb(error.__traceback__):
+            owner: Any = frame.f_locals.get("self")
+            if isinstance(owner, threading.Condition) and owner._is_owned():  # type: ignore[attr-defined]
+                owner.release()
+        raise
+
+
+class _BlockingStream(Generic[Response]):
+    """A call, which the caller must close. Only a unary call has a timeout."""
+
+    def __init__(self, connection: Any, method: Method[Any, Response], requests: Requests, **options: Any) -> None:
+        self._streams = connection.streams
+        self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        self._wanted: queue.SimpleQueue[bool] = queue.SimpleQueue()
+        argument = iter(self._take, None) if requests is None else requests if isinstance(requests, bytes) else iterate(requests)
+        with _blocking_grpc():
+            if options["timeout"]:  # the first receive() makes the call, and needs no thread for it
+                stub = connection.channel.unary_unary(method.path, None, method.response.FromString)
+                self._call: Any = map(functools.partial(stub, **options), [requests])
+            else:  # Ctrl-C during the start would make gRPC miscount its calls, and stop serving the others
+                self._call = _in_thread(lambda: _stub(connection.channel, method, requests)(argument, **options))
+            if requests is None:
+                self._call.add_done_callback(lambda _: self._wanted.put(True))
+        self._streams.add(self)
+
+    def _take(self) -> bytes | None:
+        self._wanted.put(True)
+        return self._outbox.get()
+
+    async def send(self, request: bytes | None) -> bool:
+        """Sends a request, or with None the end of them. It returns False if the call has ended, and receive() then says why."""
+        if request is not None:
+            _get(self._wanted)
+        self._outbox.put(request)
+        with _blocking_grpc():
+            return not self._call.done()
+
+    async def receive(self) -> Response | None:
+        """Returns None once the call has ended with OK, and raises Failure after any other end."""
+        with _blocking_grpc():
+            return next(self._call, None)
+
+    def close(self) -> None:
+        """Cancels the call."""
+        self._streams.discard(self)
+        if not _process.forked and not isinstance(self._call, map):
+            with _blocking_grpc():
+                self._call.cancel()
+            self._outbox.put(None)
+
+
+class _AsyncStream(Generic[Response]):
+    def __init__(self, connection: Any, method: Method[Any, Response], requests: Requests, **options: Any) -> None:
+        self._streams = connection.streams
+        self._closed = False
         self._status: Failure | None = None
         self._status_seen: Event | None = None
-        self.sender: asyncio.Task[None] | None = None
+        self._sender: asyncio.Task[None] | None = None
+        if isinstance(requests, bytes):
+            self._call = _stub(connection.channel, method, requests)(requests, **options)
+        else:
+            self._call = _stub(connection.channel, method, requests)(**options)
+            self._status_seen = _AsyncEvent()
+            self._call.add_done_callback(self._record_status)
+        if isinstance(requests, AsyncIterator):
+            self._sender = asyncio.create_task(self._send_all(requests))
+        self._streams.add(self)
 
-    async def outcome(self, operation: Any) -> Any:
-        """Awaits an operation of the call."""
-        try:
-            return await operation
-        except asyncio.CancelledError:
-            # grpc.aio raises it for a cancelled call too, although the task goes on. Python 3.10 cannot tell the two apart.
-            task_cancelled = getattr(asyncio.current_task(), "cancelling", int)()
-            if self._cancelled and not task_cancelled:
-                raise _cancelled() from None
-            raise
-        except grpc.RpcError as error:
-            failure = _failure(error)
-        if self._status_seen and _may_be_failed_write(failure):
-            await self._status_seen.wait(_STATUS_SECONDS)
-        raise self._status or failure
-
-    def watch_status(self) -> None:
+    def _record_status(self, call: Any) -> None:
         """If a write meets the end of the call, grpc.aio sets the status INTERNAL, before or after the node's own.
 
         Only a callback sees both. Without the node's, a writer would take a refusal or a fence for a broken stream.
         """
-        seen = _AsyncEvent()
+        # These do not suspend, because the call is done.
+        status = _failure(run(call.code()), run(call.details()), run(call.trailing_metadata()))
+        if self._status_seen and self._status is None and not _may_be_failed_write(status):
+            self._status = status
+            self._status_seen.set()
 
-        def record(call: Any) -> None:
-            # These do not suspend, because the call is done.
-            status = Failure(run(call.code()).name, run(call.details()) or "", dict(tuple(run(call.trailing_metadata()))))
-            if self._status is None and not _may_be_failed_write(status):
-                self._status = status
-                seen.set()
+    def _raise_if_task_cancelled(self, cancellation: asyncio.CancelledError) -> None:
+        """grpc.aio raises CancelledError for a cancelled call too, although the task goes on. Python 3.10 cannot tell the two apart."""
+        if not self._closed or getattr(asyncio.current_task(), "cancelling", int)():
+            raise cancellation
 
-        self._status_seen = seen
-        self._call.add_done_callback(record)
-
-    async def send_all(self, requests: AsyncIterator[Any]) -> None:
+    async def _send_all(self, requests: AsyncIterator[bytes]) -> None:
         async for request in requests:
-            try:
-                await self._call.write(request)
-            except (grpc.RpcError, asyncio.InvalidStateError):
-                return  # The call has ended, and its status says why.
-        with contextlib.suppress(grpc.aio.InternalError):  # the same
-            await self._call.done_writing()
+            if not await self.send(request):
+                return
+        await self.send(None)
+
+    async def send(self, request: bytes | None) -> bool:
+        try:
+            await (self._call.done_writing() if request is None else self._call.write(request))
+        except asyncio.CancelledError as cancellation:
+            self._raise_if_task_cancelled(cancellation)
+        except (grpc.RpcError, grpc.aio.InternalError, asyncio.InvalidStateError):
+            return False
+        return not self._closed
 
     async def receive(self) -> Response | None:
-        # After a failed write, read() would leave responses unread, and the node's status comes only after those.
         try:
-            response: Response = await self.outcome(anext(aiter(self._call)))
-        except StopAsyncIteration:
-            return None
-        return response
+            # After a failed write, read() would leave responses unread, and the node's status comes only after those.
+            response: Response | None = await anext(aiter(self._call), None)
+            return response
+        except asyncio.CancelledError as cancellation:
+            self._raise_if_task_cancelled(cancellation)
+            raise Failure("CANCELLED", "the call was cancelled") from None
+        except grpc.RpcError as error:
+            failure = _failure(error.code(), error.details(), error.trailing_metadata())
+        if self._status_seen and _may_be_failed_write(failure):
+            await self._status_seen.wait(_STATUS_SECONDS)
+        raise self._status or failure
 
     def close(self) -> None:
-        self._cancelled = True
-        super().close()
-        if self.sender:
-            self.sender.cancel()
+        self._closed = True
+        self._streams.discard(self)
+        if not _process.forked:
+            self._call.cancel()
+        if self._sender:
+            self._sender.cancel()
 
 
-class Asyncio(Runtime):
-    grpc = grpc.aio
+Stream = _BlockingStream[Response] | _AsyncStream[Response]
+
+
+class Blocking:
+    grpc: Any = grpc  # the module that makes channels
+    stream = _BlockingStream
+    event = _ThreadEvent
+
+    def __init__(self) -> None:
+        # Otherwise gRPC waits where gevent cannot switch, and so stops all greenlets.
+        if "gevent.monkey" in sys.modules and sys.modules["gevent.monkey"].is_module_patched("threading"):
+            grpc.experimental.gevent.init_gevent()
+            pool = sys.modules["gevent"].get_hub().threadpool
+            pool.maxsize = max(pool.maxsize, _GEVENT_THREADS)
+
+    def caller(self) -> object:
+        """Identifies the thread or task. It raises if that must not use the client."""
+        return threading.get_ident()
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> object:
+        """Runs work in the background. The caller must keep the result until the work has ended."""
+        thread = threading.Thread(target=run, args=[work], name="wpd", daemon=True)
+        thread.start()
+        return thread
+
+    def call_later(self, seconds: float, function: Callable[[], None]) -> object:
+        timer = threading.Timer(seconds, function)
+        timer.daemon = True
+        with contextlib.suppress(RuntimeError):  # Python starts no threads during its exit
+            timer.start()
+        return timer
+
+    async def close(self, connection: Any) -> None:
+        # If Ctrl-C has interrupted the start of a call, gRPC waits for that call for ever.
+        _in_thread(connection.channel.close, _CLOSE_SECONDS)
+
+    async def let_others_run(self) -> None:
+        """Frees the interpreter's lock. gRPC's threads need it several times for a message, and would wait 5 ms each time."""
+        time.sleep(0)  # noqa: ASYNC251
+
+
+class Asyncio:
+    grpc: Any = grpc.aio
+    stream = _AsyncStream
     event = _AsyncEvent
+    _loop: asyncio.AbstractEventLoop | None = None
 
-    async def unary(
-        self, node: Node, method: Method[Request, Response], request: Request, timeout: float, *, wait: bool = False
-    ) -> Response:
-        connection = node.connection()
-        call = _stub(connection.channel.unary_unary, method)(request, timeout=timeout, metadata=node.metadata, wait_for_ready=wait)
-        with contextlib.closing(_AsyncStream[Response](call, connection.short_calls)) as stream:
-            response: Response = await stream.outcome(call)
-        return response
-
-    def download(self, node: Node, method: Method[Request, Response], request: Request) -> Stream[Response]:
-        connection = node.connection()
-        return _AsyncStream(_stub(connection.channel.unary_stream, method)(request, metadata=node.metadata), connection.streams)
-
-    async def upload(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
-        connection = node.connection()
-        call = _stub(connection.channel.stream_unary, method)(metadata=node.metadata)
-        with contextlib.closing(_AsyncStream[Response](call, connection.short_calls)) as stream:
-            stream.watch_status()
-            await stream.outcome(stream.send_all(requests))
-            response: Response = await stream.outcome(call)
-        return response
-
-    def duplex(self, node: Node, method: Method[Request, Response], requests: AsyncIterator[bytes]) -> Stream[Response]:
-        connection = node.connection()
-        call = connection.channel.stream_stream(method.path, None, method.response.FromString)(metadata=node.metadata)
-        stream: _AsyncStream[Response] = _AsyncStream(call, connection.streams)
-        stream.watch_status()
-        stream.sender = asyncio.create_task(stream.send_all(requests))
-        return stream
+    def caller(self) -> object:
+        self._loop = self._loop or asyncio.get_running_loop()
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError("a client of wpd.aio works only in the event loop that has connected it: connect again in this one")
+        return asyncio.current_task()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> object:
         return asyncio.create_task(work)
 
-    async def close(self, connection: Connection) -> None:
-        for call in [*connection.streams, *connection.short_calls]:
-            call.close()
+    def call_later(self, seconds: float, function: Callable[[], None]) -> object:
+        return asyncio.get_running_loop().call_later(seconds, function)
+
+    async def close(self, connection: Any) -> None:
+        for stream in list(connection.streams):
+            stream.close()
         await connection.channel.close()
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)
+
+
+Runtime = Blocking | Asyncio

@@ -1,28 +1,21 @@
 """The values that calls take and return."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import InitVar, dataclass, field
-from datetime import datetime, timedelta, timezone
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from . import _checks as check
-from ._errors import UnavailableError
 from ._generated import pb
 
+if TYPE_CHECKING:  # type checkers do not know that Position keeps its InitVars
+    from typing import Final as InitVar
+else:
+    from dataclasses import InitVar
+
 KEY_HEADER = "kafka.key"
+NULL_HEADER = "kafka.null"
 Headers = Mapping[str, bytes] | Iterable[tuple[str, bytes]]
-
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-
-
-@dataclass(frozen=True, kw_only=True)
-class TLS:
-    """Certificates and keys as PEM. Without ca, gRPC's default authorities are trusted."""
-
-    ca: bytes | None = None
-    cert: bytes | None = None
-    key: bytes | None = field(default=None, repr=False)
-    server_name: str | None = None
 
 
 @dataclass(frozen=True)
@@ -40,37 +33,17 @@ class Position:
     next_lsn: int
     incarnation: int
     # These are no fields, so astuple() and == see three numbers, while replace() keeps them.
-    if TYPE_CHECKING:
-        tombstones_from: int = 0
-        history: str = ""
-        _cursor: tuple[str, int] | None = None
-    else:
-        tombstones_from: InitVar[int] = 0
-        history: InitVar[str] = ""
-        _cursor: InitVar[tuple[str, int] | None] = None  # the name and the epoch of the cursor that its reader has opened
+    tombstones_from: InitVar[int] = 0
+    history: InitVar[str] = ""
+    _cursor: InitVar[tuple[str, int] | None] = None  # the name and the epoch of the cursor that its reader has opened
 
     def __post_init__(self, tombstones_from: int = 0, history: str = "", cursor: tuple[str, int] | None = None) -> None:  # noqa: RUF033
         check.integer("log_id", self.log_id)
         check.integer("next_lsn", self.next_lsn)
         check.integer("incarnation", self.incarnation, low=0)
-        if check.integer("tombstones_from", tombstones_from, low=0):
-            object.__setattr__(self, "tombstones_from", tombstones_from)
-        if not isinstance(history, str):
-            raise TypeError(f"history must be a str, not {type(history).__name__}")
-        if history:
-            object.__setattr__(self, "history", history)
-        if cursor:
-            object.__setattr__(self, "_cursor", cursor)
-
-
-@dataclass(frozen=True)
-class LogInfo:
-    """A log has the LSNs from first_lsn to before tail_lsn."""
-
-    name: str
-    id: int
-    first_lsn: int
-    tail_lsn: int
+        object.__setattr__(self, "tombstones_from", check.integer("tombstones_from", tombstones_from, low=0))
+        object.__setattr__(self, "history", check.instance("history", history, str))
+        object.__setattr__(self, "_cursor", cursor)
 
 
 @dataclass(frozen=True)
@@ -79,6 +52,8 @@ class Cursor:
 
     next_lsn: int
     lag: int
+    name: str = field(default="", compare=False)
+    hold: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -93,9 +68,17 @@ class AppendResult:
 class NewEntry:
     """An entry to append, for the calls that take several. Plain bytes do for one without a key or headers."""
 
-    data: bytes
+    data: bytes = b""
     key: bytes | None = None
     headers: Headers = ()
+    tombstone: bool = False
+
+
+def is_tombstone(entry: pb.Entry) -> bool:
+    if entry.data or not any(header.key == KEY_HEADER for header in entry.headers):
+        return False
+    last = entry.headers[-1]
+    return last.key == NULL_HEADER and b"value" in last.value.split(b",")
 
 
 class Entry:
@@ -115,7 +98,7 @@ class Entry:
     @property
     def time(self) -> datetime:
         """When the entry was appended, in UTC."""
-        return _EPOCH + timedelta(microseconds=self._message.time_micros)
+        return check.EPOCH + timedelta(microseconds=self._message.time_micros)
 
     @property
     def key(self) -> bytes | None:
@@ -130,21 +113,23 @@ class Entry:
             headers.remove((KEY_HEADER, key))
         return headers
 
-    def _value(self) -> tuple[object, ...]:
-        return self.lsn, self._message.time_micros, self.data, self.key, tuple(self.headers)
+    @property
+    def tombstone(self) -> bool:
+        """Whether the entry deletes its key in a log that is compacted by key."""
+        return is_tombstone(self._message)
 
     def __eq__(self, other: object) -> bool:
-        return self._value() == other._value() if isinstance(other, Entry) else NotImplemented
+        return self.__getstate__() == other.__getstate__() if isinstance(other, Entry) else NotImplemented
 
     def __hash__(self) -> int:
-        return hash(self._value())
+        return hash((self.lsn, self.data))
 
     def __repr__(self) -> str:
         return f"Entry(lsn={self.lsn}, key={self.key!r}, headers={self.headers!r}, data={self.data!r})"
 
     def __getstate__(self) -> dict[str, Any]:
-        # pickle cannot import the message's class.
-        return {"_message": self._message.SerializeToString(), "data": self.data}
+        state = {name: getattr(self, name) for name in (*Entry.__slots__, *self.__slots__)}
+        return state | {"_message": self._message.SerializeToString()}  # pickle cannot import the message's class
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         for name, value in state.items():
@@ -161,12 +146,6 @@ class PrefixEntry(Entry):
         self.data = message.data
         self.log = log
         self.log_id = log_id
-
-    def _value(self) -> tuple[object, ...]:
-        return *super()._value(), self.log, self.log_id
-
-    def __getstate__(self) -> dict[str, Any]:
-        return {**super().__getstate__(), "log": self.log, "log_id": self.log_id}
 
     def __repr__(self) -> str:
         return f"PrefixEntry(log={self.log!r}, {super().__repr__().removeprefix('Entry(')}"
@@ -209,9 +188,3 @@ class PrefixPage:
     """The names of the logs whose entries in this page an earlier reader may have had."""
     missed_deletions: list[str]
     """With strict=False, the names of the logs in which compaction may have removed tombstones ahead of the reader."""
-
-
-def log_info(log: pb.Log, linearizable: bool) -> LogInfo:
-    if linearizable and log.tail_unconfirmed:  # a node of 0.8.0 does not fail the call
-        raise UnavailableError(f"the writer node of log {log.name!r} has not confirmed its tail; linearizable=False accepts an older one")
-    return LogInfo(log.name, log.id, log.first_lsn, log.tail_lsn)

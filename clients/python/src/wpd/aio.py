@@ -2,8 +2,8 @@
 
 from ._client import Client, connect
 from ._log import Log
+from ._log_reader import Reader
 from ._prefix import PrefixReader
-from ._reader import Reader
 from ._snapshot import Snapshot
 from ._writer import Receipt, Writer
 

@@ -593,50 +593,6 @@ class OpenProducerResponse(_message.Message):
     deep_pipeline: bool
     def __init__(self, producer_id: _Optional[int] = ..., epoch: _Optional[int] = ..., last_sequence: _Optional[int] = ..., last_lsn: _Optional[int] = ..., generation: _Optional[int] = ..., tail_lsn: _Optional[int] = ..., entry_bytes_max: _Optional[int] = ..., writer_addr: _Optional[str] = ..., closable: _Optional[bool] = ..., codec: _Optional[int] = ..., term64: _Optional[int] = ..., deep_pipeline: _Optional[bool] = ...) -> None: ...
 
-class Producer(_message.Message):
-    __slots__ = ("name", "id", "epoch", "last_sequence", "last_lsn", "time_micros")
-    NAME_FIELD_NUMBER: _ClassVar[int]
-    ID_FIELD_NUMBER: _ClassVar[int]
-    EPOCH_FIELD_NUMBER: _ClassVar[int]
-    LAST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
-    LAST_LSN_FIELD_NUMBER: _ClassVar[int]
-    TIME_MICROS_FIELD_NUMBER: _ClassVar[int]
-    name: str
-    id: int
-    epoch: int
-    last_sequence: int
-    last_lsn: int
-    time_micros: int
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., epoch: _Optional[int] = ..., last_sequence: _Optional[int] = ..., last_lsn: _Optional[int] = ..., time_micros: _Optional[int] = ...) -> None: ...
-
-class ListProducersRequest(_message.Message):
-    __slots__ = ("log_id", "after", "limit")
-    LOG_ID_FIELD_NUMBER: _ClassVar[int]
-    AFTER_FIELD_NUMBER: _ClassVar[int]
-    LIMIT_FIELD_NUMBER: _ClassVar[int]
-    log_id: int
-    after: str
-    limit: int
-    def __init__(self, log_id: _Optional[int] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
-
-class ListProducersResponse(_message.Message):
-    __slots__ = ("producers",)
-    PRODUCERS_FIELD_NUMBER: _ClassVar[int]
-    producers: _containers.RepeatedCompositeFieldContainer[Producer]
-    def __init__(self, producers: _Optional[_Iterable[_Union[Producer, _Mapping]]] = ...) -> None: ...
-
-class DeleteProducerRequest(_message.Message):
-    __slots__ = ("log_id", "name")
-    LOG_ID_FIELD_NUMBER: _ClassVar[int]
-    NAME_FIELD_NUMBER: _ClassVar[int]
-    log_id: int
-    name: str
-    def __init__(self, log_id: _Optional[int] = ..., name: _Optional[str] = ...) -> None: ...
-
-class DeleteProducerResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
-
 class CleanedPart(_message.Message):
     __slots__ = ("to_lsn", "dropped_tombstone_lsn")
     TO_LSN_FIELD_NUMBER: _ClassVar[int]
