@@ -118,9 +118,11 @@ func (s *sweeper) applyChanges() {
 			s.remove(l.ID)
 			continue
 		}
-		earliest := max(known[l.ID], a.Expiry(l.Created))
-		latest := a.Expiry(max(l.Created, now)) // it is below a known time after the time to live was shortened
-		s.schedule(l.ID, min(earliest, latest))
+		due := max(known[l.ID], a.Expiry(l.Created))
+		if changed := a.KeptUntil != 0; changed { // the known time may be that of a longer time to live
+			due = min(due, a.Expiry(now))
+		}
+		s.schedule(l.ID, due)
 	}
 }
 
