@@ -1,6 +1,7 @@
 // A writer encodes each entry when it gets it. That is the copy which lets the caller reuse its bytes, and it spares
 // the garbage collector several objects for each entry that waits.
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { asBuffer } from "./arguments.js";
 import { pieceBytes, sizeOf } from "./entries.js";
 import { Entry, StreamBatch } from "./generated/wpd/log/v1/entry.js";
 
@@ -10,6 +11,9 @@ const entriesMax = 1000;
 const batchField = 2;
 const sequenceField = 1;
 const entriesField = 2;
+
+/** Room for the two tags, the length and the sequence in front of the entries. It saves a copy of each batch. */
+const headroom = new Uint8Array(17);
 
 /** Takes the verdict of one append. */
 export interface Append {
@@ -23,7 +27,7 @@ export interface Batch {
   appends: Append[];
   /** Of its entries, by sizeOf. */
   size: number;
-  /** A StreamBatch without a sequence. */
+  /** The headroom, and then a StreamBatch without a sequence. */
   encoded: Uint8Array;
 }
 
@@ -38,6 +42,7 @@ export class BatchBuilder {
   }
 
   add(entry: Entry, size: number, append: Append): void {
+    if (this.appends.length === 0) this.#encoder.raw(headroom);
     Entry.encode(entry, this.#encoder.tag(entriesField, WireType.LengthDelimited).fork()).join();
     this.appends.push(append);
     this.#size += size;
@@ -54,15 +59,18 @@ export class BatchBuilder {
 /** Returns one batch for each entry. */
 export function split(batch: Batch): Batch[] {
   const builder = new BatchBuilder();
-  return StreamBatch.decode(batch.encoded).entries.map((entry, index) => {
+  return StreamBatch.decode(batch.encoded.subarray(headroom.length)).entries.map((entry, index) => {
     builder.add(entry, sizeOf(entry), batch.appends[index] as Append);
     return builder.finish();
   });
 }
 
-/** Returns the AppendStreamRequest with a batch. */
+/** Returns the AppendStreamRequest with a batch. It overwrites the batch's earlier request, whose stream must have ended. */
 export function encodeRequest({ encoded }: Batch, sequence: bigint): Buffer {
   const first = new BinaryWriter().tag(sequenceField, WireType.Varint).uint64(sequence).finish();
-  const head = new BinaryWriter().tag(batchField, WireType.LengthDelimited).uint32(first.length + encoded.length).finish();
-  return Buffer.concat([head, first, encoded]);
+  const length = first.length + encoded.length - headroom.length;
+  const head = new BinaryWriter().tag(batchField, WireType.LengthDelimited).uint32(length).raw(first).finish();
+  const request = encoded.subarray(headroom.length - head.length);
+  request.set(head);
+  return asBuffer(request);
 }

@@ -32,8 +32,6 @@ export interface Attempt {
   readonly token: string | undefined;
 }
 
-type Requests<Request> = Iterator<Fields<Request>> | AsyncIterator<Fields<Request>>;
-
 /** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
 export class Connection {
   readonly address: string;
@@ -115,7 +113,7 @@ export class Connection {
   }
 
   /** Sends the requests as fast as the node takes them. If their source throws, it cancels the call. */
-  async upload<Request, Response>(method: Method<Request, Response>, requests: Requests<Request>, attempt: Attempt): Promise<Response> {
+  async upload<Request, Response>(method: Method<Request, Response>, requests: AsyncIterator<Fields<Request>> | Iterator<Fields<Request>>, attempt: Attempt): Promise<Response> {
     const { call, ended } = this.stream(method, attempt);
     let response: Response | undefined;
     call.on("data", (received: Response) => (response = received));

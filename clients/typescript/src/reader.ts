@@ -118,7 +118,7 @@ export class Reader extends PageIterator<Entry> {
 
   /** @internal */
   protected override onItem(entry: Entry, lastOfPage: boolean): void {
-    (this.#position as Position).nextLsn = lastOfPage ? this.#pageEnd : this.#past(entry.lsn);
+    (this.#position as Position).nextLsn = lastOfPage ? this.#pageEnd : entry.lsn + (this.#query.backward ? 0n : 1n);
   }
 
   /** @internal */
@@ -173,10 +173,6 @@ export class Reader extends PageIterator<Entry> {
     return !backward && toLsn !== 0n && this.#position !== undefined && this.#position.nextLsn > toLsn;
   }
 
-  #past(lsn: bigint): bigint {
-    return this.#query.backward ? lsn : lsn + 1n;
-  }
-
   #request(): Request | undefined {
     if (this.#pastEnd || this.#remaining === 0n) return undefined;
     const position = this.#position;
@@ -212,7 +208,7 @@ export class Reader extends PageIterator<Entry> {
         const source = { name: this.#log.name, logId, incarnation, maxValueBytes: this.#maxValueBytes };
         part[0] = { ...last, data: await readValue(this.#nodes, source, last, signal) };
       }
-      this.#pageEnd = last === entries.at(-1) ? nextLsn : this.#past(last.lsn);
+      this.#pageEnd = last === entries.at(-1) ? nextLsn : last.lsn + (this.#query.backward ? 0n : 1n);
       if (this.#remaining !== undefined) this.#remaining -= BigInt(part.length);
       yield part.map(decodeEntry);
     }

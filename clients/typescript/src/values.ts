@@ -1,4 +1,3 @@
-import { constants } from "node:buffer";
 import { type CallOptions, checkInteger, checkOptions } from "./arguments.js";
 import { Attempts, call, repeat } from "./attempts.js";
 import { encodeEntry, type Headers, type LogRef } from "./entries.js";
@@ -39,7 +38,7 @@ export async function appendValue(nodes: Nodes, log: LogRef, source: Source, opt
 }
 
 export function checkMaxValueBytes(value: number | undefined): number {
-  return checkInteger("maxValueBytes", value ?? 64 << 20, 0, constants.MAX_LENGTH);
+  return checkInteger("maxValueBytes", value ?? 64 << 20, 0);
 }
 
 export interface ValueSource {
@@ -50,9 +49,8 @@ export interface ValueSource {
 }
 
 /** Returns all bytes of the large value that an entry stands for. */
-export async function readValue(nodes: Nodes, source: ValueSource, entry: wire.Entry, signal: AbortSignal): Promise<Buffer> {
+export async function readValue(nodes: Nodes, source: ValueSource, { lsn, valueBytes }: wire.Entry, signal: AbortSignal): Promise<Buffer> {
   const { name, logId, incarnation, maxValueBytes } = source;
-  const { lsn, valueBytes } = entry;
   const what = `read the value at LSN ${lsn} of log ${name}`;
   if (valueBytes > maxValueBytes) {
     throw new RefusedError(`${what}: it has ${valueBytes} bytes; raise maxValueBytes from ${maxValueBytes} to read it`, "LIMIT");
