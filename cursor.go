@@ -60,6 +60,9 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 		return nil, fmt.Errorf("%w: a CursorReader takes no Restore, because a cursor does not say which entries a state includes; "+
 			"store the position with the state, and pass it to Log.Reader", ErrInvalid)
 	}
+	if o.Request.Backward {
+		return nil, fmt.Errorf("%w: a cursor moves only forwards, so a CursorReader takes no Backward", ErrInvalid)
+	}
 	if err := l.checkFilter(ctx, o); err != nil {
 		return nil, err
 	}

@@ -117,7 +117,9 @@ func (r *Reader) nextMatches(ctx context.Context) ([]Entry, error) {
 func (r *Reader) takeMatch() Entry {
 	page := &r.filter.page
 	m := page.Matches[0]
-	if page.Matches, r.pos = page.Matches[1:], m.LSN+1; len(page.Matches) == 0 {
+	page.Matches = page.Matches[1:]
+	r.pos = r.warner.options.Request.Past(m.LSN, m.LSN+1)
+	if len(page.Matches) == 0 {
 		r.pos = page.Next
 	}
 	m.Entry = r.client.ownEntry(m.Entry)
@@ -135,15 +137,21 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	r.noteIncarnation()
 	r.shareHistory(page.Next)
 	if err == nil {
-		r.done = r.warner.checkDeletions(r.pos, page.Cleaned)
+		if r.backward == nil {
+			r.done = r.warner.checkDeletions(r.pos, page.Cleaned)
+		}
 		if r.done != nil {
 			return r.done
 		}
-		r.warner.notePassed(page.Next-r.pos, page.Counts.Scanned-r.filter.page.Counts.Scanned, page.Cleaned)
+		passed := max(page.Next, r.pos) - min(page.Next, r.pos)
+		r.warner.notePassed(passed, page.Counts.Scanned-r.filter.page.Counts.Scanned, page.Cleaned)
 		r.noteReached(page.Next)
 		r.filter.page = page
 		r.tail = page.Tail
 		r.age = page.Age
+	} else if errors.Is(err, io.EOF) && r.backward != nil {
+		r.backward.openTransaction, r.backward.tailUnconfirmed = page.OpenTransaction, page.TailUnconfirmed
+		err = r.finishBackward()
 	} else if errors.Is(err, io.EOF) {
 		err = r.finish(ctx, page.OpenTransaction, page.TailUnconfirmed)
 	} else if r.endsQuietly(err) {

@@ -179,6 +179,9 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 		return nil, err
 	}
 	o := makeReadOptions(opts)
+	if err := checkBackward(o); err != nil {
+		return nil, err
+	}
 	catchUp, err := newCatchUp(ctx, l, o)
 	if err != nil {
 		return nil, err
@@ -193,7 +196,11 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 	}
 	r.warner = newWarner(l, p, o)
 	r.catchUp = catchUp
-	if p.from == api.FromLSN || r.restorer != nil { // the program has what came before
+	if o.Request.Backward {
+		r.backward = &backwardState{}
+		r.warner.deletions.StartBackward(p.from, r.pos)
+	}
+	if p.from == api.FromLSN || r.restorer != nil || r.backward != nil { // the program has, or gets, what came before
 		r.noteReached(r.pos)
 	}
 	if o.Incarnation != nil {

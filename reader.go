@@ -29,7 +29,8 @@ type Reader struct {
 
 	catchUp  catchUp
 	values   valueState
-	restorer *restorer // nil without Restore
+	restorer *restorer      // nil without Restore
+	backward *backwardState // nil without Backward
 
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
@@ -65,6 +66,7 @@ type Reader struct {
 func openReader(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*Reader, error) {
 	r := o.Request
 	r.Log, r.From, r.Value = l.id, p.from, p.value
+	r.LastOmitsChunks = p.from == api.FromLast && !o.AsStored
 	if !o.AllowIncomplete {
 		r = api.WholeRead(r, l.name)
 	}
@@ -122,6 +124,9 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
 	}
+	if r.backward != nil {
+		return r.previous(ctx)
+	}
 	if r.restorer != nil {
 		if err := r.fillGap(ctx); err != nil {
 			return Entry{}, err
@@ -150,6 +155,9 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	if r.filter != nil {
 		return r.nextMatches(ctx)
 	}
+	if r.backward != nil {
+		return r.previousBatch(ctx)
+	}
 	e, err := r.Next(ctx)
 	if err != nil {
 		return nil, err
@@ -167,6 +175,7 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 
 // Position returns the LSN of the next entry. Pass it to From to resume the read, or to IfTail. In
 // a compacted log, the entry at that LSN may have been removed, and Resume takes the place of From.
+// With Backward, the next entry is the one before that LSN.
 func (r *Reader) Position() LSN { return r.pos }
 
 // Tail returns the durable tail as of the service's last response, and an upper bound on how old
@@ -181,6 +190,9 @@ func (r *Reader) Close() error {
 	r.freeChunk()
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
 	r.catchUp = catchUp{}
+	if r.backward != nil {
+		*r.backward = backwardState{}
+	}
 	if x := r.restorer; x != nil {
 		x.pin.stop()
 		x.log.reads.removeRestorer(x)
@@ -209,24 +221,29 @@ func (r *Reader) entry(out *Entry) bool {
 				continue
 			}
 			r.pos = lsn + 1
-			r.left--
+			r.deliver(out, e, lsn, micros)
 			if r.left == 0 && !r.noLimit {
 				r.end = r.pos
 			}
-			if micros != r.micros {
-				r.micros, r.time = micros, timeOf(micros)
-			}
-			if r.memory.copies {
-				e = r.memory.copyOf(e)
-			}
-			out.LSN = lsn
-			out.Time = r.time
-			out.Headers = e.Headers
-			out.Data = e.Data
 			return true
 		}
 	}
 	return false
+}
+
+// deliver puts an entry of the open batch into out, and counts it.
+func (r *Reader) deliver(out *Entry, e fragment.Entry, lsn LSN, micros fragment.Micros) {
+	r.left--
+	if micros != r.micros {
+		r.micros, r.time = micros, timeOf(micros)
+	}
+	if r.memory.copies {
+		e = r.memory.copyOf(e)
+	}
+	out.LSN = lsn
+	out.Time = r.time
+	out.Headers = e.Headers
+	out.Data = e.Data
 }
 
 // advance takes one step towards the batch that covers pos, after entry has found none.
@@ -333,7 +350,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 
 // open opens a batch at pos, to be read up to end.
 func (r *Reader) open(b fragment.Batch, end LSN) error {
-	entries, err := r.openEntries(b)
+	entries, err := r.openEntries(b, r.pos)
 	if err != nil {
 		return r.lost(end, err)
 	}

@@ -41,8 +41,8 @@ type readMemory struct {
 	scratch *api.ReadBuffer // holds the open batch, if that is compressed and copies is set
 }
 
-// openEntries verifies a batch of r.chunk, and starts the walk over it at r.pos.
-func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err error) {
+// openEntries verifies a batch of r.chunk, and starts the walk over it at an LSN.
+func (r *Reader) openEntries(b fragment.Batch, from LSN) (entries fragment.Entries, err error) {
 	m := &r.memory
 	m.scratch.Free()
 	m.copies = m.copied < shortReadBytes && b.Count() > 1
@@ -63,7 +63,7 @@ func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err er
 		entries, err = b.Entries()
 	}
 	if err == nil && !b.Sparse() {
-		entries.Skip(int(r.pos - b.From()))
+		entries.Skip(int(from - b.From()))
 	}
 	return entries, err
 }

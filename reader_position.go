@@ -31,7 +31,8 @@ func Resume(lsn, tombstonesFrom LSN) Position {
 	return Position{from: api.FromLSN, value: uint64(lsn), tombstonesFrom: tombstonesFrom}
 }
 
-// Last starts n entries before the durable tail, or at the oldest retained entry.
+// Last starts n entries before the durable tail, or at the oldest retained entry. It counts what a reader gets:
+// a large value is one entry, and aborted or removed entries are none. With Follow, new entries come after those.
 func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
 
 // At starts at the first entry that was appended at t or later. If t is in the future,

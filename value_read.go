@@ -134,8 +134,7 @@ func (v *ValueReader) Close() error {
 
 // LargeValues returns each large value as one entry without Data: see Entry.LargeValue. Without this
 // option, a read ends before the first large value with a *LargeValueError, so that a program cannot
-// mistake the value for an empty entry. With this option, Last first reads the end of the log, to leave
-// chunks out of its count.
+// mistake the value for an empty entry.
 func LargeValues() ReadOption { return func(o *api.ReaderOptions) { o.LargeValues = true } }
 
 // LargeValueError is returned when a read reaches a large value without the LargeValues option. The
@@ -219,8 +218,11 @@ func (r *Reader) endPageAtValue() {
 		}
 		page.Matches = page.Matches[:i]
 		page.Next = m.LSN
+		if r.backward != nil {
+			page.Next++
+		}
 		if i == 0 {
-			r.pos = m.LSN
+			r.pos = page.Next
 		}
 		r.done = err
 		return
@@ -236,25 +238,30 @@ func (v *valueState) beforeChunks(next LSN) LSN {
 	return next
 }
 
-// openCountingValues is openReader for a caller to whom chunks are no entries.
+// openCountingValues is openReader for a caller to whom chunks are no entries. A node of 0.8.0 counts them for Last.
 func openCountingValues(ctx context.Context, l *Log, p Position, o api.ReaderOptions) (*Reader, error) {
-	countsEntries := p.from == api.FromLast && !o.AsStored
-	if countsEntries && o.LargeValues && p.value > 0 {
-		start, err := largevalue.Last(p.value, func(n uint64, visit func(LSN, []Header)) error {
-			return l.scanLast(ctx, n, o.Request.Level, visit)
-		})
-		if err != nil {
-			return nil, err
-		}
-		if start != 0 {
-			p = From(start)
-		}
-	}
 	r, err := openReader(ctx, l, p, o)
-	if err == nil && countsEntries && !o.LargeValues && r.pos > 1 {
-		r.values.lastEnd = r.pos + LSN(p.value)
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	countsEntries := p.from == api.FromLast && p.value > 0 && !o.AsStored
+	if !countsEntries || r.pos == 1 || r.remote == nil || !r.remote.LastCountsChunks() {
+		return r, nil
+	}
+	if !o.LargeValues {
+		r.values.lastEnd = r.pos + LSN(p.value)
+		return r, nil
+	}
+	start, err := largevalue.Last(p.value, func(n uint64, visit func(LSN, []Header)) error {
+		return l.scanLast(ctx, n, o.Request.Level, visit)
+	})
+	if err == nil && start == 0 {
+		return r, nil
+	}
+	if err := errors.Join(err, r.Close()); err != nil {
+		return nil, err
+	}
+	return openReader(ctx, l, From(start), o)
 }
 
 // scanLast is a largevalue.Scan. It passes over losses, which the read that follows reports.

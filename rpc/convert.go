@@ -219,6 +219,7 @@ func ReadTo(r api.ReadRequest) *logv1.ReadRequest {
 		LogId: uint64(r.Log), Value: r.Value, TimeMicros: int64(r.Time), ToLsn: uint64(r.To), UntilMicros: int64(r.Until),
 		Limit: r.Limit, Follow: r.Follow, Level: LevelTo(r.Level), Uncommitted: r.Uncommitted,
 		WholeLog: r.WholeLog, WholeTopic: r.WholeTopic, KafkaBatches: true, Sparse: true,
+		Backward: r.Backward, LastOmitsChunks: r.LastOmitsChunks,
 	}
 	m.Level.History = r.History.String()
 	for _, f := range froms {
@@ -240,13 +241,18 @@ func ReadFrom(m *logv1.ReadRequest) (api.ReadRequest, error) {
 	if err != nil {
 		return api.ReadRequest{}, err
 	}
+	from := m.GetFrom()
+	if m.GetBackward() && from == logv1.ReadFrom_READ_FROM_UNSPECIFIED {
+		from = logv1.ReadFrom_READ_FROM_TAIL
+	}
 	for _, f := range froms {
-		if f.m == m.GetFrom() {
+		if f.m == from {
 			return api.ReadRequest{
 				Log: fragment.LogID(m.GetLogId()), From: f.a, Value: m.GetValue(), Time: fragment.Micros(m.GetTimeMicros()),
 				To: fragment.LSN(m.GetToLsn()), Until: fragment.Micros(m.GetUntilMicros()),
 				Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelFrom(m.GetLevel(), m.GetFollow()),
 				Uncommitted: m.GetUncommitted(), WholeLog: m.GetWholeLog(), WholeTopic: m.GetWholeTopic(), History: history,
+				Backward: m.GetBackward(), LastOmitsChunks: m.GetLastOmitsChunks(),
 			}, nil
 		}
 	}

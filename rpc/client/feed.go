@@ -37,6 +37,7 @@ type feed struct {
 	incarnation uint64 // of the cluster
 	history     string // the mark of start
 	sick        bool   // the node said so at the start
+	oldNode     bool   // it knows neither Backward nor LastOmitsChunks
 
 	items chan item       // closed at the end
 	done  <-chan struct{} // closed when the reader no longer takes items
@@ -101,6 +102,7 @@ func (f *feed) open(ctx context.Context) (err error) {
 	f.incarnation = start.Start.GetIncarnation()
 	f.history = start.Start.GetHistory()
 	f.sick = start.Start.GetSick()
+	f.oldNode = start.Start.Backward == nil
 	if want := f.r.Value; f.start == 0 || f.r.From == api.FromLSN && uint64(f.start) != want {
 		return protocolErrorf("a read starts at LSN %d", f.start)
 	}
@@ -163,13 +165,21 @@ func (f *feed) receive() item {
 		return item{chunk: c, history: kind.Chunk.GetHistory(), err: err, last: err != nil}
 	case *logv1.ReadResponse_Loss:
 		loss, ok := errors.AsType[*api.DataLossError](rpc.FromError(kind.Loss))
-		if !ok || loss.Log != f.r.Log || loss.From != f.next || loss.To <= loss.From {
+		if !ok || loss.Log != f.r.Log || !f.continues(loss.From, loss.To) {
 			return item{err: protocolErrorf("a loss that is none at LSN %d: %v", f.next, loss), last: true}
 		}
-		f.next = loss.To
+		f.next = f.r.Past(loss.From, loss.To)
 		return item{err: loss}
 	}
 	return item{err: protocolErrorf("bytes that belong to no chunk"), last: true}
+}
+
+// continues reports whether the LSNs [from, to) are what comes next.
+func (f *feed) continues(from, to fragment.LSN) bool {
+	if f.r.Backward {
+		return 0 < from && from < to && to == f.next
+	}
+	return from == f.next && from < to
 }
 
 // endOfRead returns the empty chunk that says what has cut a read short, whose call has ended with err.
@@ -193,9 +203,9 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 		Cleaned: rpc.CleanedFrom(m.GetCleaned()),
 	}
 	switch size := m.GetBytes(); {
-	case c.From != f.next || c.To <= c.From || c.To > c.Tail:
+	case !f.continues(c.From, c.To) || c.To > c.Tail:
 		return c, protocolErrorf("LSNs [%d, %d) of a log with tail %d where %d comes next", c.From, c.To, c.Tail, f.next)
-	case f.r.To != 0 && c.To > f.r.To:
+	case f.r.Backward && c.From < f.r.To, !f.r.Backward && f.r.To != 0 && c.To > f.r.To:
 		return c, protocolErrorf("LSNs [%d, %d), beyond what was asked for", c.From, c.To)
 	case size == 0, size > fragment.SparseBytesMax:
 		return c, protocolErrorf("a chunk of %d bytes", size)
@@ -222,7 +232,7 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 		}
 		f.r.Limit -= c.Count()
 	}
-	f.next = c.To
+	f.next = f.r.Past(c.From, c.To)
 	return c, nil
 }
 

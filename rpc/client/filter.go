@@ -36,6 +36,7 @@ type filterStream struct {
 	closed bool
 
 	warnings []string // of the last page
+	oldNode  bool     // that of the last call
 }
 
 // filterCall is one FilterEntries call.
@@ -69,7 +70,12 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
+	if st.r.Backward && !first.GetBackward() {
+		call.cancel()
+		return errNoBackward
+	}
 	st.call = &filterCall{pagedCall: call, before: st.counts, warnings: st.warnings}
+	st.oldNode = first.Backward == nil
 	st.moved(fragment.LSN(first.GetNextLsn()))
 	st.r.Level.Incarnation = first.GetIncarnation()
 	noteHistory(&st.r.ReadRequest, first.GetHistory())
@@ -81,7 +87,7 @@ func (st *filterStream) begin(ctx context.Context, c *conn) (logv1.FilterService
 	in, err := logv1.NewFilterServiceClient(c.ClientConn).FilterEntries(ctx, &logv1.FilterEntriesRequest{
 		LogId: r.GetLogId(), From: r.GetFrom(), Value: r.GetValue(), TimeMicros: r.GetTimeMicros(), ToLsn: r.GetToLsn(), UntilMicros: r.GetUntilMicros(),
 		Limit: r.GetLimit(), Follow: r.GetFollow(), Level: r.GetLevel(), Where: st.r.Where, CountOnly: st.r.CountOnly,
-		WholeLog: r.GetWholeLog(), WholeTopic: r.GetWholeTopic(),
+		WholeLog: r.GetWholeLog(), WholeTopic: r.GetWholeTopic(), Backward: r.GetBackward(),
 		Strict: new(false), // package wpd checks the pages, as it does those of an embedded node
 	}, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
@@ -108,6 +114,9 @@ func (st *filterStream) Incarnation() uint64 { return st.r.Level.Incarnation }
 
 // History implements logservice.Remote.
 func (st *filterStream) History() api.HistoryMark { return st.r.History }
+
+// LastCountsChunks implements logservice.Remote.
+func (st *filterStream) LastCountsChunks() bool { return st.oldNode }
 
 // Next implements api.FilterStream.
 func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
@@ -157,13 +166,11 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 			page.Warnings = append(page.Warnings, warning)
 		}
 	}
-	next, ordered := st.Position(), true
 	for _, e := range m.GetEntries() {
-		match := matchFrom(e)
-		page.Matches, ordered, next = append(page.Matches, match), ordered && match.LSN >= next, match.LSN+1
+		page.Matches = append(page.Matches, matchFrom(e))
 	}
 	matched := page.Counts.Matched - st.counts.Matched
-	if !ordered || page.Next < next || st.r.Limit != 0 && matched > st.r.Limit {
+	if !st.continuesWith(page) || st.r.Limit != 0 && matched > st.r.Limit {
 		st.cancelCall()
 		return api.FilterPage{}, protocolErrorf("%d matches up to LSN %d do not continue a read at LSN %d", matched, page.Next, st.Position())
 	}
@@ -171,16 +178,33 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 	st.counts, st.warnings = page.Counts, page.Warnings
 	st.moved(page.Next)
 	noteHistory(&st.r.ReadRequest, m.GetHistory())
-	if st.r.Limit != 0 {
-		st.r.Limit -= matched
-		if st.r.Limit == 0 {
-			st.end = io.EOF
-		}
+	if countAgainstLimit(&st.r.ReadRequest, matched) {
+		st.end = io.EOF
 	}
 	if m.GetClosed() {
 		st.end = fmt.Errorf("%w: it ends before LSN %d", api.ErrLogClosed, page.Next)
 	}
 	return page, nil
+}
+
+// continuesWith reports whether the matches and the position of a page are in the read's order.
+func (st *filterStream) continuesWith(page api.FilterPage) bool {
+	at := st.Position()
+	for _, m := range page.Matches {
+		if st.isBehind(m.LSN, at) || st.r.Backward && m.LSN == at {
+			return false
+		}
+		at = st.r.Past(m.LSN, m.LSN+1)
+	}
+	return page.Next != 0 && !st.isBehind(page.Next, at)
+}
+
+// isBehind reports whether the read passes position a before b.
+func (st *filterStream) isBehind(a, b fragment.LSN) bool {
+	if st.r.Backward {
+		return a > b
+	}
+	return a < b
 }
 
 func matchFrom(e *logv1.Entry) api.Match {
@@ -200,10 +224,14 @@ func (st *filterStream) callEnded() (again bool, err error) {
 		return false, io.EOF
 	}
 	again, err = st.pool.streamEnded(call.used, call.err)
-	if loss, ok := errors.AsType[*api.DataLossError](err); ok && loss.To > st.Position() {
-		st.moved(loss.To)
+	loss, lost := errors.AsType[*api.DataLossError](err)
+	if !lost {
+		return again, err
+	}
+	if past := st.r.Past(loss.From, loss.To); st.isBehind(st.Position(), past) {
+		st.moved(past)
 		st.outage = outage{}
-		if st.r.To != 0 && loss.To >= st.r.To {
+		if st.r.To != 0 && !st.isBehind(past, st.r.To) {
 			st.end = io.EOF
 		}
 	}

@@ -22,7 +22,11 @@ type stream struct {
 	outage outage
 	ended  bool // there is no more
 	closed bool
+
+	oldNode bool // that of the last feed
 }
+
+var errNoBackward = fmt.Errorf("%w: the node is too old to read backwards; upgrade it", api.ErrInvalid)
 
 // Read implements logservice.Reads.
 func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
@@ -47,7 +51,12 @@ func (st *stream) open(ctx context.Context, n *node) error {
 	if err != nil {
 		return err
 	}
+	if st.r.Backward && f.oldNode {
+		f.close()
+		return errNoBackward
+	}
 	st.feed = f
+	st.oldNode = f.oldNode
 	st.moved(f.start)
 	st.r.Level.Incarnation = f.incarnation
 	noteHistory(&st.r, f.history)
@@ -98,6 +107,23 @@ func (st *stream) Incarnation() uint64 { return st.r.Level.Incarnation }
 // History implements logservice.Remote.
 func (st *stream) History() api.HistoryMark { return st.r.History }
 
+// LastCountsChunks implements logservice.Remote.
+func (st *stream) LastCountsChunks() bool { return st.oldNode }
+
+// countAgainstLimit takes n entries off the limit of a request that stands at an LSN, and reports whether the stream has
+// ended. A backward read goes on to its trailer instead, which may tell of an early start. Its request is empty by then.
+func countAgainstLimit(r *api.ReadRequest, n uint64) (ended bool) {
+	if r.Limit == 0 {
+		return false
+	}
+	r.Limit -= n
+	if r.Limit == 0 && r.Backward {
+		r.To = fragment.LSN(r.Value)
+		return false
+	}
+	return r.Limit == 0
+}
+
 // noteHistory takes the mark of a response. Without one that it understands, the read resumes with the one before.
 func noteHistory(r *api.ReadRequest, text string) {
 	if mark, err := api.ParseHistory(text); err == nil && mark.Chain != 0 {
@@ -142,16 +168,13 @@ func (st *stream) take(x item) (again bool, err error) {
 	switch {
 	case x.err == nil:
 		st.outage = outage{}
-		st.moved(x.chunk.To)
+		st.moved(st.r.Past(x.chunk.From, x.chunk.To))
 		noteHistory(&st.r, x.history)
-		if st.r.Limit != 0 {
-			st.r.Limit -= x.chunk.Count() // the feed has checked that it is within the limit
-			st.ended = st.r.Limit == 0
-		}
+		st.ended = countAgainstLimit(&st.r, x.chunk.Count()) // the feed has checked that it is within the limit
 		return false, nil
 	case lost && !x.last:
 		st.outage = outage{}
-		st.moved(loss.To)
+		st.moved(st.r.Past(loss.From, loss.To))
 		return false, loss
 	}
 	used := st.feed.used

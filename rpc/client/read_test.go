@@ -19,6 +19,7 @@ import (
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func start(at uint64) *rpc.ReadFrame {
@@ -461,4 +462,22 @@ func TestManyReaders(t *testing.T) {
 	for _, st := range streams[:n/2] { // Close of the client ends the others
 		require.NoError(t, st.Close())
 	}
+}
+
+// A node of 0.8.0 ignores the field, and would read forwards.
+func TestBackwardReadAtOldNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := (&fake{}).serve(t)
+		f.onRead = func(_ *logv1.ReadRequest, s readStream) error { return sendAll(s, start(3)) }
+		s := f.client(t)
+		_, err := s.Read(t.Context(), api.ReadRequest{Log: 7, From: api.FromTail, Backward: true})
+		require.ErrorIs(t, err, api.ErrInvalid)
+		require.ErrorContains(t, err, "too old")
+		st, err := s.Read(t.Context(), api.ReadRequest{Log: 7, From: api.FromLast, Value: 1, LastOmitsChunks: true})
+		require.NoError(t, err)
+		require.True(t, st.(logservice.Remote).LastCountsChunks())
+		require.NoError(t, st.Close())
+		require.NoError(t, s.Close())
+		f.stop()
+	})
 }

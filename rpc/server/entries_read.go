@@ -42,7 +42,7 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 		return &logv1.ReadEntriesResponse{
 			Entries: convert(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.Incarnation(),
 			Cleaned: rpc.CleanedTo(p.Cleaned), LargeValues: m.GetLargeValues(), LogId: uint64(r.Log), TombstonesFrom: check.tombstonesFrom(),
-			History: x.s.logs.HistoryAt(r.Log, p.Next).String(), CaughtUp: signals.caughtUp(p.Next), Closed: signals.closed,
+			History: x.s.logs.HistoryAt(r.Log, p.Next).String(), CaughtUp: signals.caughtUp(p.Next), Closed: signals.closed, Backward: new(r.Backward),
 		}
 	})
 }
@@ -80,6 +80,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
 			Warnings: p.Warnings, Incarnation: x.s.logs.Incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned), LogId: uint64(r.Log),
+			Backward:       new(r.Backward),
 			TombstonesFrom: check.tombstonesFrom(),
 			History:        x.s.logs.HistoryAt(r.Log, p.Next).String(),
 			CaughtUp:       signals.caughtUp(p.Next), Closed: signals.closed, LargeValues: m.GetLargeValues(),
@@ -107,7 +108,7 @@ type entriesRequest interface {
 func (s *Server) readOf(ctx context.Context, m entriesRequest, strict *bool) (api.ReadRequest, error) {
 	r, err := rpc.ReadFrom(&logv1.ReadRequest{
 		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
-		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelOf(ctx, m.GetLevel()), WholeTopic: m.GetWholeTopic(),
+		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: levelOf(ctx, m.GetLevel()), WholeTopic: m.GetWholeTopic(), Backward: m.GetBackward(),
 	})
 	if err != nil {
 		return r, err
@@ -136,6 +137,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			return err
 		}
 		defer scan.Release()
+		check.start(r.ReadRequest, scan.Position())
 		if r.Where != "" || r.CountOnly {
 			scan.SetQuota(auth.From(ctx).ReadQuota())
 		}
@@ -152,7 +154,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			}
 			if err == nil {
 				err = check.checkPage(sent.Next, page)
-			} else if err == io.EOF && !page.OpenTransaction { // no cleaning passes an open transaction
+			} else if err == io.EOF && (r.Backward || !page.OpenTransaction) { // no cleaning passes an open transaction
 				err = check.checkEnd(ctx, s.logs, r.ReadRequest, sent)
 			}
 			if page.OpenTransaction {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"io"
 
@@ -26,6 +27,7 @@ func isStrict(ctx context.Context, field *bool) bool {
 // by key would leave the reader with a wrong table.
 type tableCheck struct {
 	strict    bool
+	backward  bool
 	deletions api.Deletions
 	// cleanedTo is the end of the cleaned part if the reader may have passed a removed entry, and else 0.
 	cleanedTo fragment.LSN
@@ -33,7 +35,7 @@ type tableCheck struct {
 }
 
 func newTableCheck(ctx context.Context, r api.ReadRequest, strict *bool, tombstonesFrom uint64) *tableCheck {
-	c := &tableCheck{strict: isStrict(ctx, strict)}
+	c := &tableCheck{strict: isStrict(ctx, strict), backward: r.Backward}
 	if r.From == api.FromLSN {
 		c.deletions.NeededFrom = fragment.LSN(tombstonesFrom)
 	}
@@ -44,15 +46,23 @@ func newTableCheck(ctx context.Context, r api.ReadRequest, strict *bool, tombsto
 	return c
 }
 
+// start takes the LSN at which the call starts.
+func (c *tableCheck) start(r api.ReadRequest, at fragment.LSN) {
+	if c.backward {
+		c.deletions.StartBackward(r.From, at)
+		c.cleanedTo = 0
+	}
+}
+
 // tombstonesFrom returns that field of a response.
 func (c *tableCheck) tombstonesFrom() *uint64 { return new(uint64(c.deletions.NeededFrom)) }
 
 // checkPage is called before a page that begins at an LSN is sent.
 func (c *tableCheck) checkPage(at fragment.LSN, p api.FilterPage) error {
-	if c.deletions.Observe(at, p.Cleaned) && c.strict {
+	if !c.backward && c.deletions.Observe(at, p.Cleaned) && c.strict {
 		return &api.MissedDeletionsError{LSN: at, Tombstone: c.deletions.Missed}
 	}
-	if p.Counts.Scanned-c.scanned < uint64(p.Next-at) {
+	if passed := max(p.Next, at) - min(p.Next, at); p.Counts.Scanned-c.scanned < uint64(passed) {
 		c.cleanedTo = max(c.cleanedTo, p.Cleaned.To)
 	}
 	c.scanned = p.Counts.Scanned
@@ -64,7 +74,12 @@ func (c *tableCheck) checkPage(at fragment.LSN, p api.FilterPage) error {
 func (c *tableCheck) checkEnd(ctx context.Context, logs filter.Logs, r api.ReadRequest, last api.FilterPage) error {
 	end := last.Next
 	limited := r.Limit != 0 && last.Counts.Matched >= r.Limit
-	if !c.strict || limited || r.To == 0 && r.Until == 0 {
+	switch {
+	case !c.strict || limited:
+		return io.EOF
+	case c.backward:
+		return cmp.Or(c.deletions.ReplacedBackward(c.cleanedTo), io.EOF)
+	case r.To == 0 && r.Until == 0:
 		return io.EOF
 	}
 	// Until ends a stream before the removed entries that come last, so no page tells of those.

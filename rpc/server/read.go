@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,6 +35,8 @@ type reading struct {
 	next   context.Context // for waiting for entries; ends with ctx, or when the server drains
 	at     fragment.LSN    // of the entry that the next chunk begins with
 	left   uint64          // entries until the limit; unlimited if r.Limit is 0
+
+	toldEarlyEnd bool
 
 	stall *time.Timer
 
@@ -104,12 +107,13 @@ func (x *reading) all() error {
 		History:     x.s.logs.HistoryAt(x.r.Log, x.at).String(),
 		WriterAddr:  logservice.ReadsAt(src),
 		Sick:        x.s.logs.Withdrawal().ReadFailure() != nil,
+		Backward:    new(x.r.Backward),
 	}
 	err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Start{Start: start}})
 	for err == nil {
 		err = x.chunk()
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
-			x.at = loss.To
+			x.at = x.r.Past(loss.From, loss.To)
 			err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Loss{Loss: rpc.ToError(err)}})
 		}
 	}
@@ -132,7 +136,7 @@ func (x *reading) chunk() error {
 		x.now.end()
 	}
 	x.mu.Unlock()
-	c.History = x.s.logs.HistoryAt(x.r.Log, fragment.LSN(c.GetToLsn())).String()
+	c.History = x.s.logs.HistoryAt(x.r.Log, x.at).String()
 	if err := x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Chunk{Chunk: c}}); err != nil {
 		return err
 	}
@@ -204,12 +208,13 @@ func (x *reading) fetch() error {
 	c, err := x.src.Next(x.next)
 	x.buffer = c.Buffer
 	x.rest, x.r.Level = c, txn.Resumed(x.r, c.Tail)
-	if c.OpenTransaction {
+	if c.OpenTransaction && !x.toldEarlyEnd {
 		reportEarlyEnd(x.stream, rpc.MetadataOpenTransaction)
 	}
-	if c.TailUnconfirmed {
+	if c.TailUnconfirmed && !x.toldEarlyEnd {
 		reportEarlyEnd(x.stream, logservice.TrailerTailUnconfirmed)
 	}
+	x.toldEarlyEnd = x.toldEarlyEnd || c.OpenTransaction || c.TailUnconfirmed
 	return err
 }
 
@@ -236,35 +241,86 @@ func (x *reading) open(at fragment.LSN, left uint64) error {
 
 // nextChunk takes the next chunk from the rest, and returns its head.
 func (x *reading) nextChunk() *logv1.ReadChunk {
-	c := x.rest
-	n, bytes := 0, 0
+	cut := cutFirst
+	if x.r.Backward {
+		cut = cutLast
+	}
+	c, rest, bytes := cut(x.rest)
+	x.rest = rest
+	x.now.begin(c.Batches, c.From, c.To, bytes)
+	x.at = x.r.Past(c.From, c.To)
+	x.left -= x.now.count
+	return &logv1.ReadChunk{
+		FromLsn: uint64(c.From), ToLsn: uint64(c.To), TailLsn: uint64(c.Tail), AgeMicros: uint64(max(c.Age, 0).Microseconds()), Bytes: uint32(bytes),
+		Cleaned: rpc.CleanedTo(c.Cleaned),
+	}
+}
+
+// cutFirst splits off the first batches of a chunk that fit one chunk of the protocol, and returns their size.
+func cutFirst(c api.Chunk) (first, rest api.Chunk, bytes int) {
+	n := 0
 	for _, b := range c.Batches {
 		if n > 0 && (bytes+b.Len() > rpc.ReadChunkBytes || b.From() >= c.To) {
 			break
 		}
 		n, bytes = n+1, bytes+b.Len()
 	}
-	to := min(c.To, c.Batches[n-1].To())
-	x.now.begin(c.Batches[:n], c.From, to, bytes)
-	x.at, x.left = to, x.left-x.now.count
-	if x.rest = (api.Chunk{}); to < c.To {
-		x.rest = api.Chunk{Batches: c.Batches[n:], From: to, To: c.To, Tail: c.Tail, Age: c.Age}
+	first = c
+	first.Batches = c.Batches[:n]
+	first.To = min(c.To, c.Batches[n-1].To())
+	if first.To < c.To {
+		rest = api.Chunk{Batches: c.Batches[n:], From: first.To, To: c.To, Tail: c.Tail, Age: c.Age}
 	}
-	return &logv1.ReadChunk{
-		FromLsn: uint64(c.From), ToLsn: uint64(to), TailLsn: uint64(c.Tail), AgeMicros: uint64(max(c.Age, 0).Microseconds()), Bytes: uint32(bytes),
-		Cleaned: rpc.CleanedTo(c.Cleaned),
+	return first, rest, bytes
+}
+
+// cutLast is cutFirst for a backward read.
+func cutLast(c api.Chunk) (last, rest api.Chunk, bytes int) {
+	i := len(c.Batches)
+	for _, b := range slices.Backward(c.Batches) {
+		if bytes > 0 && (bytes+b.Len() > rpc.ReadChunkBytes || b.To() <= c.From) {
+			break
+		}
+		i--
+		bytes += b.Len()
 	}
+	last = c
+	last.Batches = c.Batches[i:]
+	last.From = max(c.From, c.Batches[i].From())
+	if last.From > c.From {
+		rest = api.Chunk{Batches: c.Batches[:i], From: c.From, To: last.From, Tail: c.Tail, Age: c.Age}
+	}
+	return last, rest, bytes
+}
+
+// openAgain opens the source at the chunk that is being sent. For a backward read, it has only that chunk.
+func (x *reading) openAgain() error {
+	now := &x.now
+	if !x.r.Backward {
+		return x.open(now.from, x.left+now.count)
+	}
+	src, err := x.s.logs.Read(x.next, api.ReadRequest{
+		Log: x.r.Log, From: api.FromLSN, Value: uint64(now.from), To: now.to, Uncommitted: x.r.Uncommitted,
+		Level: api.Level{AtLeast: now.to - 1},
+	})
+	if err == nil {
+		x.src = src
+	}
+	return err
 }
 
 // fetchAgain brings back the batches of the chunk that is being sent.
 func (x *reading) fetchAgain() error {
 	now := &x.now
-	if err := x.open(now.from, x.left+now.count); err != nil {
+	if err := x.openAgain(); err != nil {
 		return err
 	}
 	c, err := x.src.Next(x.next)
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.r.Backward {
+		defer x.closeSource()
+	}
 	n, ok := 0, false
 	if err == nil {
 		n, ok = now.bringBack(c.Batches)

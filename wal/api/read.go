@@ -66,11 +66,29 @@ type ReadRequest struct {
 	// History is a mark that the caller got with its position. If the log has other entries before it, the error
 	// is ErrOtherHistory.
 	History HistoryMark
+	// Backward reads from the position down, to the first LSN left or to the position of To or Until. It takes
+	// FromTail, FromLSN and FromTime, and no Follow.
+	Backward bool
+	// LastOmitsChunks says that FromLast does not count the chunks of large values. The stream has them all the same.
+	LastOmitsChunks bool
+	// Eager and OnlyEnd are for the windows of a backward read, which have FromLSN and To. With Eager, the stream's
+	// Prefetch loads all its slices at once. With OnlyEnd, the stream may start later than Value, so that they are few.
+	// They are not sent over gRPC.
+	Eager, OnlyEnd bool
 	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
 	Memory *ReadMemory
 }
 
-// Stream gives a log's batches in order. Not safe for concurrent use.
+// Past returns the read's position once it has passed the LSNs [from, to).
+func (r ReadRequest) Past(from, to fragment.LSN) fragment.LSN {
+	if r.Backward {
+		return from
+	}
+	return to
+}
+
+// Stream gives a log's batches in order. In a backward read, each chunk or loss ends where the one before it
+// began, and Position is that LSN. Not safe for concurrent use.
 type Stream interface {
 	// Next returns the next batches, at least one, exactly as they were appended. The first may begin before the stream's
 	// position and the last may extend past its end, so the caller drops the entries outside [Chunk.From, Chunk.To). The
@@ -96,9 +114,10 @@ type Chunk struct {
 	Age time.Duration
 	// Cleaned is zero unless compaction by key has passed these entries.
 	Cleaned CleanedPart
-	// OpenTransaction comes only with io.EOF. It says that an open transaction has ended the stream early.
+	// OpenTransaction comes with io.EOF. It says that an open transaction has ended the stream early. In a backward read it is
+	// about the start, and may come with any result.
 	OpenTransaction bool
-	// TailUnconfirmed comes only with io.EOF. It says that the stream has ended at the last uploaded entry of a journal log,
+	// TailUnconfirmed comes likewise. It says that the stream has ended at the last uploaded entry of a journal log,
 	// because the log's writer did not answer.
 	TailUnconfirmed bool
 	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.

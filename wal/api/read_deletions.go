@@ -32,6 +32,24 @@ func (d *Deletions) Start(from From) {
 	}
 }
 
+// StartBackward takes the start of a backward read. That meets a tombstone before the values that it deletes, so it
+// misses none, and NeededFrom is the LSN from which on the reader has no entries. A read from an LSN continues
+// one that had the later entries, and keeps that read's NeededFrom.
+func (d *Deletions) StartBackward(from From, at fragment.LSN) {
+	if from != FromLSN {
+		d.NeededFrom = at
+	}
+}
+
+// ReplacedBackward returns the error of a backward read that has passed removed entries, if those that have replaced
+// them may lie after its start. cleanedTo is the end of the cleaned part.
+func (d *Deletions) ReplacedBackward(cleanedTo fragment.LSN) error {
+	if d.NeededFrom == 0 || cleanedTo <= d.NeededFrom {
+		return nil
+	}
+	return &ReplacedValuesError{LSN: d.NeededFrom, CleanedTo: cleanedTo}
+}
+
 // ToResume returns the NeededFrom for a read that resumes at an LSN, or 0 if the LSN says enough.
 func (d *Deletions) ToResume(at fragment.LSN) fragment.LSN {
 	if d.NeededFrom <= at || at <= 1 {

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -146,7 +147,25 @@ func (b *Base) Read(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (
 		}
 		at = d.From(lsn)[0].Piece
 	}
-	pieces, err := b.Open(ctx, at, b.Directory)
+	return b.readPieces(ctx, log, at, b.Directory)
+}
+
+// ReadRange is Read for a reader that needs no block from the LSN to on.
+func (b *Base) ReadRange(ctx context.Context, log fragment.LogID, from, to fragment.LSN) (*Reader, error) {
+	d, err := b.ReadDirectory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	blocks := d.From(from)
+	end := b.Directory
+	if i := slices.IndexFunc(blocks, func(x Block) bool { return x.From >= to && x.Entries > 0 }); i >= 0 {
+		end = blocks[i].Piece
+	}
+	return b.readPieces(ctx, log, blocks[0].Piece, end)
+}
+
+func (b *Base) readPieces(ctx context.Context, log fragment.LogID, at, end fragment.LSN) (*Reader, error) {
+	pieces, err := b.Open(ctx, at, end)
 	if err != nil {
 		return nil, err
 	}

@@ -39,6 +39,7 @@ type Scan struct {
 	pending   error // comes after the last page
 	closed    bool
 	values    valueState
+	backward  backwardState
 
 	source     api.Stream              // nil: to be opened again
 	chunk      api.Chunk               // with the batches that are not opened yet
@@ -60,12 +61,14 @@ func open(ctx context.Context, logs Logs, r api.FilterRequest, skipChunks bool) 
 	if err != nil {
 		return nil, err
 	}
-	f.skipsChunks = skipChunks || r.CountOnly
+	f.skipsChunks = skipChunks || r.CountOnly || r.Backward
+	r.LastOmitsChunks = r.LastOmitsChunks || f.skipsChunks || r.Where != ""
 	s := &Scan{logs: logs, request: r.ReadRequest, filter: f, countOnly: r.CountOnly, since: r.Time, left: r.Limit}
 	if r.Limit == 0 {
 		s.left = math.MaxUint64
 	}
-	if r.Where != "" || f.skipsChunks || r.Time != 0 { // the source would count entries that do not match
+	// The source would count entries that do not match. A backward one fetches by its limit, and keeps it up to the first chunk.
+	if r.Where != "" || !r.Backward && (f.skipsChunks || r.Time != 0) {
 		s.request.Limit = 0
 	}
 	if s.source, err = logs.Read(ctx, s.request); err != nil {
@@ -90,7 +93,7 @@ func (s *Scan) Next(ctx context.Context) (api.FilterPage, error) {
 	}
 	if err == nil {
 		from := s.at
-		if err = s.fill(ctx); err == nil || s.at > from {
+		if err = s.fill(ctx); err == nil || s.at != from {
 			s.pending = err
 			return api.FilterPage{
 				Matches: s.matches, Next: s.at, Counts: s.filter.Counts(), Warnings: s.filter.Warnings(), Tail: s.chunk.Tail, Age: s.chunk.Age,
@@ -98,7 +101,14 @@ func (s *Scan) Next(ctx context.Context) (api.FilterPage, error) {
 			}, nil
 		}
 	}
-	if loss, ok := errors.AsType[*api.DataLossError](err); ok {
+	loss, lost := errors.AsType[*api.DataLossError](err)
+	if s.request.Backward {
+		if lost {
+			s.at = min(s.at, loss.From)
+		}
+		return api.FilterPage{OpenTransaction: s.backward.openTransaction, TailUnconfirmed: s.backward.tailUnconfirmed}, err
+	}
+	if lost {
 		s.at, s.end = max(s.at, loss.To), 0
 	}
 	return api.FilterPage{OpenTransaction: s.chunk.OpenTransaction, TailUnconfirmed: s.chunk.TailUnconfirmed}, err
@@ -115,7 +125,7 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 		return io.EOF
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case s.at < s.chunk.To:
+	case s.inChunk():
 		return nil
 	case s.source == nil, s.values.passedChunks && s.request.Limit != 0:
 		s.liftLimitForChunks()
@@ -133,7 +143,17 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 	s.dropChunk() // do not keep it while waiting
 	s.chunk, err = s.source.Next(ctx)
 	s.request.Level = txn.Resumed(s.request, s.chunk.Tail)
+	s.backward.openTransaction = s.backward.openTransaction || s.chunk.OpenTransaction
+	s.backward.tailUnconfirmed = s.backward.tailUnconfirmed || s.chunk.TailUnconfirmed
 	return err
+}
+
+// inChunk reports whether the chunk has LSNs that are not scanned yet.
+func (s *Scan) inChunk() bool {
+	if s.request.Backward {
+		return s.chunk.To != 0 && s.at > s.chunk.From
+	}
+	return s.at < s.chunk.To
 }
 
 // fill scans entries of the chunk until the page is full, or a step's work is done. The error
@@ -143,6 +163,9 @@ func (s *Scan) fill(ctx context.Context) error {
 		return err
 	}
 	defer s.core.Release()
+	if s.request.Backward {
+		return s.fillBackward(ctx)
+	}
 	size, workEnd := 0, s.filter.Work()+StepWork
 	for s.at < s.chunk.To && s.left > 0 && s.filter.Work() < workEnd && len(s.matches) < pageMatches {
 		if s.at >= s.end {
@@ -219,11 +242,16 @@ func (s *Scan) openBatch(ctx context.Context) error {
 	if err != nil {
 		return s.lost(end, err)
 	}
-	s.end, s.sparse = end, b.Sparse()
+	s.end = end
+	s.noteOpened(b)
+	return nil
+}
+
+func (s *Scan) noteOpened(b fragment.Batch) {
+	s.sparse = b.Sparse()
 	if fragment.LSN(b.Count()) < b.To()-b.From() {
 		s.replacedTo = max(s.replacedTo, s.chunk.Cleaned.To)
 	}
-	return nil
 }
 
 func (s *Scan) lost(to fragment.LSN, err error) error {
@@ -232,6 +260,7 @@ func (s *Scan) lost(to fragment.LSN, err error) error {
 
 func (s *Scan) dropChunk() {
 	s.chunk, s.entries, s.end = api.Chunk{}, fragment.Entries{}, 0
+	s.backward.entries, s.backward.from = api.Reversed{}, 0
 	s.turn.Release()
 	s.filter.Release()
 }
@@ -259,6 +288,9 @@ func (s *Scan) Warnings() []string { return s.filter.Warnings() }
 // Rewind takes back the matches of the last page from the ith on, and calls Release. The counts keep them.
 func (s *Scan) Rewind(i int) {
 	s.at, s.left, s.pending = s.matches[i].LSN, s.left+uint64(len(s.matches)-i), nil
+	if s.request.Backward {
+		s.at++
+	}
 	s.Release()
 }
 

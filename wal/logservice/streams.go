@@ -16,6 +16,8 @@ type Remote interface {
 	Incarnation() uint64
 	// History returns the last mark that the node has sent, or else that of the request.
 	History() api.HistoryMark
+	// LastCountsChunks reports whether the node is of a release that ignores api.ReadRequest.LastOmitsChunks.
+	LastCountsChunks() bool
 }
 
 // HistoryOf returns that of a Remote stream, and is zero for any other.
@@ -51,7 +53,7 @@ type Planner interface {
 	// counts the memory of the rest of the slice, and may free it. Streams with the same owner, which
 	// must be comparable and not nil, are prefetched together.
 	Plan(ctx context.Context, owner any, lsn fragment.LSN) NextSlice
-	// Prefetch starts to load the next slice if there is memory for it.
+	// Prefetch starts to load the next slice if there is memory for it. With api.ReadRequest.Eager it loads all, and needs no Plan.
 	Prefetch()
 }
 

@@ -40,9 +40,15 @@ func (s *Service) keepBase(l *Log, m *fsm.Log) *keptBase {
 
 // baseOf returns the base of a log that has one, for a read with the given options.
 func (s *Service) baseOf(l *Log, m *fsm.Log, memory *api.ReadMemory) *base.Base {
+	return s.baseFor(l, m, api.ReadRequest{Memory: memory})
+}
+
+// baseFor is baseOf for the Memory and Eager of a request.
+func (s *Service) baseFor(l *Log, m *fsm.Log, like api.ReadRequest) *base.Base {
 	kept := s.keepBase(l, m)
 	b := base.OnNode(kept.Base, func(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-		r.Memory = memory.Holding()
+		r.Memory = like.Memory.Holding()
+		r.Eager = like.Eager
 		return s.cfg.Read(ctx, r)
 	})
 	b.SharedDirectory = &kept.directory
@@ -134,7 +140,7 @@ func (st *stream) enterBase(ctx context.Context, m *fsm.Log) error {
 	st.leaveBase()
 	st.have = nil
 	st.ahead.drop()
-	r, err := st.s.baseOf(st.l, m, st.r.Memory).Read(ctx, m.ID, st.next)
+	r, err := st.readBase(ctx, m)
 	if err == nil {
 		st.cleaned = cleanedPart{Reader: r, log: m.Base.Log}
 	}

@@ -54,6 +54,7 @@ type prefetcher struct {
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
 	begun   bool
+	eager   bool // it prefetches all its slices, and keeps pace with no other reader; set before it announces any
 	// shortTail is the log's tail at the start of a read, if few entries lie before it; see prefetch_short.go.
 	shortTail fragment.LSN
 	extents   extentsAhead
@@ -270,7 +271,9 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 		p.began = p.sweep.now()
 		p.used = p.began
 		p.short = p.isShortFrom(rows[0])
-		if !p.driven {
+		if p.eager {
+			p.group = p
+		} else if !p.driven {
 			p.group = nil
 		}
 	}
@@ -294,7 +297,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 			shared = true
 		}
 	}
-	if starts && shared && !p.driven {
+	if starts && shared && !p.driven && !p.eager {
 		p.sweep.burstOf(p).join(p.began)
 	}
 	return nil
@@ -381,6 +384,8 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atO
 // that a reader that stops early wastes little.
 func (p *prefetcher) depthAfter(w *want) int {
 	switch {
+	case p.eager:
+		return windowSlices
 	case p.short && p.depth == 0:
 		return lagMax
 	case p.depth < depthMax || p.shares:

@@ -61,6 +61,9 @@ type stream struct {
 
 // Read opens a stream. With redirects, it is wal.Service.ReadUntilMoved.
 func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects bool) (api.Stream, error) {
+	if r.Backward { // see Open
+		return nil, fmt.Errorf("%w: a backward read needs the router", api.ErrInvalid)
+	}
 	if err := s.admitWhole(ctx, l.id, r); err != nil {
 		return nil, err
 	}
@@ -79,6 +82,11 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	}
 	if unconfirmed {
 		r.Level.Linearizable = false
+	}
+	if r.OnlyEnd && start < r.To {
+		if start, err = s.windowStart(ctx, l, r, start); err != nil {
+			return nil, err
+		}
 	}
 	m, err := s.meta.Log(l.id)
 	if err == nil {
@@ -113,6 +121,9 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		}
 		l.Release()
 	})
+	if r.Eager {
+		st.lookUpAll(ctx, m)
+	}
 	return st, nil
 }
 

@@ -48,6 +48,10 @@ func (st *stream) Prefetch() {
 		return
 	}
 	p, sw := st.ahead, st.s.sweep
+	if p.eager {
+		p.prefetchAll()
+		return
+	}
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	if len(p.queue) > 0 && p.queue[0].load == nil {

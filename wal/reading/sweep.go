@@ -50,6 +50,8 @@ type sweep struct {
 	inUse   int64                    // bytes of the other slices
 	loading int64                    // bytes of the requests that have not ended
 
+	requests int // that have not ended
+
 	buffers []*buffer
 	spent   int64 // bytes of buffers that belong to no load
 
@@ -227,6 +229,9 @@ type request struct {
 
 // far reports whether w's reader has too much to read before w for w to be loaded.
 func (sw *sweep) far(w *want) bool {
+	if w.p.eager { // it has announced no more than it takes at once
+		return false
+	}
 	return w.lag() >= lagMax || w.backlog() >= sw.eachMax+int64(w.p.queue[0].length)
 }
 
@@ -415,6 +420,7 @@ func (sw *sweep) start(w *want, r request) {
 	exclusive := sw.isPrivate(r)
 	loads[0].exclusive = exclusive
 	sw.loading += r.bytes
+	sw.requests++
 	sw.reclaim()
 	go func() {
 		ctx, reader := sw.tasks.Context(), sw.reader.InFlow(w.p.flow)
@@ -429,6 +435,7 @@ func (sw *sweep) start(w *want, r request) {
 		sw.mu.Lock()
 		defer sw.mu.Unlock()
 		sw.loading -= r.bytes
+		sw.requests--
 		sw.addBuffer(loads)
 		for _, l := range loads {
 			if l.Err != nil && ctx.Err() != nil {

@@ -151,7 +151,7 @@ func (b *burst) join(now time.Time) {
 // that it wants, it waits only in proportion to the size of the burst.
 func (sw *sweep) gathering(p *prefetcher) bool {
 	b := sw.burstOf(p)
-	if p.driven || b.joins < gatherJoins {
+	if p.driven || p.eager || b.joins < gatherJoins {
 		return false
 	}
 	now := sw.now()

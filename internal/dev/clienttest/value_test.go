@@ -166,9 +166,7 @@ func TestReadersOfLargeValues(t *testing.T) {
 				require.Equal(t, strings.Join(all[max(0, 6-n):], " "), l.seen(wpd.Last(uint64(n)), where, wpd.LargeValues()))
 			}
 		}
-		var warning error
-		require.Empty(t, l.seen(wpd.Last(1), wpd.AllowIncomplete(), wpd.OnWarning(func(err error) { warning = err })))
-		require.ErrorContains(t, warning, "fewer entries than Last asked for")
+		require.Equal(t, "d", l.seen(wpd.Last(1)))
 
 		require.Equal(t, "800", l.seen(wpd.Earliest, wpd.LargeValues(), wpd.Where(`size > 300 && headers["name"] == "outer"`)))
 		for _, where := range []string{`text == ""`, `text.contains("x")`, `json.x == 1`} {

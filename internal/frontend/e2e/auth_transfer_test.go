@@ -282,6 +282,7 @@ func TestTransferValues(t *testing.T) {
 		require.Equal(t, []uint64{1, 8, 9}, lsns(&logv1.ReadEntriesRequest{LargeValues: true}))
 		require.Equal(t, []uint64{1, 8}, lsns(&logv1.ReadEntriesRequest{LargeValues: true, Limit: 2}))
 		require.Equal(t, []uint64{1, 8, 9}, lsns(&logv1.ReadEntriesRequest{LargeValues: true, From: logv1.ReadFrom_READ_FROM_LAST, Value: 3}))
+		require.Equal(t, []uint64{9, 8, 1}, lsns(&logv1.ReadEntriesRequest{LargeValues: true, Backward: true, Limit: 3}))
 		all, err := p.read(&logv1.ReadEntriesRequest{LargeValues: true}, 0)
 		require.NoError(t, err)
 		require.EqualValues(t, len(value), all[1].GetValueBytes())

@@ -43,6 +43,17 @@ func TestPlainGRPCReadsAreStrict(t *testing.T) {
 	_, err = read(&logv1.ReadEntriesRequest{From: fromLSN, Value: first.GetNextLsn(), TombstonesFrom: first.GetTombstonesFrom()})
 	require.Equal(t, io.EOF, err, "a first pass goes on")
 
+	page, err := read(&logv1.ReadEntriesRequest{Backward: true, Limit: 1})
+	require.Equal(t, io.EOF, err)
+	require.True(t, page.GetBackward())
+	older := &logv1.ReadEntriesRequest{Backward: true, From: fromLSN, Value: page.GetNextLsn(), TombstonesFrom: page.GetTombstonesFrom()}
+	_, err = read(older)
+	require.Equal(t, io.EOF, err, "a backward read misses no deletions")
+	a.want(200, "POST", "entries/t", `{"key":"c","data":4}`)
+	a.clean(1)
+	_, err = read(older)
+	require.ErrorContains(t, err, "in the cleaned part")
+
 	for want, request := range map[string]*logv1.ReadEntriesRequest{
 		"missed deletions":    {From: fromLSN, Value: 2},
 		"in the cleaned part": {ToLsn: 3},

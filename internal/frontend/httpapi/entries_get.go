@@ -9,14 +9,12 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/security/auth"
 	"github.com/wpd-io/wpd/wal/api"
@@ -34,92 +32,6 @@ const (
 	// escapedBytes is the most that JSON makes of a byte, and lineBytes of an entry or header without any.
 	escapedBytes, lineBytes = 6, 96
 )
-
-// entriesRequest is the query of GET /v1/entries.
-type entriesRequest struct {
-	start  syntax.Start
-	life   life // that start is meant for
-	to     fragment.LSN
-	limit  uint64
-	where  string
-	follow bool
-	warner warner
-
-	largeValues bool // a large value is a line, and no error
-}
-
-// selects reports whether the read may leave out entries, so that its limit says nothing about its end.
-func (q entriesRequest) selects() bool { return q.where != "" || q.largeValues }
-
-func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err error) {
-	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow", "strict", "large_values")
-	if err != nil {
-		return q, err
-	}
-	q.where = query.Get("where")
-	if q.life, err = lifeIn(query); err != nil {
-		return q, err
-	}
-	from := query.Get("from")
-	if p, err := parsePosition(from); err == nil {
-		q.start, q.life = syntax.Start{From: api.FromLSN, N: uint64(p.next)}, cmp.Or(p.life, q.life)
-		q.warner.deletions.NeededFrom = p.neededFrom
-	} else if query.Has("from") {
-		if q.start, err = syntax.ParseStart(from, now.UTC()); err != nil {
-			return q, badRequest("from is %.80q; %s; or a Stream-Next-Offset. In a URL, + is written %%2B", from, strings.Replace(err.Error(), "local time", "UTC", 1))
-		}
-		if q.start.From == api.FromLSN {
-			_, q.warner.deletions.NeededFrom = cutNeededFrom(query.Get("life"))
-		}
-	}
-	to, err := parseCount(query, "to", 1)
-	if err == nil {
-		q.limit, err = parseCount(query, "limit", 0)
-	}
-	if err != nil {
-		return q, err
-	}
-	if q.follow, err = parseSwitch(query, "follow"); err != nil {
-		return q, err
-	}
-	if q.warner.strict, err = parseStrict(query); err != nil {
-		return q, err
-	}
-	if q.largeValues, err = parseSwitch(query, "large_values"); err != nil {
-		return q, err
-	}
-	q.warner.deletions.Start(q.start.From)
-	switch q.to = fragment.LSN(to); {
-	case query.Has("where") && q.where == "":
-		return q, badRequest("where is empty; want an expression such as json.status >= 500")
-	case to != 0 && q.start.From == api.FromLSN && to < q.start.N:
-		return q, badRequest("to is %d, which lies before from, %d", to, q.start.N)
-	}
-	return q, nil
-}
-
-// read returns the read of a log whose tail is known. It always follows, so that it waits for this
-// node to learn of that tail. Its caller asks only for entries that exist.
-func (q entriesRequest) read(st stream, state streams.Result) api.FilterRequest {
-	tail := state.Tail
-	r := api.ReadRequest{Log: st.ID, From: q.start.From, Value: q.start.N, To: q.to, Limit: q.limit, Follow: true, Level: api.Level{AtLeast: tail - 1}}
-	switch {
-	case r.From == api.FromTail:
-		r.From, r.Value = api.FromLSN, uint64(tail)
-	case r.From == api.FromLast && (state.Skips || q.largeValues),
-		r.From == api.FromLast && st.CleanedTo != 0 && r.Value > uint64(tail-min(tail, st.CleanedTo)): // only the log can count these
-	case r.From == api.FromLast && r.Value < uint64(tail-min(tail, st.First)): // the log may grow meanwhile
-		r.From, r.Value = api.FromLSN, uint64(tail)-r.Value
-	case r.From == api.FromLast:
-		r.From, r.Value = api.FromEarliest, 0
-	case r.From == api.FromTime:
-		r.Time = fragment.Micros(max(q.start.Time.Add(time.Microsecond-1).UnixMicro(), 0))
-	}
-	if !q.follow {
-		r.To = min(cmp.Or(q.to, tail), tail)
-	}
-	return api.FilterRequest{ReadRequest: r, Where: q.where}
-}
 
 // setLife names the log that the LSNs of a response belong to.
 func (st stream) setLife(h http.Header) {
@@ -140,6 +52,9 @@ type entriesRead struct {
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow
 
+	events       bool // see entries_events.go
+	toldCaughtUp bool
+
 	warner      warner
 	toStable    bool  // the read was to go on where an open transaction ends it
 	stillOpen   error // why the wait for that transaction has failed; nil: it began after the read
@@ -155,12 +70,19 @@ type entriesRead struct {
 
 // getEntries serves a log as the JSON Lines of wpd read -o json.
 func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
-	q, err := parseEntriesRequest(r.URL.RawQuery, time.Now())
+	q, err := parseEntriesRequest(r.URL.RawQuery, r.Header, time.Now())
+	if errors.Is(err, errEventsEnded) {
+		w.WriteHeader(http.StatusNoContent)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	e := &entriesRead{s: s, name: r.PathValue("name"), follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
+	e := &entriesRead{s: s, name: r.PathValue("name"), follow: q.follow, events: q.events, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
 	defer e.hold.Release()
+	if q.backward {
+		return e.serveBackward(w, r, q)
+	}
 	// Such a response names no end in its headers, and its limit may end it anywhere.
 	e.waitsLate = q.warner.strict && q.limit != 0 && q.selects() && !q.follow && r.Method != http.MethodHead
 	if err := e.openComplete(r, q); err != nil {
@@ -170,7 +92,7 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	if q.where != "" {
 		e.scan.SetQuota(auth.From(r.Context()).ReadQuota())
 	}
-	next := e.end(q)
+	start, next := e.scan.Position(), e.end(q)
 	headOnly := r.Method == http.MethodHead
 	if headOnly {
 		e.left = 0
@@ -204,14 +126,22 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	if warnings := warningsOf(e.scan); warnings != "" && e.done() { // later entries might withdraw them
 		h.Set("Filter-Warnings", warnings)
 	}
-	e.serve(r, newLinesWriter(w, r), err)
+	if !q.events {
+		e.serve(r, newLinesWriter(w, r), err)
+		return nil
+	}
+	// The first id makes a client that is cut off before any entry resume here, and not at a later tail.
+	out := newEventsWriter(w)
+	if out.write(e.positionEvent("position", start, ""), false) == nil {
+		e.serve(r, out, err)
+	}
 	return nil
 }
 
 // openComplete opens the read. If open transactions would end a strict one early, it waits for them and opens it again.
 // A wait in vain fails the read only when that gets to the transaction.
 func (e *entriesRead) openComplete(r *http.Request, q entriesRequest) error {
-	open := func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }
+	open := func(ctx context.Context, st stream) error { return e.open(ctx, r, st, q) }
 	err := e.s.on(r.Context(), e.name, open)
 	if err != nil || !e.toStable || !e.warner.strict || r.Method == http.MethodHead {
 		return err
@@ -251,31 +181,48 @@ func (e *entriesRead) end(q entriesRequest) fragment.LSN {
 	return next
 }
 
-func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
+// checkStart gets the log's state, and checks that the request's position belongs to it.
+func (e *entriesRead) checkStart(ctx context.Context, st stream, q entriesRequest) (_ stream, err error) {
 	from := position{next: fragment.LSN(q.start.N), life: q.life}
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
 		from = position{next: math.MaxInt64, life: life{log: q.life.log}}
 	}
 	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.renews()}); err != nil {
-		return err
+		return st, err
 	}
 	// The check comes after the tail, so that it sees every append that has passed the position.
 	if _, err := e.s.locate(ctx, st, from); errors.Is(err, errOtherLife) || errors.Is(err, errOtherHistory) {
-		return fmt.Errorf("%w, which here is from=earliest", err)
+		return st, fmt.Errorf("%w, which here is from=earliest", err)
 	} else if err != nil {
-		return err
+		return st, err
 	}
 	st = st.asOf(e.state)
-	if err := q.warner.checkWhole(st, q.follow); err != nil {
+	return st, q.warner.checkWhole(st, q.follow)
+}
+
+func (e *entriesRead) open(ctx context.Context, r *http.Request, st stream, q entriesRequest) (err error) {
+	if st, err = e.checkStart(ctx, st, q); err != nil {
 		return err
 	}
 	read := q.read(st, e.state)
+	if q.start.From == api.FromLast && q.start.N < uint64(e.state.Tail-min(e.state.Tail, st.First)) {
+		// The count of many entries may outlast the timeout of a call.
+		start, err := e.s.startOfLast(r.Context(), st, e.state.Tail, q.start.N)
+		if err == nil {
+			read.From, read.Value = api.FromLSN, uint64(start)
+		} else if !errs.Has[*api.TrimmedError](err) {
+			return e.unlessBehind(err)
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(r.Context(), callTimeout)
+		defer cancel()
+	}
 	mayHaveGaps := st.Compacted || e.state.Skips
 	plainPage := q.limit != 0 && !q.selects() && !q.follow
 	full := false
 	if mayHaveGaps && plainPage {
 		end := read.To
-		if read.To, full, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
+		if read.To, full, err = e.s.endOfLimit(ctx, read, e.state.Skips); err != nil {
 			return err
 		}
 		e.paged = read.To < end
@@ -289,18 +236,16 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	wantsMore := !full && (q.to == 0 || q.to > e.to)
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	read.Memory = &e.memory
-	open := filter.OpenEntries
-	if q.largeValues {
-		open = filter.OpenValues
-	}
-	e.scan, err = open(ctx, e.s.cfg.Logs, read)
+	e.scan, err = q.openScan(ctx, e.s.cfg.Logs, read)
 	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
 		read.From, read.Value = api.FromEarliest, 0
-		e.scan, err = open(ctx, e.s.cfg.Logs, read)
+		e.scan, err = q.openScan(ctx, e.s.cfg.Logs, read)
 	}
-	if err == nil && q.start.From == api.FromLast && e.scan.Position() > st.First {
-		e.scan.CountedUpTo(e.state.Tail)
-	}
+	return e.unlessBehind(err)
+}
+
+// unlessBehind returns the error of opening a scan. A position beyond this node's tail may lie before the writer's.
+func (e *entriesRead) unlessBehind(err error) error {
 	if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok && beyond.LSN <= e.state.Tail {
 		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
 	}
@@ -330,7 +275,8 @@ func (e *entriesRead) checkCutShort() error {
 func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 	ctx := r.Context()
 	var tail *watch
-	for sent := time.Now(); ; {
+	began := time.Now()
+	for sent := began; ; {
 		if e.large != nil && e.sendLarge(out) != nil {
 			return
 		}
@@ -348,16 +294,20 @@ func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 			e.fail(r, out, err)
 			return
 		}
-		if e.lines.Len() == 0 && !e.done() && time.Since(sent) >= heartbeat {
-			e.lines.WriteByte(' ') // keeps proxies from closing the connection, and is still JSON before the next line
+		if e.events {
+			e.addNotices()
 		}
+		if e.lines.Len() == 0 && !e.done() && time.Since(sent) >= heartbeat {
+			e.addHeartbeat()
+		}
+		over := e.done() || e.events && time.Since(began) > eventsTimeMax
 		stayOpen := !e.done() && !e.caughtUp() && e.hold.TryTakeSpare(openReadBytes)
 		if !stayOpen {
 			e.scan.Release()
 			e.lines = *bytes.NewBuffer(bytes.Clone(e.lines.Bytes()))
 			e.hold.Give(max(e.held-e.lines.Len(), 0))
 		}
-		if out.write(e.lines.Bytes(), e.done()) != nil || e.done() {
+		if out.write(e.lines.Bytes(), over) != nil || over {
 			return
 		}
 		if e.lines.Len() > 0 {
@@ -384,6 +334,15 @@ func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 	}
 }
 
+// addHeartbeat keeps proxies from closing the connection.
+func (e *entriesRead) addHeartbeat() {
+	if e.events {
+		e.lines.Write(e.positionEvent("position", e.scan.Position(), ""))
+	} else {
+		e.lines.WriteByte(' ') // it is still JSON before the next line
+	}
+}
+
 // largeLineBytes is the bound of a line above which it is not built in memory. A Kafka record may have 64 MiB.
 const largeLineBytes = escapedBytes * fragment.EntryBytesMax
 
@@ -402,10 +361,12 @@ func (e *entriesRead) sendLarge(out *linesWriter) error {
 	e.large = nil
 	e.scan.Release() // a slow client must not keep the node's turn for large batches
 	send := writerFunc(func(b []byte) error { return out.write(b, false) })
+	e.beginLine()
 	if err := send(e.lines.Bytes()); err != nil {
 		return err
 	}
 	e.lines.Reset()
+	e.endLine(entry.LSN)
 	return jsonlines.WriteLarge(send, entry)
 }
 
@@ -418,7 +379,6 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 	gate, releaseFetch := e.s.limitFetches(ctx)
 	defer releaseFetch()
 	e.memory.FetchGate = gate
-	encoder := jsonlines.NewEncoder(&e.lines)
 	for !e.done() && !e.caughtUp() && e.lines.Len() < most && time.Since(began) < heartbeat && e.s.ctx.Err() == nil {
 		at := e.scan.Position()
 		page, err := e.scan.Next(ctx)
@@ -431,40 +391,57 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 			e.scan.RewindTo(at)
 			return err
 		}
-		for i, m := range page.Matches {
-			if m.LSN >= e.to { // chunks have taken some of the LSNs that the response has announced
-				e.scan.Rewind(i)
-				return nil
-			}
-			need := lineBytesMax(m.Entry)
-			large := need > largeLineBytes
-			if large {
-				need /= escapedBytes
-			}
-			if !e.reserve(need) {
-				if e.scan.Rewind(i); e.lines.Len() > 0 {
-					return nil
-				}
-				releaseFetch()
-				e.hold.Release()
-				if e.held = 0; e.hold.Take(ctx, need) != nil {
-					return errResponsesFull
-				}
-				e.held = need
-				break
-			}
-			entry := wpd.Entry{LSN: m.LSN, Time: time.UnixMicro(int64(m.Time)).UTC(), Headers: m.Headers, Data: m.Data}
-			if large { // no page has another entry beside it
-				e.large, e.left = new(entry), e.left-1
-				return nil
-			}
-			if err := encoder.Encode(lineOf(entry)); err != nil {
-				return err
-			}
-			e.left--
+		if full, err := e.addLines(ctx, page.Matches, releaseFetch); full || err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// addLines adds the matches of the scan's last page, and rewinds the scan to those that it leaves out. full says that
+// the lines must be sent before any others are added. It calls releaseFetch before it waits for memory.
+func (e *entriesRead) addLines(ctx context.Context, matches []api.Match, releaseFetch func()) (full bool, _ error) {
+	encoder := jsonlines.NewEncoder(&e.lines)
+	for i, m := range matches {
+		if m.LSN >= e.to { // chunks have taken some of the LSNs that the response has announced
+			e.scan.Rewind(i)
+			return true, nil
+		}
+		need := lineBytesMax(m.Entry)
+		large := need > largeLineBytes
+		if large {
+			need /= escapedBytes
+		}
+		if e.events {
+			need += eventBytes
+		}
+		if !e.reserve(need) {
+			e.scan.Rewind(i)
+			if e.lines.Len() > 0 {
+				return true, nil
+			}
+			releaseFetch()
+			e.hold.Release()
+			e.held = 0
+			if e.hold.Take(ctx, need) != nil {
+				return true, errResponsesFull
+			}
+			e.held = need
+			return false, nil
+		}
+		entry := wpd.Entry{LSN: m.LSN, Time: time.UnixMicro(int64(m.Time)).UTC(), Headers: m.Headers, Data: m.Data}
+		e.left--
+		if large { // no page has another entry beside it
+			e.large = new(entry)
+			return true, nil
+		}
+		e.beginLine()
+		if err := encoder.Encode(lineOf(entry)); err != nil {
+			return true, err
+		}
+		e.endLine(m.LSN)
+	}
+	return false, nil
 }
 
 func lineBytesMax(e fragment.Entry) int {
@@ -489,6 +466,18 @@ func (e *entriesRead) reserve(n int) bool {
 	return true
 }
 
+// entriesFailure is the last line of a response that has failed.
+type entriesFailure struct {
+	Error  string       `json:"error"`
+	Status int          `json:"status"`
+	Next   fragment.LSN `json:"next_lsn"`
+	Offset string       `json:"next_offset,omitempty"`
+}
+
+func (f entriesFailure) encode(to *bytes.Buffer) {
+	_ = jsonlines.NewEncoder(to).Encode(f) // strings and numbers always encode
+}
+
 // fail ends a response that has begun. Its last line tells why. The connection is then broken off,
 // so that no client takes the entries before it for all.
 func (e *entriesRead) fail(r *http.Request, out *linesWriter, err error) {
@@ -502,12 +491,16 @@ func (e *entriesRead) fail(r *http.Request, out *linesWriter, err error) {
 	if e.warner.deletions.Ending(next) != "" || e.st.historyAt(next).Chain != 0 {
 		offset = e.warner.offset(e.st, next)
 	}
-	_ = jsonlines.NewEncoder(&e.lines).Encode(struct { // strings and numbers always encode
-		Error  string       `json:"error"`
-		Status int          `json:"status"`
-		Next   fragment.LSN `json:"next_lsn"`
-		Offset string       `json:"next_offset,omitempty"`
-	}{text, code, next, offset})
+	failure := entriesFailure{Error: text, Status: code, Next: next, Offset: offset}
+	if e.events {
+		at := e.scan.Position()
+		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
+			at = loss.From
+		}
+		e.failEvents(out, at, failure)
+		return
+	}
+	failure.encode(&e.lines)
 	_ = out.write(e.lines.Bytes(), false) // fails only if the client has left
 	pacerOf(r.Context()).breakOff()
 }

@@ -74,6 +74,15 @@ func newLinesWriter(w http.ResponseWriter, r *http.Request) *linesWriter {
 	return l
 }
 
+// newEventsWriter is newLinesWriter for server-sent events.
+func newEventsWriter(w http.ResponseWriter) *linesWriter {
+	h := w.Header()
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("Cache-Control", "no-cache, no-store")
+	h.Set("X-Accel-Buffering", "no") // for nginx
+	return &linesWriter{w: w}
+}
+
 // write sends lines at once. With last, it ends the body. Its errors are those of the connection.
 func (l *linesWriter) write(lines []byte, last bool) error {
 	if l.gzip != nil {

@@ -42,7 +42,7 @@ func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, e
 	if err != nil {
 		return q, err
 	}
-	if q.Follow, err = parseSwitch(query, "follow"); err != nil {
+	if q.Follow, q.events, err = parseFollow(query); err != nil {
 		return q, err
 	}
 	strict, err := parseStrict(query)
@@ -52,16 +52,9 @@ func parsePrefixRequest(rawQuery string, header http.Header) (q prefixRequest, e
 	q.AllowIncomplete = !strict
 	q.AllowStale = !strict
 	q.Prefix = query.Get("prefix")
-	q.events = query.Has("live")
-	switch {
-	case !query.Has("prefix"):
+	if !query.Has("prefix") {
 		return q, badRequest("the parameter prefix is missing; want /v1/entries?prefix=P for the logs whose names begin with P, or /v1/entries/NAME for one log")
-	case q.events && query.Get("live") != liveEvents:
-		return q, badRequest("live is %.40q; want %s, or the parameter follow for JSON Lines", query.Get("live"), liveEvents)
-	case q.events && query.Has("follow") && !q.Follow:
-		return q, badRequest("live=%s always follows; leave out one of live and follow", liveEvents)
 	}
-	q.Follow = q.Follow || q.events
 	if query.Has("from") {
 		if q.From, err = syntax.ParsePrefixStart(query.Get("from")); err != nil {
 			return q, badRequest("from is %.80q; %v", query.Get("from"), err)

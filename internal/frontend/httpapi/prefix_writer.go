@@ -50,11 +50,7 @@ func (o *prefixWriter) begin() {
 	switch {
 	case o.lines != nil:
 	case o.events:
-		h := o.w.Header()
-		h.Set("Content-Type", "text/event-stream")
-		h.Set("Cache-Control", "no-cache, no-store")
-		h.Set("X-Accel-Buffering", "no") // for nginx
-		o.lines = &linesWriter{w: o.w}
+		o.lines = newEventsWriter(o.w)
 	default:
 		o.lines = newLinesWriter(o.w, o.r)
 	}
@@ -154,7 +150,7 @@ func positionOfEventID(id string) (string, error) {
 		return "", badRequest("Last-Event-ID is %.80q; want the id of an event of this read", id)
 	}
 	return "", Errorf(status, "this read has ended with an error event; once its cause is dealt with, begin a new read with from=%s, "+
-		"or with that event's resume to go on after lost or trimmed entries", position)
+		"or with that event's resume or next_lsn to go on after lost or trimmed entries", position)
 }
 
 // object writes v as a line, or as an event with a name and an id.

@@ -89,7 +89,9 @@ func (s *Service) resolve(ctx context.Context, log fragment.LogID, p api.CursorS
 	if err := s.shards.Confirm(ctx); err != nil {
 		return 0, err
 	}
-	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, From: p.From, Value: p.Value, Time: p.Time, Level: api.Level{Linearizable: true}})
+	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{
+		Log: log, From: p.From, Value: p.Value, Time: p.Time, LastOmitsChunks: true, Level: api.Level{Linearizable: true},
+	})
 	if err != nil {
 		return 0, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/wal/changelog"
 	"github.com/wpd-io/wpd/wal/filter"
 	"github.com/wpd-io/wpd/wal/logservice"
+	"github.com/wpd-io/wpd/wal/reading"
 )
 
 // locally calls f with this node's logs.
@@ -91,6 +92,10 @@ func (s *Router) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error
 
 // openRead is Read without the renewal of a time to live.
 func (s *Router) openRead(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	return reading.Open(ctx, s.openForward, r)
+}
+
+func (s *Router) openForward(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.Stream, error) {
 		if r.From == api.FromLSN {
 			if err := s.checkPosition(ctx, r.Log, fragment.LSN(r.Value), r.Level.Incarnation); err != nil {

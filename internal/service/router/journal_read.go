@@ -214,6 +214,7 @@ func (st *routedStream) drop() {
 // mark makes the request begin where the source stands.
 func (st *routedStream) mark() {
 	st.r.From, st.r.Value, st.r.Time = api.FromLSN, uint64(st.src.Position()), 0
+	st.r.OnlyEnd = false
 }
 
 // Next implements api.Stream.
