@@ -44,6 +44,8 @@ var rangeRows = []string{
 	"--limit 2",
 	"--where size>7",
 	"--count",
+	"--backward",
+	"--backward --from 4 --to 2 --strict=false",
 	"--follow --timeout 5s",
 	"--cursor stops",
 	"--cursor stops --strict=false",

@@ -82,7 +82,7 @@ func readFromCursor(ctx context.Context, log *wpd.Log, cursor cursorOptions, s *
 		c.out.summarize()
 		return c.advise(err)
 	}
-	c.noteTransactionLast(ctx)
+	c.noteTransactionAt(ctx, c.reader.Position())
 	// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
 	c.began = time.Now()
 	return c.out.finish(ctx, &c.nodeLog, nil)

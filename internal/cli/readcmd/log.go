@@ -107,19 +107,23 @@ func (l *nodeLog) readWith(ctx context.Context, fetch func(context.Context) ([]w
 }
 
 func (l *nodeLog) checkEnd(ctx context.Context) error {
+	if l.out.options.Backward { // the reader has checked the start, where such a read may lack entries
+		l.noteTransactionAt(ctx, l.start)
+		return nil
+	}
 	err := l.checkBound(ctx)
 	if err == nil && !l.out.options.Follow {
-		l.noteTransactionLast(ctx)
+		l.noteTransactionAt(ctx, l.reader.Position())
 	}
 	return err
 }
 
-// noteTransactionLast makes the read end with a note if an open transaction holds it back.
-func (l *nodeLog) noteTransactionLast(ctx context.Context) {
+// noteTransactionAt makes the read end with a note if an open transaction has held it back, at an LSN.
+func (l *nodeLog) noteTransactionAt(ctx context.Context, lsn wpd.LSN) {
 	if !l.out.held || l.out.options.isDefaultLevel() { // that level has waited for all but those that began after the read
 		return
 	}
-	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, l.reader.Position()) }
+	l.out.lastNote = func() { l.out.noteTransaction(ctx, l.log, lsn) }
 }
 
 func (l *nodeLog) stopped(err error) error { return l.out.stoppedInLog(l.reader.Position(), err) }

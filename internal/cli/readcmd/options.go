@@ -19,6 +19,7 @@ type RunOptions struct {
 	Until        time.Time // zero: no end
 	Limit        uint64    // 0: no end
 	Follow       bool
+	Backward     bool
 	Strict       bool // fail instead of warning if the read is incomplete
 	StrictEnd    bool // Strict also holds if an open transaction or an unreachable writer ends the read
 	Linearizable bool // the user has asked for it
@@ -73,6 +74,9 @@ func (s *RunOptions) readerOptions(out *readOutput) []wpd.ReadOption {
 	}
 	if s.AllowStale {
 		opts = append(opts, wpd.AllowStale())
+	}
+	if s.Backward {
+		opts = append(opts, wpd.Backward())
 	}
 	if s.Linearizable {
 		opts = append(opts, wpd.Linearizable())

@@ -180,9 +180,10 @@ func (o *readOutput) stoppedInLog(next wpd.LSN, err error) error {
 	}
 	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
 	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
-	case beyond != nil && beyond.Restored:
+	case beyond != nil && beyond.Restored && !o.options.Backward:
 		o.history = api.HistoryMark{} // it is of the lost entries
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), o.resume(beyond.Tail)+" starts at the first new entry")
+	case ok && o.options.Backward: // no older entry is left
 	case ok:
 		o.history = api.HistoryMark{} // no entry before the new start is left
 		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")

@@ -36,6 +36,7 @@ const ownPosition = "a prefix has no cursors; store the position that the comman
 
 // notWithPrefix has the flags that only the read of one log can honour, with what to do instead.
 var notWithPrefix = []struct{ flag, why string }{
+	{"backward", "there is no order between logs to reverse"},
 	{"to", "each log has its own LSNs"},
 	{"until", "the logs do not come in the order of time; --where can select entries by their time"},
 	{"max-lag", "a read of a prefix catches up with what was acknowledged when it began, at any node"},

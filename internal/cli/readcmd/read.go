@@ -26,7 +26,7 @@ type readCommand struct {
 	prefix               string
 	to, limit            uint64
 	follow, linearizable bool
-	strict               bool
+	strict, backward     bool
 	maxLag               time.Duration
 	separator            entryformat.Separator
 	cursor               cursorFlags
@@ -70,6 +70,10 @@ an LSN, and --until before a time. With --follow, a start in the future is waite
 and the command ends at --until even if no entry comes. If no node answers then, it waits
 for one, because earlier entries may be unread.
 
+--backward reads newest first, from the end of the log or from the entry before --from.
+It ends with the oldest entry, or with the one at --to or --until. For the next page, give
+the last LSN of this one as --from. It needs a server or --data-dir.
+
 With --bucket and without --data-dir, the command reads the bucket directly. It needs
 no server, node or data directory, writes nothing, and can run while nodes write. LOG
 then names the newest log of that name; NAME@ID or @ID selects a specific one. The
@@ -81,6 +85,7 @@ except in a backup.
 ` + readPrefixLong + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
   wpd read orders --from -100 --format json | jq .data
+  wpd read orders --backward --limit 50 --format json
   wpd read orders --from 2026-01-31T00:00:00Z --until 2026-02-01T00:00:00Z
   wpd read orders --from 1000 --to 2000 --format length > part
   wpd read orders --where 'json.total > 100 && headers["region"] == "eu"'
@@ -103,6 +108,7 @@ except in a backup.
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m; with --prefix: earliest, tail or a position")
 	f.StringVar(&c.prefix, "prefix", "", "read all logs whose names begin with this text, instead of LOG")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")
+	f.BoolVar(&c.backward, "backward", false, "read newest first, from the tail or from the entry before --from")
 	return cmd
 }
 
@@ -163,6 +169,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (RunOptions, erro
 		To:           wpd.LSN(c.to),
 		Limit:        c.limit,
 		Follow:       c.follow,
+		Backward:     c.backward,
 		Strict:       c.strict,
 		Linearizable: c.linearizable && f.Changed("linearizable"),
 		AllowStale:   !c.linearizable || onlyWarns,
@@ -187,6 +194,9 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (RunOptions, erro
 	if s.Separator != "" && s.Format != "lines" {
 		return s, errors.New("--key-separator needs --format lines; JSON has the key in a field")
 	}
+	if c.backward && !f.Changed("from") {
+		c.from = "tail"
+	}
 	var err error
 	if s.From, err = cmdline.ParsePlace(c.from, now); err != nil {
 		return s, err
@@ -210,12 +220,31 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (RunOptions, erro
 		return s, fmt.Errorf("--max-lag is %v; want a time such as 500ms, or 0 for no limit", c.maxLag)
 	case f.Changed("to") && c.to == 0:
 		return s, errors.New("--to is 0; the first LSN is 1")
+	case c.backward:
+		return s, c.checkBackward(&s)
 	case c.to > 0 && s.From.Kind == cmdline.PlaceLSN && c.to < s.From.N:
 		return s, fmt.Errorf("--to %d lies before --from %d", c.to, s.From.N)
 	case c.until != "" && s.From.Kind == cmdline.PlaceTime && s.Until.Before(s.From.Time):
 		return s, fmt.Errorf("--until %s lies before --from %s", c.until, c.from)
 	}
 	return s, nil
+}
+
+// checkBackward refuses the flags that --backward cannot honour.
+func (c *readCommand) checkBackward(s *RunOptions) error {
+	switch kind := s.From.Kind; {
+	case c.follow:
+		return errors.New("--backward cannot follow; wpd tail -n 50 gives the last 50 entries and then the new ones")
+	case c.cursor.Name != "":
+		return errors.New("--backward and --cursor exclude each other, because a cursor moves only forwards")
+	case kind == cmdline.PlaceEarliest || kind == cmdline.PlaceLast:
+		return fmt.Errorf("--from is %q; --backward starts at tail, an LSN or a time, and --limit sets the number of entries", c.from)
+	case kind == cmdline.PlaceLSN && c.to > s.From.N:
+		return fmt.Errorf("--to %d lies after --from %d, so --backward never reaches it", c.to, s.From.N)
+	case kind == cmdline.PlaceTime && s.Until.After(s.From.Time):
+		return fmt.Errorf("--until %s lies after --from %s, so --backward never reaches it", c.until, c.from)
+	}
+	return nil
 }
 
 func (c *readCommand) run(cmd *cobra.Command) error {
@@ -259,6 +288,9 @@ func readUnderCursor(cmd *cobra.Command, s *RunOptions, cursor cursorOptions) er
 }
 
 func readBucket(cmd *cobra.Command, url string, s *RunOptions) error {
+	if s.Backward {
+		return exit.Usagef(cmd, "a direct read from the bucket goes only forwards: --backward needs a server, or --data-dir; --from -N reads the last N entries")
+	}
 	if s.Follow || s.Linearizable || s.MaxLag > 0 {
 		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or wait for its entries: --follow, --linearizable and --max-lag need a server, or --data-dir")
 	}

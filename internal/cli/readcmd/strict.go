@@ -64,7 +64,8 @@ func (o *readOutput) readerWarns(warning error) {
 	if missed, ok := errors.AsType[*wpd.MissedDeletionsError](warning); ok {
 		o.missedDeletions(missed.Tombstone)
 	}
-	if errs.Has[*wpd.UnconfirmedTailError](warning) {
+	replaced := o.options.Backward && errs.Has[*wpd.ReplacedValuesError](warning)
+	if replaced || errs.Has[*wpd.UnconfirmedTailError](warning) {
 		o.progress.Clear()
 		fmt.Fprintln(o.streams.Err, "warning:", warning)
 	}

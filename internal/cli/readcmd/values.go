@@ -39,6 +39,9 @@ func (v *largeValues) describe(lsn wpd.LSN) string {
 // startsAtWhatIsLeft reports whether the user has asked for no entry that is trimmed. Retention
 // cuts through values as a matter of course, and that must not fail each such read.
 func (s *RunOptions) startsAtWhatIsLeft() bool {
+	if s.Backward {
+		return s.To == 0
+	}
 	return s.From.Kind != cmdline.PlaceLSN && s.From.Kind != cmdline.PlaceTail
 }
 
@@ -162,11 +165,15 @@ func (o *readOutput) adviseOnValue(err error, resume func(wpd.LSN) string) error
 	if v.begun {
 		err = fmt.Errorf("the output ends inside the large value at LSN %d: %w", v.failed, err)
 	}
+	before, after := v.failed, v.failed+1
+	if o.options.Backward {
+		before, after = after, before
+	}
 	if errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err) {
-		return exit.Advise(err, resume(v.failed+1)+" goes on after the value")
+		return exit.Advise(err, resume(after)+" goes on after the value")
 	}
 	if code, _ := exit.Classify(err); code == exit.Unavailable && (v.begun || o.count > 0) {
 		err = exit.WithCode(exit.Unknown, err) // a script must not think that nothing was printed
 	}
-	return exit.Advise(err, resume(v.failed)+" goes on at the start of the value")
+	return exit.Advise(err, resume(before)+" goes on at the start of the value")
 }
