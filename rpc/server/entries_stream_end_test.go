@@ -137,3 +137,20 @@ func TestAppendStreamRefusesTheIDOfADeletedLog(t *testing.T) {
 		current.stored(t, 1, 1)
 	})
 }
+
+func TestOpenedHasTheClaimOfItsStream(t *testing.T) {
+	inStreamWorld(t, func(t *testing.T, w *streamWorld) {
+		failures := func(o *logv1.StreamOpened) []*logv1.FenceFailure {
+			claim := &logv1.FenceClaim{LogId: o.GetLogId(), Generation: o.GetGeneration(), ProducerId: o.GetProducerId(), Epoch: o.GetEpoch()}
+			m, err := logv1.NewFenceServiceClient(w.cc).CheckFences(t.Context(), &logv1.CheckFencesRequest{Claims: []*logv1.FenceClaim{claim}, Confirm: true})
+			require.NoError(t, err)
+			return m.GetFailures()
+		}
+		named := w.open(resuming("")).opened
+		borrowed := w.open(anonymous("")).opened
+		require.Empty(t, failures(named))
+		w.open(resuming(""))
+		require.Len(t, failures(named), 1)
+		require.Empty(t, failures(borrowed))
+	})
+}

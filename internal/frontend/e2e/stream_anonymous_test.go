@@ -64,3 +64,35 @@ func TestAnonymousStreamGoesOnAfterItsProducerIsForgotten(t *testing.T) {
 		require.Equal(t, []string{"a", "b", "c"}, textsOf(t, log))
 	})
 }
+
+// docs/use/grpc.md has these steps.
+func TestValueIsStoredOnceUnderAnAnonymousProducer(t *testing.T) {
+	inPlain(t, func(t *testing.T, p *plain) {
+		open := func(id uint64) *logv1.OpenProducerResponse {
+			o, err := logv1.NewLogServiceClient(p.cc).OpenProducer(p.ctx, &logv1.OpenProducerRequest{LogId: uint64(p.log.ID()), ProducerId: id})
+			require.NoError(t, err)
+			return o
+		}
+		begin := func(o *logv1.OpenProducerResponse) sending[valuePart, logv1.AppendValueResponse] {
+			producer := &logv1.ProducerSequence{ProducerId: o.GetProducerId(), Epoch: o.GetEpoch(), Sequence: 1}
+			return p.beginValue(p.ctx, &valuePart{Producer: producer}).data(randomBytes(1500 << 10))
+		}
+		first := open(0)
+		delayed := begin(first)
+		time.Sleep(time.Second)
+
+		second := open(first.GetProducerId())
+		require.Zero(t, second.GetLastSequence())
+		_, err := delayed.finish()
+		require.ErrorAs(t, err, new(*wpd.FencedError))
+		appended, err := begin(second).finish()
+		require.NoError(t, err)
+
+		p.Kill(p.Writer("a"))
+		_, err = p.Client().AppendIf(p.world.ctx, "a", wpd.Conditional{Entries: make([]wpd.Entry, 1), IfTail: wpd.LSN(appended.GetLsn() + 1), ID: "outlasts the take-over"})
+		require.NoError(t, err)
+		third := open(first.GetProducerId())
+		require.EqualValues(t, 1, third.GetLastSequence())
+		require.Equal(t, appended.GetLsn(), third.GetLastLsn())
+	})
+}
