@@ -103,6 +103,7 @@ func TestLinkServesAPageOfAnyOrigin(t *testing.T) {
 		says         string
 	}{
 		{"GET", link + "&from=-1", 200, `"lsn":3`},
+		{"GET", link + "&backward&from=3&limit=1", 200, `"lsn":2`},
 		{"GET", link + "&where=" + url.QueryEscape("lsn == 2"), 200, `"lsn":2`},
 		{"GET", atRoute("stream", link), 200, "123"},
 		{"GET", atRoute("stream", link) + "&offset=-1&live=long-poll", 200, "123"},
@@ -158,8 +159,9 @@ func TestLinkFollowerResumesAfterItsEnd(t *testing.T) {
 		link  func(linkAPI, time.Duration) string
 		start string // the parameter that takes an event's id, with its first value
 	}{
-		"stream": {func(a linkAPI, d time.Duration) string { return atRoute("stream", a.link("chat/a", d)) }, "offset=-1"},
-		"prefix": {func(a linkAPI, d time.Duration) string { return a.prefixLink("chat/", d) }, "from=earliest"},
+		"stream":  {func(a linkAPI, d time.Duration) string { return atRoute("stream", a.link("chat/a", d)) }, "offset=-1"},
+		"entries": {func(a linkAPI, d time.Duration) string { return a.link("chat/a", d) }, "from=-50"},
+		"prefix":  {func(a linkAPI, d time.Duration) string { return a.prefixLink("chat/", d) }, "from=earliest"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -178,7 +180,7 @@ func TestLinkFollowerResumesAfterItsEnd(t *testing.T) {
 			finish := func(response *http.Response, why string) string {
 				text, err := io.ReadAll(response.Body)
 				require.NoError(t, err)
-				require.Regexp(t, `event: error\ndata:\{"error":"[^\n]*`+why+`[^\n]*","status":401\}\n(id:.*\n)?\n$`, string(text))
+				require.Regexp(t, `event: error\ndata:\{"error":"[^\n]*`+why+`[^\n]*","status":401[^\n]*\}\n(id:.*\n)?\n$`, string(text))
 				for line := range strings.Lines(string(text)) {
 					if id, ok := strings.CutPrefix(line, "id:"); ok {
 						parameter, _, _ := strings.Cut(start, "=")
@@ -225,7 +227,7 @@ func TestLinkEndsInsideABacklog(t *testing.T) {
 	link := a.link("chat/a", 0)
 	responses := make(map[string]*http.Response)
 	for name, path := range map[string]string{
-		"entries": link, "follow": link + "&follow", "stream": atRoute("stream", link) + "&offset=-1&live=sse",
+		"entries": link, "follow": link + "&follow", "events": link + "&live=sse", "stream": atRoute("stream", link) + "&offset=-1&live=sse",
 		"prefix": a.prefixLink("chat/a", 0) + "&follow", "value": atRoute("value", a.link("chat/file", 0)) + "&lsn=" + values(t, value, "lsn"),
 	} {
 		responses[name] = a.open(200, "GET", path, "")
@@ -253,11 +255,13 @@ func TestLinkDoesNotRenewATimeToLive(t *testing.T) {
 		return response.StatusCode
 	}
 	status(link + "&follow")
+	status(link + "&live=sse")
 	status(atRoute("stream", link) + "&offset=now&live=sse")
 	status(a.prefixLink("chat/", 0) + "&follow")
 	deadline := time.Now().Add(time.Minute)
 	for status(link) != http.StatusNotFound {
 		require.True(t, time.Now().Before(deadline), "the log has not expired")
+		status(link + "&backward&limit=1")
 		status(atRoute("stream", link))
 		status(atRoute("value", link) + "&lsn=1")
 		time.Sleep(100 * time.Millisecond)
