@@ -2,7 +2,9 @@ package wpd
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -155,6 +157,9 @@ func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 		return PrefixPage{}, err
 	}
 	page, err := whileOpen(ctx, r.client, r.stream.Next)
+	if errs.Has[*PrefixTrimError](err) {
+		return PrefixPage{}, fmt.Errorf("%w, or accept trims with AllowIncomplete", err)
+	}
 	if err != nil {
 		return PrefixPage{}, err
 	}
