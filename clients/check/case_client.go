@@ -3,9 +3,7 @@
 package main
 
 import (
-	"crypto/rand"
 	"maps"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/security/certs"
 )
 
@@ -41,6 +38,9 @@ func passWrongArguments(t *trial) {
 		args fields
 	}{
 		{client, "deleteLog", fields{"name": ""}},
+		{client, "link", fields{"baseUrl": "https://logs.example.com", "prefix": ""}},
+		{client, "link", fields{"baseUrl": "logs.example.com", "name": "log"}},
+		{client, "link", fields{"baseUrl": "https://logs.example.com", "name": "log", "lifetimeMs": 8 * 24 * hourMs}},
 		{client, "appendAtomic", fields{"parts": []fields{}}},
 		{client, "appendAtomic", fields{"parts": []fields{{"log": log, "entries": entriesOf("x"), "ifTail": "-1"}}}},
 		// To a node, a tail of 0 means that there is no condition.
@@ -50,6 +50,10 @@ func passWrongArguments(t *trial) {
 		{log, "appendIf", fields{"expectedTail": "2", "entries": entriesOf()}},
 		{log, "appendIf", fields{"expectedTail": "0", "entries": entriesOf("x")}},
 		{log, "appendIf", fields{"expectedTail": above64Bits, "entries": entriesOf("x")}},
+		{log, "appendIf", fields{"expectedTail": "2", "entries": []fields{{"tombstone": true}}}},
+		{log, "appendIf", fields{"expectedTail": "2", "entries": []fields{{"tombstone": true, "key": []byte("k"), "data": []byte("x")}}}},
+		{log, "configure", fields{"config": fields{"durability": "disk"}}},
+		{log, "configure", fields{"config": fields{"retentionAgeMs": -1}}},
 		{log, "getCursor", fields{"name": ""}},
 		{log, "saveSnapshot", fields{"chunks": [][]byte{{1}}, "nextLsn": "-1"}},
 	} {
@@ -58,7 +62,18 @@ func passWrongArguments(t *trial) {
 	for _, options := range []fields{{"term": "-1"}, {"term": "0"}, {"term": above64Bits}, {"producer": ""}, {"maxBufferBytes": -1}} {
 		t.wantError(t.writerError(log, options), "ArgumentError")
 	}
-	for _, options := range []fields{{"from": "-1"}, {"from": above64Bits}, {"to": "-1"}} {
+	for _, options := range []fields{
+		{"from": "-1"},
+		{"from": above64Bits},
+		{"to": "-1"},
+		{"last": -1},
+		{"last": 1, "from": "2"},
+		{"limit": 0},
+		{"backward": true, "last": 1},
+		{"backward": true, "follow": true},
+		{"backward": true, "cursor": "billing"},
+		{"backward": true, "onCaughtUp": true},
+	} {
 		t.wantError(t.readAll(log, options).Error, "ArgumentError")
 	}
 
@@ -106,42 +121,20 @@ type securedNode struct {
 const otherHost = "wpd.test"
 
 func (t *trial) startSecuredNode() securedNode {
-	dir, err := os.MkdirTemp("", "wpd-check-")
-	require.NoError(t, err)
-	t.cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	dir := t.tempDir()
 	authority, err := certs.NewAuthority(time.Hour)
 	require.NoError(t, err)
 	require.NoError(t, authority.Write(dir, "ca"))
 	pair, err := authority.Node("n1", []string{"127.0.0.1", otherHost}, time.Hour)
 	require.NoError(t, err)
 	require.NoError(t, pair.Write(dir, "n1"))
-	rootToken := rand.Text() + rand.Text()
-	require.NoError(t, certs.WriteSecret(filepath.Join(dir, "root.token"), []byte(rootToken)))
 
-	port, err := devcluster.FreePorts(devcluster.PortSpacing)
+	ca := filepath.Join(dir, "ca.crt")
+	flags := []string{"--tls-cert", filepath.Join(dir, "n1.crt"), "--tls-key", filepath.Join(dir, "n1.key"), "--tls-ca", ca}
+	node, err := t.suite.startGuardedNode(dir, flags, wpd.WithTLSCA(ca))
 	require.NoError(t, err)
-	nodes, err := devcluster.Plan{Listen: "127.0.0.1:" + decimal(port), Dir: dir, LogLevel: "warn", Stateless: true}.Nodes(1)
-	require.NoError(t, err)
-	node := nodes[0]
-	node.Exe = t.suite.binary
-	for flag, file := range map[string]string{"--tls-cert": "n1.crt", "--tls-key": "n1.key", "--tls-ca": "ca.crt", "--root-token-file": "root.token"} {
-		node.Args = append(node.Args, flag, filepath.Join(dir, file))
-	}
-	said := &devcluster.TailBuffer{Most: 4 << 10}
-	require.NoError(t, node.Start(&devcluster.LineWriter{W: said}))
-	t.cleanup(func() { devcluster.StopNodes(nodes) })
-	select {
-	case <-node.Ready:
-	case <-node.Ended:
-		require.FailNow(t, "the node has ended", said.String())
-	case <-t.ctx.Done():
-		require.FailNow(t, "the node does not serve", said.String())
-	}
-
-	root, err := wpd.Dial(t.ctx, node.GRPC, wpd.WithTLSCA(filepath.Join(dir, "ca.crt")), wpd.WithToken(rootToken))
-	require.NoError(t, err)
-	t.cleanup(func() { require.NoError(t, root.Close()) })
-	return securedNode{address: node.GRPC, authority: authority, root: root}
+	t.cleanup(func() { require.NoError(t, node.stop()) })
+	return securedNode{address: node.Addrs(), authority: authority, root: node.Client}
 }
 
 func connectSecurely(t *trial) {
@@ -188,10 +181,9 @@ func connectSecurely(t *trial) {
 	otherIP := fields{"ca": ca, "serverName": "127.0.0.2"}
 	for _, tls := range []any{true, fields{"ca": string(stranger.Cert)}, otherName, otherIP} {
 		_, failure = reach(fields{"token": token, "tls": tls, "timeoutMs": shortTimeoutMs})
-		t.wantError(failure, "UnavailableError")
-		require.Regexp(t, `(?i)tls[.(](ca|server_?name)`, failure.Message, "the option that would be right")
+		t.wantTLSFailure(failure, `(?i)tls[.(](ca|server_?name)`)
 	}
 	_, failure = reach(fields{"token": token, "timeoutMs": shortTimeoutMs})
-	require.Contains(t, t.wantError(failure, "UnavailableError").Message, "requires TLS")
+	t.wantTLSFailure(failure, "requires TLS")
 	t.wantStored(stored, "a")
 }

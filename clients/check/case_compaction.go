@@ -23,6 +23,8 @@ func readCompactedLog(t *trial) {
 
 	t.wantRefusal(t.readAll(log, fields{"to": "3"}).Error, "REPLACED_VALUES")
 	t.wantRead(t.readAll(log, fields{"to": "3", "strict": false}), "4")
+	t.wantRead(t.readAll(log, fields{"backward": true}), "5", "4")
+	t.wantRead(t.readAll(log, fields{"last": 1}), "5")
 
 	// Three readers get the table. Then a tombstone ahead of them expires.
 	consumer := t.open(log, "read", fields{"cursor": "billing"})

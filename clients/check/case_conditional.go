@@ -41,7 +41,7 @@ func appendIfWithLostAnswer(t *trial) {
 	require.NoError(t, stored.Trim(t.ctx, 5))
 	t.proxy.Unblock()
 	if r := t.receive(); r.Error != nil {
-		t.wantError(r.Error, "UnknownOutcomeError")
+		t.wantTrimmedRepeat(r.Error)
 	} else {
 		t.wantLSNs(r, 4, 5) // a node that did not know of the trim yet has answered
 	}
@@ -52,9 +52,18 @@ func appendIfWithUnknownOutcome(t *trial) {
 	const timeoutMs = 5000 // the first attempt must reach the log within it, also on a busy machine
 	stored := t.create("log")
 	log := t.openLog(t.connect(fields{"timeoutMs": timeoutMs}), stored)
-	t.loseAnswer(stored, 2, log, "appendIf", fields{"expectedTail": "1", "entries": entriesOf("a")})
+	request := fields{"expectedTail": "1", "entries": entriesOf("a"), "id": "order-7"}
+	t.loseAnswer(stored, 2, log, "appendIf", request)
 	t.wantError(t.receive().Error, "UnknownOutcomeError")
-	t.wantStored(stored, "a")
+	t.store(stored, "between")
+	t.proxy.Unblock()
+
+	// With the caller's id, the same call gets the first result, also from another client.
+	log = t.openLog(t.connect(nil), stored)
+	t.wantLSNs(t.try(log, "appendIf", request), 1, 2)
+	request["entries"] = entriesOf("other")
+	t.wantRefusal(t.try(log, "appendIf", request).Error, "INVALID")
+	t.wantStored(stored, "a", "between")
 }
 
 // twoLogs is the logs of an atomic append, as the Go client and the library have them.
@@ -111,4 +120,46 @@ func appendAtomicallyWithLostAnswer(t *trial) {
 	t.loseAnswer(two.stored[1], tailAfterCommit, two.client, "appendAtomic", two.transfer(2))
 	t.proxy.Unblock()
 	t.wantOneTransfer(two, t.receive())
+}
+
+// repeatAtomicAppend repeats from another client, as a program does after a crash.
+func repeatAtomicAppend(t *trial) {
+	two := t.beginTwoLogs()
+	transfer := func(sequence string, ifTail wpd.LSN) reply {
+		request := two.transfer(ifTail)
+		request["id"] = t.flatName("transfers")
+		request["sequence"] = sequence
+		return t.try(two.client, "appendAtomic", request)
+	}
+	t.wantOneTransfer(two, transfer("7", 2))
+	two.client = t.connect(nil)
+	for i, stored := range two.stored {
+		two.logs[i] = t.openLog(two.client, stored)
+	}
+	t.wantOneTransfer(two, transfer("7", 2))
+
+	t.succeeded(transfer("8", t.tail(two.stored[0])))
+	t.wantRefusal(transfer("7", 2).Error, "SEQUENCE")
+	t.wantStored(two.stored[0], "opening", "debit", "debit")
+}
+
+func createByAppend(t *trial) {
+	client := t.connect(nil)
+	request := fields{"name": t.prefix + "log", "expectedTail": "1", "entries": entriesOf("a"), "id": "opened"}
+	t.wantError(t.try(client, "appendIfByName", request).Error, "NotFoundError")
+	request["create"] = fields{"contentType": "text/plain", "ttlMs": hourMs}
+	for range 2 {
+		t.wantLSNs(t.try(client, "appendIfByName", request), 1, 2)
+	}
+	stored := t.find("log")
+	require.Equal(t, logConfig{MaxEntryBytes: 1 << 20, ContentType: "text/plain", TTLMs: hourMs, Durability: "bucket"}, describeLog(t.info(stored)).Config)
+
+	delete(request, "id")
+	t.wantError(t.try(client, "appendIfByName", request).Error, "TailMismatchError")
+	t.wantLSNs(t.try(client, "appendIfByName", fields{"name": stored.Name(), "expectedTail": "2", "entries": entriesOf("b")}), 2, 3)
+	t.wantStored(stored, "a", "b")
+
+	request["name"] = t.prefix + "plain"
+	request["create"] = true
+	t.wantLSNs(t.try(client, "appendIfByName", request), 1, 2)
 }

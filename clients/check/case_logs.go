@@ -46,6 +46,7 @@ func manageLogs(t *trial) {
 	t.wantRefusal(t.try(log, "trim", fields{"beforeLsn": "99"}).Error, "BEYOND_TAIL")
 
 	want := logInfo{Name: name, ID: stored.ID(), FirstLSN: 3, TailLSN: 4}
+	want.Config = logConfig{MaxEntryBytes: 4096, Durability: "bucket"}
 	require.Equal(t, want, t.call(log, "info", nil).Info)
 	require.Equal(t, []logInfo{want}, t.call(client, "listLogs", fields{"prefix": t.prefix}).Logs)
 

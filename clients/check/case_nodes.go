@@ -121,7 +121,7 @@ func stayIdle(t *trial) {
 
 	p.startAppends()
 	p.finishAppends()
-	require.Equal(t, connections, t.proxy.Accepted(), "the number of connections that the library has opened")
+	t.wantNoNewConnection(connections)
 }
 
 // outlastTimeout requires that a writer with waiting entries gives up after the client's timeout, and that a follower does not.

@@ -184,7 +184,7 @@ func readTrimmedPrefix(t *trial) {
 	trim := t.wantError(t.allPages(reader).Error, "TrimmedError")
 	require.EqualValues(t, 4, trim.FirstLSN)
 	require.Contains(t, trim.Message, log.Name())
-	require.Contains(t, trim.Message, "strict")
+	require.Regexp(t, "strict|AllowIncomplete", trim.Message)
 	t.wantRead(t.allPages(reader), "third")
 	t.wantRead(t.readAllOfPrefix(client, fields{"position": trim.Resume}), "third")
 
@@ -209,7 +209,7 @@ func readPrefixOfDeletedLogs(t *trial) {
 	require.Empty(t, t.succeeded(t.allPages(t.openPrefix(client, fields{"position": pages.Position}))).DeletedLogs)
 }
 
-// createExpired creates a log with these entries, and waits until it has expired. Only imports and HTTP can set an expiry.
+// createExpired creates a log with these entries, and waits until it has expired. As an import, it cannot expire before its hold.
 func (t *trial) createExpired(name string, data ...string) *wpd.Log {
 	imports := t.cluster.Client.Service().Imports()
 	attributes := streams.Attributes{TTL: new(int64(1))}

@@ -161,8 +161,13 @@ func readLargeValues(t *trial) {
 	t.wantRead(r, "before", string(value), bigEntry)
 	require.Equal(t, lsn, r.Entries[1].LSN)
 	require.Contains(t, r.Entries[1].Headers, header("type", "video"))
+}
 
-	r = t.readAll(log, fields{"from": "earliest", "maxValueBytes": len(value) - 1})
+func limitValueSize(t *trial) {
+	stored, log := t.begin("before")
+	value := randomBytes(1<<20 + 1)
+	lsn := t.storeValue(stored, value, nil)
+	r := t.readAll(log, fields{"from": "earliest", "maxValueBytes": len(value) - 1})
 	t.wantData([]string{"before"}, dataOf(r.Entries))
 	require.NotNil(t, r.Error, "the reader has skipped the value")
 	require.True(t, r.Error.Refused, "want a refusal; got %s", r.Error)
@@ -181,9 +186,13 @@ func readDamagedLog(t *trial) {
 	require.Equal(t, 1, t.damageObjects(victim), "the number of objects with the entry")
 	require.NoError(t, t.cluster.Restart(t.ctx, 0))
 
-	r := t.readAll(t.openLog(t.connect(nil), stored), fields{"from": "earliest"})
+	log := t.openLog(t.connect(nil), stored)
+	r := t.readAll(log, fields{"from": "earliest"})
 	t.wantError(r.Error, "DataLossError")
 	t.wantData([]string{"before"}, dataOf(r.Entries))
+	r = t.readAll(log, fields{"backward": true})
+	t.wantError(r.Error, "DataLossError")
+	t.wantData([]string{"after"}, dataOf(r.Entries))
 }
 
 // damageObjects changes a byte of data in each object of the bucket that has it, and returns their number.

@@ -194,12 +194,7 @@ func appendAsProducer(t *trial) {
 	// A log has room for only 1,024 names, so a writer without a name must leave none behind.
 	t.call(unnamed[0], "close", nil)
 	t.call(unnamed[1], "close", nil)
-	var names []string
-	for producer, err := range stored.Producers(t.ctx) {
-		require.NoError(t, err)
-		names = append(names, producer.Name)
-	}
-	require.Equal(t, []string{"importer", "other"}, names)
+	require.Equal(t, []string{"importer", "other"}, t.producerNames(stored))
 }
 
 func appendWithTerms(t *trial) {

@@ -25,6 +25,7 @@ const patience = 2 * time.Minute
 
 // driver is one process of a library's driver. Only one goroutine calls its methods.
 type driver struct {
+	command string
 	cmd     *exec.Cmd
 	stdin   io.WriteCloser
 	stderr  devcluster.TailBuffer
@@ -39,7 +40,14 @@ func startDriver(command string) (*driver, error) {
 	if len(words) == 0 {
 		return nil, errors.New("the driver's command is empty")
 	}
-	d := &driver{cmd: exec.Command(words[0], words[1:]...), replies: make(chan []byte, 1), exited: make(chan struct{})}
+	if command == goCommand {
+		self, err := os.Executable()
+		if err != nil {
+			return nil, err
+		}
+		words = []string{self, "-" + goDriverFlag}
+	}
+	d := &driver{command: command, cmd: exec.Command(words[0], words[1:]...), replies: make(chan []byte, 1), exited: make(chan struct{})}
 	d.stderr.Most = 4 << 10
 	d.cmd.Stderr = &d.stderr
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that a kill reaches the children of a script

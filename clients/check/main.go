@@ -21,11 +21,19 @@ import (
 func main() {
 	binary := flag.String("wpd", "bin/wpd", "the `program` that the nodes run, as \"make build\" makes it")
 	pattern := flag.String("run", "", "run only the cases whose names match this regular `expression`")
+	drive := flag.Bool(goDriverFlag, false, "be the driver for Go, as the runner starts it for the DRIVER \"go\"")
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: check [FLAG...] DRIVER...\nEach DRIVER is a command with its arguments: see clients/check/README.md.")
+		fmt.Fprintln(os.Stderr, "usage: check [FLAG...] DRIVER...\nEach DRIVER is \"go\", or a command with its arguments: see clients/check/README.md.")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
+	if *drive {
+		if err := driveGo(os.Stdin, os.Stdout); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	if flag.NArg() == 0 {
 		flag.Usage()
 		os.Exit(2)

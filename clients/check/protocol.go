@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd"
 )
@@ -37,6 +38,11 @@ type reply struct {
 	Done     bool
 	Position json.RawMessage
 	Data     []byte
+	LSN      wpd.LSN `json:",string"`
+	Cursors  []cursor
+	URL      string
+
+	CaughtUpAfter []int
 
 	CaughtUp      bool
 	DeletedLogs   []missed
@@ -70,6 +76,11 @@ type callError struct {
 	Resume   string
 }
 
+// isRefusal reports whether a class of the libraries is RefusedError or one of its subclasses.
+func isRefusal(errorType string) bool {
+	return !slices.Contains([]string{"ArgumentError", "UnknownOutcomeError", "UnavailableError", "DataLossError"}, errorType)
+}
+
 func (e *callError) String() string {
 	if e == nil {
 		return "no error"
@@ -82,6 +93,45 @@ type logInfo struct {
 	ID       wpd.LogID `json:",string"`
 	FirstLSN wpd.LSN   `json:",string"`
 	TailLSN  wpd.LSN   `json:",string"`
+	Closed   bool
+	Config   logConfig
+}
+
+// logConfig has all settings of a log.
+type logConfig struct {
+	MaxEntryBytes  uint32
+	RetentionAgeMs int64
+	RetentionBytes uint64
+	ContentType    string
+	TTLMs          int64
+	Durability     string
+	Encrypt        bool
+	Compaction     compaction
+}
+
+// compaction is a boolean in JSON, or an object, which means that it is enabled.
+type compaction struct {
+	Enabled        bool
+	TombstoneAgeMs int64
+	MinLagMs       int64
+	MaxLagMs       int64
+	DirtyRatio     float64
+}
+
+func (c *compaction) UnmarshalJSON(text []byte) error {
+	if text[0] != '{' {
+		return json.Unmarshal(text, &c.Enabled)
+	}
+	type plain compaction // it lacks this method
+	c.Enabled = true
+	return json.Unmarshal(text, (*plain)(c))
+}
+
+type cursor struct {
+	Name    string
+	NextLSN wpd.LSN `json:",string"`
+	Lag     uint64  `json:",string"`
+	Hold    bool
 }
 
 type position struct {
@@ -91,13 +141,14 @@ type position struct {
 
 // entry is an entry that was read.
 type entry struct {
-	LSN     wpd.LSN `json:",string"`
-	TimeMs  float64
-	Data    []byte
-	Key     []byte // nil if it has none
-	Headers [][2]string
-	Log     string
-	LogID   wpd.LogID `json:",string"`
+	LSN       wpd.LSN `json:",string"`
+	TimeMs    float64
+	Data      []byte
+	Key       []byte // nil if it has none
+	Headers   [][2]string
+	Tombstone bool
+	Log       string
+	LogID     wpd.LogID `json:",string"`
 }
 
 // header is a header as the protocol has it.

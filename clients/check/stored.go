@@ -40,6 +40,13 @@ func (t *trial) create(name string, data ...string) *wpd.Log {
 	return log
 }
 
+// find opens a log that the library has created.
+func (t *trial) find(name string) *wpd.Log {
+	log, err := t.cluster.Client.Log(t.ctx, t.prefix+name)
+	require.NoError(t, err)
+	return log
+}
+
 // begin creates a log with these entries, and opens it with a new client of the library.
 func (t *trial) begin(data ...string) (*wpd.Log, object) {
 	stored := t.create("log", data...)

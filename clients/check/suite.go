@@ -23,6 +23,7 @@ type suite struct {
 	ctx     context.Context
 	binary  string
 	cluster *devcluster.Cluster // for all cases that harm no node
+	guarded *guardedNode        // for those of them that need tokens
 
 	trials   atomic.Int64 // begun so far
 	failures atomic.Int64
@@ -40,11 +41,19 @@ func runCases(ctx context.Context, binary string, chosen []testCase, commands []
 		return err
 	}
 	defer func() { err = errors.Join(err, s.cluster.Close()) }()
+	if s.guarded, err = s.startSharedGuardedNode(); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.guarded.stop()) }()
 
 	var workers sync.WaitGroup
 	for _, command := range commands {
 		shared := make(chan testCase, len(chosen))
 		for _, c := range chosen {
+			if why, ok := notForGo[c.name]; ok && command == goCommand {
+				fmt.Printf("     -   %s  [%s]: %s\n", c.name, command, why)
+				continue
+			}
 			if !c.alone {
 				shared <- c
 				continue
@@ -69,7 +78,10 @@ func runCases(ctx context.Context, binary string, chosen []testCase, commands []
 }
 
 func (s *suite) startCluster(nodes int) (*devcluster.Cluster, error) {
-	cluster, err := devcluster.Start(s.ctx, "", nodes, func(x *devcluster.Node) { x.Exe = s.binary })
+	cluster, err := devcluster.Start(s.ctx, "", nodes, func(x *devcluster.Node) {
+		x.Exe = s.binary
+		x.Args = append(x.Args, "--http-api")
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -103,6 +103,21 @@ func (t *trial) useOwnCluster(nodes int) {
 	t.use(cluster)
 }
 
+// crashAfter makes the calls of f in another process of the driver, and then kills that.
+func (t *trial) crashAfter(f func()) {
+	doomed, err := startDriver(t.driver.command)
+	require.NoError(t, err)
+	usual := t.driver
+	clients := t.clients
+	defer func() {
+		doomed.kill()
+		t.driver = usual
+		t.clients = clients
+	}()
+	t.driver = doomed
+	f()
+}
+
 // await waits until done returns true.
 func (t *trial) await(what string, done func() bool) {
 	ctx, cancel := context.WithTimeout(t.ctx, patience)
@@ -169,6 +184,7 @@ func (t *trial) open(on object, op string, args fields) object {
 // connect returns a client that reaches the nodes through the proxy.
 func (t *trial) connect(options fields) object {
 	args := fields{"addresses": t.proxy.Addresses()}
+	t.addRoutesForGo(args)
 	maps.Copy(args, options)
 	return t.open("", "connect", args)
 }
@@ -178,8 +194,7 @@ func (t *trial) wantError(e *callError, errorType string) *callError {
 	require.NotNil(t, e, "want %s", errorType)
 	require.Equal(t, errorType, e.Type, e.Message)
 	require.NotEmpty(t, e.Message)
-	others := []string{"ArgumentError", "UnknownOutcomeError", "UnavailableError", "DataLossError"}
-	require.Equal(t, !slices.Contains(others, errorType), e.Refused, "whether %s is a RefusedError", errorType)
+	require.Equal(t, isRefusal(errorType), e.Refused, "whether %s is a RefusedError", errorType)
 	return e
 }
 
