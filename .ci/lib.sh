@@ -76,19 +76,27 @@ check_alerts() {
   promtool test rules deploy/prometheus/alerts_test.yaml
 }
 
+# tool_conda NAME ARGUMENT... puts an environment from conda-forge on PATH, and sets conda_env to its folder. If the cache
+# lacks that name, it passes the arguments to "micromamba create".
+tool_conda() {
+  conda_env=$wpd_cache/tools/$1
+  if [ ! -e "$conda_env/installed" ]; then
+    if ! command -v micromamba >/dev/null; then
+      echo "$1 comes from conda-forge: install micromamba, and run this again" >&2
+      exit 1
+    fi
+    micromamba create -y -q -p "$conda_env" "${@:2}" >/dev/null
+    touch "$conda_env/installed"
+  fi
+  export PATH=$conda_env/bin:$PATH
+}
+
 # tool_python puts a Python with the client library's dependencies and tools on PATH, and sets python_env to its folder.
 tool_python() {
   local file=clients/python/environment.yml
-  python_env=$wpd_cache/tools/python-$(cksum <"$file" | cut -d ' ' -f 1)
-  if [ ! -e "$python_env/installed" ]; then
-    if ! command -v micromamba >/dev/null; then
-      echo "Python's tools come from conda-forge: install micromamba, and run this again" >&2
-      exit 1
-    fi
-    micromamba create -y -q -p "$python_env" -f "$file" >/dev/null
-    touch "$python_env/installed"
-  fi
-  export PATH=$python_env/bin:$PATH
+  tool_conda "python-$(cksum <"$file" | cut -d ' ' -f 1)" -f "$file"
+  # shellcheck disable=SC2034 # the callers use it
+  python_env=$conda_env
 }
 
 # link_node_modules DIR gives a copy of an npm project the packages of its lock file, from the cache.
