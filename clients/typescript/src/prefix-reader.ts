@@ -2,7 +2,7 @@ import { type CallOptions, checkFlag, checkOptions, checkString } from "./argume
 import { Attempts } from "./attempts.js";
 import { decodeEntry, type Entry } from "./entries.js";
 import { DataLossError, TrimmedError } from "./errors.js";
-import { isRefusal } from "./failure.js";
+import { earlierRelease, isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
@@ -23,7 +23,6 @@ export interface ReadPrefixOptions extends CallOptions {
 }
 
 export interface PrefixEntry extends Entry {
-  /** The log's name. */
   log: string;
   /** A log that is created again under the name has another id, and begins at LSN 1. */
   logId: bigint;
@@ -169,6 +168,7 @@ export class PrefixReader extends PageIterator<PrefixEntry> {
     };
     for await (const response of attempts.download(prefixService.readPrefix, request, this.#query.follow ? "never" : "always")) {
       responses++;
+      if (this.#query.strict && response.missedDeletions.length > 0) throw earlierRelease(this.#what, "strict reads, and deletions were missed");
       const items = response.logs.flatMap(({ log, logId, entries }) => entries.map((entry) => ({ log, logId, entry })));
       if (responses > 1 || items.length > 0) attempts.progressed();
       const { position, deletedLogs, trimmed, mayHaveMissed, mayRepeat, missedDeletions } = response;

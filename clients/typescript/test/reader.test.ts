@@ -254,6 +254,17 @@ test("the read of a prefix resumes at its position", async (t) => {
   assert.equal(reader.position, "p2");
 });
 
+test("a strict read of a prefix fails where an earlier release only names missed deletions", async (t) => {
+  const { client } = await startFake(t, {
+    readPrefix(call: PrefixRead) {
+      call.write({ ...prefixPage("p1", 1n), missedDeletions: ["a"] });
+      call.end();
+    },
+  });
+  await assert.rejects(collect(client.readPrefix("")), /deletions were missed/);
+  assert.deepEqual(await collect(client.readPrefix("", { strict: false })), [1n]);
+});
+
 test("the read of a prefix is linearizable and strict by default", async (t) => {
   const sent: unknown[] = [];
   const { client } = await startFake(t, {
