@@ -25,6 +25,7 @@ type logShape struct {
 	name             string
 	entries, bytes   int // of the log, and of each entry
 	oneAtATime       bool
+	transactions     bool // each entry has one, and so a marker
 	compacted, keyed bool // into packs; by key
 }
 
@@ -38,6 +39,8 @@ func (shape logShape) write(t *testing.T) *distantSite {
 	}
 	log, err := s.node.Client().Create(t.Context(), "a", config)
 	require.NoError(t, err)
+	other, err := s.node.Client().Create(t.Context(), "b", config)
+	require.NoError(t, err)
 	w := openWriter(t, log)
 	data := make([]byte, shape.bytes+shape.entries)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // it never fails
@@ -45,6 +48,11 @@ func (shape logShape) write(t *testing.T) *distantSite {
 		e := wpd.Entry{Data: data[i : i+shape.bytes]}
 		if shape.keyed {
 			e = wpd.Keyed(fmt.Append(nil, i-i%3/2), e.Data)
+		}
+		if shape.transactions {
+			parts := []wpd.Part{{Log: log, Entries: []wpd.Entry{e}}, {Log: other, Entries: []wpd.Entry{e}}}
+			require.NoError(t, errOf(s.node.Client().AppendAtomic(t.Context(), wpd.Atomic{Parts: parts})))
+			continue
 		}
 		w.AppendAsync(t.Context(), e)
 		if shape.oneAtATime {
@@ -71,6 +79,17 @@ func (s *distantSite) coldLog() *wpd.Log {
 	return log
 }
 
+// coldDialledLog is coldLog with a client that dials.
+func (s *distantSite) coldDialledLog() *wpd.Log {
+	s.coldLog()
+	client, err := wpd.Dial(s.t.Context(), s.node.Addr().String())
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { require.NoError(s.t, client.Close()) })
+	log, err := client.Log(s.t.Context(), "a")
+	require.NoError(s.t, err)
+	return log
+}
+
 func countEntries(t testing.TB, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) (n int) {
 	for _, err := range log.Read(t.Context(), from, opts...) {
 		if err != nil {
@@ -88,6 +107,7 @@ func TestRoundTripsOfColdPage(t *testing.T) {
 	for _, shape := range []logShape{
 		{name: "one at a time", entries: 600, bytes: 200, oneAtATime: true},
 		{name: "one at a time, compacted", entries: 600, bytes: 200, oneAtATime: true, compacted: true},
+		{name: "in transactions", entries: 300, bytes: 200, transactions: true},
 		{name: "in bulk", entries: 20_000, bytes: 1000},
 		{name: "cleaned by key", entries: 10_000, bytes: 1000, keyed: true},
 	} {
@@ -106,10 +126,12 @@ func TestRoundTripsOfColdPage(t *testing.T) {
 				}
 				page := []wpd.ReadOption{wpd.Backward(), wpd.Limit(50)}
 				all := []int{trips(wpd.Last(50)), trips(wpd.Tail, page...)}
-				for _, depth := range []int{shape.entries * 7 / 8, shape.entries/2 + 20, 80} {
+				for _, depth := range []int{shape.entries * 7 / 8, shape.entries/2 + 20, 120} {
 					all = append(all, trips(wpd.From(wpd.LSN(depth)), page...))
 				}
-				t.Log("round trips:", all)
+				log := s.coldLog()
+				withIndexes := timeOf(func() { countEntries(t, log, wpd.From(120), page...) }) / delay
+				t.Logf("round trips: %v, and %d with those of the indexes", all, withIndexes)
 				assert.LessOrEqual(t, slices.Max(all), 3)
 			})
 		})
@@ -125,13 +147,13 @@ var replayedShapes = []logShape{
 }
 
 // backwardSpeed returns the median ratio of the speeds of cold reads of a whole log, backward to forward.
-func backwardSpeed(s *distantSite, rounds int) float64 {
+func backwardSpeed(s *distantSite, rounds int, coldLog func() *wpd.Log) float64 {
 	var ratios []float64
 	for range rounds {
 		var n int
-		log := s.coldLog()
+		log := coldLog()
 		forward := timeOf(func() { n = countEntries(s.t, log, wpd.Earliest) })
-		log = s.coldLog()
+		log = coldLog()
 		backward := timeOf(func() { require.Equal(s.t, n, countEntries(s.t, log, wpd.Tail, wpd.Backward())) })
 		s.t.Logf("forward %v, backward %v", forward, backward)
 		ratios = append(ratios, float64(forward)/float64(backward))
@@ -158,7 +180,7 @@ func TestBackwardSpeedOnS3Profile(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := shape.write(t)
 				s.raw = blobtest.LikeS3(s.raw, 1)
-				require.GreaterOrEqual(t, backwardSpeed(s, 5), 0.5)
+				require.GreaterOrEqual(t, backwardSpeed(s, 5, s.coldLog), 0.5)
 			})
 		})
 	}
@@ -171,10 +193,13 @@ func TestBackwardSpeedInRealTime(t *testing.T) {
 		t.Run(shape.name, func(t *testing.T) {
 			s := shape.write(t)
 			t.Log("in memory")
-			backwardSpeed(s, 7)
+			backwardSpeed(s, 7, s.coldLog)
+			t.Log("in memory, over gRPC")
+			s.config.Listen = "127.0.0.1:0"
+			backwardSpeed(s, 7, s.coldDialledLog)
 			t.Log("on the model of S3")
 			s.raw = blobtest.LikeS3(s.raw, 1)
-			backwardSpeed(s, 5)
+			backwardSpeed(s, 5, s.coldLog)
 		})
 	}
 }

@@ -1,12 +1,16 @@
 package node_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -70,4 +74,32 @@ func requireNoneTwice(s *scene, tail fragment.LSN, entries []string, gone map[st
 	}
 	require.Equal(s, want, there)
 	require.True(s, reported, "the loss was not reported")
+}
+
+// No index has a row of such a range, so its start has to be searched for.
+func TestBackwardReadPassesALostRangeInFewSteps(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const entries = 30_000
+		s := logShape{entries: entries, bytes: 1000}.write(t)
+		s.stop()
+		mem := s.raw.(*blobtest.Mem)
+		for _, key := range append(mem.Keys("index/"), fragment.ChainKey(1, 3), fragment.ChainKey(1, 4)) {
+			require.True(t, mem.Lose(key))
+		}
+		s.start()
+		log, err := s.node.Client().Log(t.Context(), "a")
+		require.NoError(t, err)
+		next, losses := wpd.LSN(entries+1), 0
+		for e, err := range log.Read(t.Context(), wpd.Tail, wpd.Backward()) {
+			from, to := e.LSN, e.LSN+1
+			if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
+				from, to = loss.From, loss.To
+				losses++
+			}
+			require.Equal(t, next, to, err)
+			next = from
+		}
+		require.EqualValues(t, 1, next)
+		require.InDelta(t, 2, losses, 1)
+	})
 }
