@@ -83,7 +83,7 @@ func TestBackwardReadPassesALostRangeInFewSteps(t *testing.T) {
 		s := logShape{entries: entries, bytes: 1000}.write(t)
 		s.stop()
 		mem := s.raw.(*blobtest.Mem)
-		for _, key := range append(mem.Keys("index/"), fragment.ChainKey(1, 3), fragment.ChainKey(1, 4)) {
+		for _, key := range append(mem.Keys("index/"), fragment.ChainKey(1, 2)) {
 			require.True(t, mem.Lose(key))
 		}
 		s.start()

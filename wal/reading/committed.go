@@ -114,11 +114,18 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	end := max(l.Stable(m, tail), promised(r.Level, tail))
 	lsn, lacks, err := visibility.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
 		level := api.Level{AtLeast: to - 1, ByDefault: r.Level.ByDefault}
+		eager := to-from <= spanMin // a short count would be over before an ordinary prefetch has grown
+		if eager {
+			s.loadIndexesBefore(l, m, from, to)
+		}
 		st, err := s.Read(ctx, l, api.ReadRequest{
-			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: level, Memory: r.Memory,
+			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: level, Memory: r.Memory, Eager: eager,
 		}, false)
 		if err != nil {
 			return 0, 0, err
+		}
+		if eager {
+			st.(*stream).Prefetch()
 		}
 		return txn.Count(ctx, st)
 	})

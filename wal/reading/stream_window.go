@@ -44,7 +44,7 @@ func (s *Service) windowStart(ctx context.Context, l *Log, r api.ReadRequest, fr
 	return start, err
 }
 
-// loadIndexesBefore starts to load the indexes of the last extents of [from, to). stepBack would wait for one after the other.
+// loadIndexesBefore starts to load the indexes of the last extents of [from, to). A look-up would wait for one after the other.
 func (s *Service) loadIndexesBefore(l *Log, m *fsm.Log, from, to fragment.LSN) {
 	if s.cfg.CacheBytes <= 0 { // each index would be read twice
 		return
@@ -57,7 +57,7 @@ func (s *Service) loadIndexesBefore(l *Log, m *fsm.Log, from, to fragment.LSN) {
 		if x.First >= from {
 			s.tasks.Go(func() { s.loadExtent(x, x.First) })
 		} else if last := to - 1; n > 0 { // the read probably needs few of this one's indexes
-			s.tasks.Go(func() { _, _, _ = s.rows(s.tasks.Context(), l, last, 1) }) // stepBack reports a failure
+			s.tasks.Go(func() { _, _, _ = s.rows(s.tasks.Context(), l, last, 1) }) // the look-up reports a failure
 		}
 		to = x.First
 	}

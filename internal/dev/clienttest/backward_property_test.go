@@ -23,38 +23,60 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// seenLSN is what a read says about an LSN.
-type seenLSN struct {
-	LSN   wpd.LSN
-	Entry string // empty: it is lost
+// seenRange is an entry or a loss that a read has returned.
+type seenRange struct {
+	From, To wpd.LSN
+	Entry    string // empty: the LSNs are lost
+}
+
+// addSeen appends to a read's results. It joins adjacent losses, because reads may split those in different places.
+func addSeen(all []seenRange, more ...seenRange) []seenRange {
+	for _, x := range more {
+		last := len(all) - 1
+		bothLost := last >= 0 && x.Entry == "" && all[last].Entry == ""
+		switch {
+		case bothLost && all[last].To == x.From:
+			all[last].To = x.To
+		case bothLost && all[last].From == x.To:
+			all[last].From = x.From
+		default:
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// within returns the part of a read's results that lies in [from, to).
+func within(all []seenRange, from, to wpd.LSN) []seenRange {
+	part := []seenRange{}
+	for _, x := range all {
+		x.From, x.To = max(x.From, from), min(x.To, to)
+		if x.From < x.To {
+			part = append(part, x)
+		}
+	}
+	return part
 }
 
 // readAll returns the entries and the lost LSNs of a read in its order, and the reader's last position.
-func readAll(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) (all []seenLSN, next wpd.LSN) {
+func readAll(t *testing.T, log *wpd.Log, from wpd.Position, opts ...wpd.ReadOption) (all []seenRange, next wpd.LSN) {
 	t.Helper()
 	r, err := log.Reader(t.Context(), from, append(opts, wpd.LargeValues(), wpd.AllowIncomplete(), wpd.OnWarning(func(error) {}))...)
 	require.NoError(t, err)
 	defer r.Close()
-	all = []seenLSN{}
+	all = []seenRange{}
 	for {
-		at := r.Position()
 		entries, err := r.NextBatch(t.Context())
 		if err == io.EOF {
 			return all, r.Position()
 		}
 		if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
-			begin := len(all)
-			for lsn := loss.From; lsn < loss.To; lsn++ {
-				all = append(all, seenLSN{LSN: lsn})
-			}
-			if r.Position() < at {
-				slices.Reverse(all[begin:])
-			}
+			all = addSeen(all, seenRange{From: loss.From, To: loss.To})
 			continue
 		}
 		require.NoError(t, err)
 		for _, e := range entries {
-			all = append(all, seenLSN{e.LSN, fmt.Sprint(e.Time.UnixMicro(), e.Headers, len(e.Data), crc32.ChecksumIEEE(e.Data))})
+			all = append(all, seenRange{e.LSN, e.LSN + 1, fmt.Sprint(e.Time.UnixMicro(), e.Headers, len(e.Data), crc32.ChecksumIEEE(e.Data))})
 		}
 	}
 }
@@ -159,14 +181,15 @@ func (l *randomLog) check(client *wpd.Client, name string, where wpd.ReadOption)
 	log, err := client.Log(l.Context(), name)
 	require.NoError(l, err)
 	want, tail := readAll(l.T, log, wpd.Earliest, where)
+	l.Logf("%s has %d entries and %d losses before LSN %d", name, len(withoutLost(want)), len(want)-len(withoutLost(want)), tail)
 	got, first := readAll(l.T, log, wpd.Tail, wpd.Backward(), where)
 	require.Equal(l, reversed(want), got, name)
 
-	paged := []seenLSN{}
+	paged := []seenRange{}
 	for from := wpd.Tail; ; {
 		limit := 1 + l.rnd.IntN(1+l.rnd.IntN(2)*900+9)
 		page, next := readAll(l.T, log, from, wpd.Backward(), wpd.Limit(uint64(limit)), where)
-		paged = append(paged, page...)
+		paged = addSeen(paged, page...)
 		from = wpd.From(next)
 		if entries := len(withoutLost(page)); entries != limit {
 			require.Less(l, entries, limit)
@@ -177,7 +200,7 @@ func (l *randomLog) check(client *wpd.Client, name string, where wpd.ReadOption)
 
 	from := first + wpd.LSN(l.rnd.Uint64N(uint64(tail-first)+1))
 	to := from + wpd.LSN(l.rnd.Uint64N(uint64(tail-from)+1))
-	part := slices.DeleteFunc(slices.Clone(got), func(x seenLSN) bool { return x.LSN < from || x.LSN >= to })
+	part := within(got, from, to)
 	got, _ = readAll(l.T, log, wpd.From(to), wpd.Backward(), wpd.To(from), where)
 	require.Equal(l, part, got, "[%d, %d) of %s", from, to, name)
 
@@ -188,8 +211,8 @@ func (l *randomLog) check(client *wpd.Client, name string, where wpd.ReadOption)
 	}
 }
 
-func withoutLost(all []seenLSN) []seenLSN {
-	return slices.DeleteFunc(slices.Clone(all), func(x seenLSN) bool { return x.Entry == "" })
+func withoutLost(all []seenRange) []seenRange {
+	return slices.DeleteFunc(slices.Clone(all), func(x seenRange) bool { return x.Entry == "" })
 }
 
 func (l *randomLog) checkAll() {
