@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -76,30 +77,37 @@ func requireNoneTwice(s *scene, tail fragment.LSN, entries []string, gone map[st
 	require.True(s, reported, "the loss was not reported")
 }
 
-// No index has a row of such a range, so its start has to be searched for.
-func TestBackwardReadPassesALostRangeInFewSteps(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const entries = 30_000
-		s := logShape{entries: entries, bytes: 1000}.write(t)
-		s.stop()
-		mem := s.raw.(*blobtest.Mem)
-		for _, key := range append(mem.Keys("index/"), fragment.ChainKey(1, 2)) {
-			require.True(t, mem.Lose(key))
-		}
-		s.start()
-		log, err := s.node.Client().Log(t.Context(), "a")
-		require.NoError(t, err)
-		next, losses := wpd.LSN(entries+1), 0
-		for e, err := range log.Read(t.Context(), wpd.Tail, wpd.Backward()) {
-			from, to := e.LSN, e.LSN+1
-			if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
-				from, to = loss.From, loss.To
-				losses++
+// No index has a row of such a range, so its start has to be searched for. At the end of a chain, it has 2³² LSNs.
+func TestBackwardReadReportsALostRangeWhole(t *testing.T) {
+	for _, lost := range [][]uint64{{2}, {3, 4}} {
+		bubble.Test(t, func(t *testing.T) {
+			s := logShape{entries: 30_000, bytes: 1000}.write(t)
+			s.stop()
+			mem := s.raw.(*blobtest.Mem)
+			for _, key := range mem.Keys("index/") {
+				require.True(t, mem.Lose(key))
 			}
-			require.Equal(t, next, to, err)
-			next = from
-		}
-		require.EqualValues(t, 1, next)
-		require.InDelta(t, 2, losses, 1)
-	})
+			for _, n := range lost {
+				require.True(t, mem.Lose(fragment.ChainKey(1, n)))
+			}
+			s.start()
+			log, err := s.node.Client().Log(t.Context(), "a")
+			require.NoError(t, err)
+			losses := func(from wpd.Position, opts ...wpd.ReadOption) (all [][2]wpd.LSN) {
+				for _, err := range log.Read(t.Context(), from, opts...) {
+					if loss, ok := errors.AsType[*wpd.DataLossError](err); ok {
+						all = append(all, [2]wpd.LSN{loss.From, loss.To})
+					} else if err != nil {
+						require.NoError(t, err)
+					}
+				}
+				return all
+			}
+			want := losses(wpd.Earliest)
+			require.NotEmpty(t, want)
+			slices.Reverse(want)
+			require.Equal(t, want, losses(wpd.Tail, wpd.Backward()))
+			require.Equal(t, want, losses(wpd.From(want[0][1]), wpd.Backward(), wpd.Limit(1)))
+		})
+	}
 }

@@ -36,7 +36,8 @@ type windows struct {
 
 	queue []*readWindow // without a gap from at down
 	span  fragment.LSN
-	taken int // windows that were read
+	taken int  // windows that were read
+	wide  bool // the next window is asked for down to the floor
 
 	start fragment.LSN
 	found uint64 // entries in [at, start); the caller counts them
@@ -46,6 +47,7 @@ type windows struct {
 type readWindow struct {
 	stream   api.Stream // nil once it is read
 	from, to fragment.LSN
+	cutShort bool // the span or the limit has set from, and neither the node nor the floor
 
 	parts     []windowPart // ascending
 	bytes     int          // of parts
@@ -132,6 +134,9 @@ func (w *windows) openAhead(ctx context.Context, wanted uint64) error {
 			to = w.queue[len(w.queue)-1].from
 		}
 		from := max(to-min(w.span, to), bottom, w.floor, w.first)
+		if w.wide {
+			from = max(w.floor, w.first)
+		}
 		if from >= to {
 			return nil
 		}
@@ -171,6 +176,8 @@ func (w *windows) open(ctx context.Context, from, to fragment.LSN) error {
 		return err
 	}
 	x := &readWindow{stream: stream, from: stream.Position(), to: to}
+	x.cutShort = x.from == from && from > max(w.floor, w.first)
+	w.wide = false
 	x.deletions.Start(api.FromEarliest)
 	w.queue = append(w.queue, x)
 	x.prefetch()
@@ -202,6 +209,12 @@ func (w *windows) readFirst(ctx context.Context) error {
 		}
 	}
 	x.close()
+	if oldest := x.parts[0]; oldest.loss != nil && oldest.From == x.from && x.cutShort {
+		// A loss may have billions of LSNs, and ends a call. Reported in pieces, it would take a call for each.
+		w.drop()
+		w.wide = true
+		return nil
+	}
 	w.taken++
 	w.span = max(w.span, spanGrowth*(x.to-x.from))
 	if kept := x.parts[0].From; kept > x.from { // what was given up is read again, as the next window
