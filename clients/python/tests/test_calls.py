@@ -307,6 +307,7 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
             await receipts[0]
         await asyncio.wait_for(asyncio.gather(*asyncio.all_tasks() - tasks, return_exceptions=True), PATIENCE)
 
+    @unittest.mock.patch("wpd._queue.BATCH_BYTES", 1)  # each entry is a batch
     async def test_an_error_that_meets_a_write_keeps_its_reason(self):
         def fence(requests, context):
             next(requests)

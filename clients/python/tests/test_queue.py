@@ -51,6 +51,13 @@ class QueueTest(unittest.IsolatedAsyncioTestCase):
         self.attach(2)
         self.assertEqual(self.sent(), [(1, b"ab"), (3, b"c"), (4, b"d")])
 
+    async def test_a_full_batch_fits_into_a_request(self):
+        for size in 1000, 100_000:
+            self.start(cost_max=4 << 20)
+            for _ in range((2 << 20) // size):
+                await self.add(bytes(size))
+            self.assertLessEqual(len(self.queue.take(self.sender)), 1 << 20)
+
     async def test_at_most_64_batches_are_unanswered(self):
         self.start()
         await self.send(*[b"a"] * 64, b"b", b"c")

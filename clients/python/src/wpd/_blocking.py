@@ -57,9 +57,7 @@ class Receipt:
     """The outcome of a submitted entry."""
 
     __slots__ = ("_place",)
-
-    def __init__(self, place: tuple[Batch, int]) -> None:
-        self._place = place
+    _place: tuple[Batch, int]  # set by the writer, because a call of __init__ would take a tenth of a submit
 
     def result(self, timeout: float | None = None) -> int:
         """Waits until the entry is durable and returns its LSN, or raises why there is none. It can be called again.
@@ -72,6 +70,12 @@ class Receipt:
         return batch.lsn + index if batch.lsn else run(batch.lsn_at(index))
 
 
+def _blocking_receipt(core: _writer.Receipt) -> Receipt:
+    receipt = Receipt()
+    receipt._place = core._place
+    return receipt
+
+
 class Writer(_Closable):
     __doc__ = _writer.Writer.__doc__
 
@@ -82,15 +86,17 @@ class Writer(_Closable):
 
     def submit(self, data: bytes = b"", *, key: bytes | None = None, headers: Headers = (), tombstone: bool = False) -> Receipt:
         """Is like append, but waits only for room in the buffer."""
+        receipt = Receipt()
         try:  # a coroutine for each entry would halve the speed
             entry = encode_entry(data, key, headers, tombstone)
-            return Receipt(self._queue.offer(entry) or run(self._queue.add([entry], atomic=False)))
+            receipt._place = self._queue.offer(entry) or run(self._queue.add([entry], atomic=False))
         except BaseException as error:
             self._core._session.not_taken(error)
             raise
+        return receipt
 
     append = _blocks(_writer.Writer.append)
-    submit_batch = _opens(_writer.Writer.submit_batch, lambda receipt: Receipt(receipt._place))
+    submit_batch = _opens(_writer.Writer.submit_batch, _blocking_receipt)
     flush = _blocks(_writer.Writer.flush)
     confirm = _blocks(_writer.Writer.confirm)
     trim = _blocks(_writer.Writer.trim)

@@ -110,5 +110,7 @@ def encode_entries(entries: Iterable[bytes | NewEntry]) -> list[bytes]:
 
 def encode_batch(sequence: int, entries: list[bytes]) -> bytes:
     """Returns an AppendStreamRequest."""
-    parts = [_SEQUENCE, _varint(sequence), *_parts(entries)]
-    return b"".join([_FIELD_2, _varint(sum(map(len, parts))), *parts])
+    head = _SEQUENCE + _varint(sequence)
+    parts = _parts(entries)
+    parts.insert(0, _FIELD_2 + _varint(len(head) + sum(map(len, parts))) + head)
+    return b"".join(parts)

@@ -11,7 +11,7 @@ from ._errors import Failure, UnknownOutcomeError, WpdError, refusal, unknown_ou
 from ._runtime import Event, Runtime
 
 UNANSWERED_MAX = 64  # the log remembers the LSNs of so many batches
-BATCH_BYTES = 256 << 10
+BATCH_BYTES = 960 << 10  # nearly a whole request, because each message costs several switches between threads
 ENTRY_OVERHEAD = 64  # about what Python needs for an entry besides its bytes
 
 # With these reasons, a stream has stored nothing after the error's last_sequence.

@@ -355,8 +355,7 @@ class Blocking:
         _in_thread(connection.channel.close, _CLOSE_SECONDS)
 
     async def let_others_run(self) -> None:
-        """Frees the interpreter's lock. gRPC's threads need it several times for a message, and would wait 5 ms each time."""
-        time.sleep(0)  # noqa: ASYNC251
+        """Does nothing, because threads are preempted."""
 
 
 class Asyncio:
