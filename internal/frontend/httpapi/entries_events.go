@@ -3,7 +3,6 @@ package httpapi
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -65,7 +64,7 @@ func (e *entriesRead) addNotices() {
 
 // failEvents ends an event stream whose client has the entries before an LSN. After an error that will pass, the client reconnects.
 func (e *entriesRead) failEvents(out *linesWriter, at fragment.LSN, failure entriesFailure) {
-	if failure.Status == http.StatusTooManyRequests || failure.Status >= http.StatusInternalServerError {
+	if isTemporary(failure.Status) {
 		fmt.Fprintf(&e.lines, ": %q\n\n", failure.Error) // for people
 	} else {
 		id := eventIDAfterFailure(e.warner.offset(e.st, at), failure.Status)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/streams"
 )
@@ -78,20 +77,12 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 		}
 	}
 	switch code, why := s.describe(r, err); {
-	case code == http.StatusUnauthorized, code == http.StatusForbidden:
-		send(func() { writeRefusal(w, code, why) })
+	case code == http.StatusUnauthorized, code == http.StatusForbidden: // the link or token has ended
+		send(func() { _ = writeErrorEvent(w, code, why, "") })
 	case !errors.Is(err, api.ErrClosed): // the client reconnects, and gets the status then. The comment is for people
 		send(func() { _, _ = fmt.Fprintf(w, ": %q\n\n", why) })
 	}
 	return nil
-}
-
-// writeRefusal tells a follower that its link or token has ended, because an EventSource does not show a status.
-// The event has no id, so the last one stays the place to go on from.
-func writeRefusal(w io.Writer, code int, why string) {
-	_, _ = io.WriteString(w, "event: error\ndata:")
-	_ = jsonlines.NewEncoder(w).Encode(prefixFailure{Error: why, Status: code})
-	_, _ = io.WriteString(w, "\n")
 }
 
 // writeEvents writes a data event for each piece of a chunk, and a control event behind each.

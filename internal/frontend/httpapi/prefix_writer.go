@@ -110,8 +110,7 @@ func (o *prefixWriter) fail(at jsonlines.PrefixPosition, failure prefixFailure) 
 	if err := o.position(at); err != nil {
 		return err
 	}
-	temporary := failure.Status == http.StatusTooManyRequests || failure.Status >= http.StatusInternalServerError
-	if o.events && temporary { // the client reconnects, and the comment is for people
+	if o.events && isTemporary(failure.Status) { // the client reconnects, and the comment is for people
 		fmt.Fprintf(&o.buffer, ": %q\n\n", failure.Error)
 		return o.end()
 	}

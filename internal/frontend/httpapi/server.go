@@ -183,16 +183,19 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if !strings.HasPrefix(r.URL.Path, apiPrefix) {
 		Unconditional(s.mux).ServeHTTP(w, r)
 		return
-	} else if isEventSource(r) {
-		w = &eventSourceWriter{ResponseWriter: w}
+	}
+	if err := check(w.Header(), r); err != nil {
+		s.fail(w, r, err)
+		return
+	}
+	if !console && isEventSource(r) {
+		w = s.newEventSourceWriter(w, r)
 	}
 	slot := s.requests.Hold(nil)
 	if console {
 		slot.SetOwner(consoleOwner)
 	}
-	switch err := check(w.Header(), r); {
-	case err != nil:
-		s.fail(w, r, err)
+	switch {
 	case r.Method == http.MethodOptions && !console:
 		preflight(w)
 	case s.ctx.Err() != nil:
