@@ -53,7 +53,7 @@ func (e *entriesRead) positionEvent(name string, next fragment.LSN, mark string)
 
 // addNotices adds the events that are due after the lines so far.
 func (e *entriesRead) addNotices() {
-	if e.caughtUp() && !e.toldCaughtUp {
+	if e.scan.Position() >= e.backlogEnd && !e.toldCaughtUp {
 		e.toldCaughtUp = true
 		e.lines.Write(e.positionEvent("caught_up", e.scan.Position(), ""))
 	}

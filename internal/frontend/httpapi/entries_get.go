@@ -39,7 +39,8 @@ type entriesRead struct {
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow
 
-	events       bool // see entries_events.go
+	events       bool         // see entries_events.go
+	backlogEnd   fragment.LSN // where the event caught_up is due
 	toldCaughtUp bool
 
 	warner      warner
@@ -220,6 +221,10 @@ func (e *entriesRead) open(ctx context.Context, r *http.Request, st stream, q en
 	}
 	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
 	e.warner = q.warner
+	e.backlogEnd = e.state.Tail
+	if q.warner.strict { // acknowledged entries may lie behind an open transaction
+		e.backlogEnd += e.state.Unstable
+	}
 	wantsMore := !full && (q.to == 0 || q.to > e.to)
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	read.Memory = &e.memory
