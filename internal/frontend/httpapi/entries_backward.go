@@ -36,9 +36,20 @@ func (q entriesRequest) checkBackward() error {
 	return nil
 }
 
+// endsAtTrim reports whether an error only says that nothing older is left. Retention overtakes every page that stays
+// open, and a 410 would tell that page to drop what it has. A read with to has asked for the trimmed entries.
+func (q entriesRequest) endsAtTrim(err error) bool {
+	return q.to == 0 && errs.Has[*api.TrimmedError](err)
+}
+
 // serveBackward answers with a page, newest first.
 func (e *entriesRead) serveBackward(w http.ResponseWriter, r *http.Request, q entriesRequest) error {
 	err := e.s.on(r.Context(), e.name, func(ctx context.Context, st stream) error { return e.openBackward(ctx, st, q) })
+	if q.endsAtTrim(err) {
+		e.setLife(w.Header())
+		_ = newLinesWriter(w, r).write(nil, true) // fails only if the client has left
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -50,6 +61,9 @@ func (e *entriesRead) serveBackward(w http.ResponseWriter, r *http.Request, q en
 		e.warner.deletions.StartBackward(q.start.From, e.scan.Position())
 	}
 	err = e.fillBackward(r.Context())
+	if q.endsAtTrim(err) {
+		err = io.EOF
+	}
 	ended := err == io.EOF && e.left > 0
 	if replaced := e.warner.deletions.ReplacedBackward(e.scan.ReplacedTo()); replaced != nil && ended && e.warner.strict {
 		return conflict("%v", replaced)
