@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/security/auth"
@@ -27,6 +28,11 @@ func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs logservic
 	query, err := parseParameters(r.URL.RawQuery, "prefix", "after", "limit", "strict")
 	if err != nil {
 		return err
+	}
+	for _, key := range []string{"prefix", "after"} {
+		if strings.Contains(query.Get(key), " ") {
+			return badRequest("%s is %.300q, but no log's name has a space; in the query of a URL, write + as %%2B", key, query.Get(key))
+		}
 	}
 	strict, err := parseStrict(query)
 	if err != nil {

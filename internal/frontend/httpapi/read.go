@@ -33,10 +33,19 @@ const (
 	liveEvents   = "sse"
 )
 
+// entriesOnlyParameters choose the entries at /v1/entries. Ignoring one would give other entries than were meant.
+// All other unknown parameters are ignored, because the protocol's clients may add their own.
+var entriesOnlyParameters = []string{"backward", "from", "to", "limit", "follow", "life"}
+
 func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil {
 		return q, badRequest("the query is malformed: %.200v", err)
+	}
+	for _, key := range entriesOnlyParameters {
+		if query.Has(key) {
+			return q, badRequest("/v1/stream does not take the parameter %s, and reads forward from offset; use /v1/entries/NAME", key)
+		}
 	}
 	if q.filter, q.filterTag, err = parseWhere(query); err != nil {
 		return q, err
