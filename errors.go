@@ -112,6 +112,7 @@ type (
 	//		Have     uint64 // the first sequence of the batch
 	//		Last     uint64 // the producer's last stored sequence
 	//		Conflict bool   // Have is already stored, with different bytes
+	//		ID       string // of an atomic append; empty for other appends
 	//	}
 	//
 	//	func (e *SequenceError) Error() string

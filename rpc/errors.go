@@ -200,6 +200,7 @@ func setDetails(err error, e *logv1.Error) bool {
 		e.Have = x.Have
 		e.Last = x.Last
 		e.Conflict = x.Conflict
+		e.What = x.ID
 	} else if x, ok := errors.AsType[*api.LimitError](err); ok {
 		e.Reason = logv1.ErrorReason_ERROR_REASON_LIMIT
 		e.What = x.What
@@ -275,7 +276,7 @@ func FromError(e *logv1.Error) error {
 	case logv1.ErrorReason_ERROR_REASON_BEYOND_TAIL:
 		return &api.BeyondTailError{LSN: fragment.LSN(e.Lsn), Tail: fragment.LSN(e.Tail), Restored: e.Conflict}
 	case logv1.ErrorReason_ERROR_REASON_SEQUENCE:
-		return &api.SequenceError{Have: e.Have, Last: e.Last, Conflict: e.Conflict}
+		return &api.SequenceError{Have: e.Have, Last: e.Last, Conflict: e.Conflict, ID: e.What}
 	case logv1.ErrorReason_ERROR_REASON_LIMIT:
 		return &api.LimitError{What: e.What, Limit: e.Limit, Value: e.Value}
 	case logv1.ErrorReason_ERROR_REASON_STALE:

@@ -52,7 +52,7 @@ var walked = map[string]struct {
 	"TailError":          {&api.TailError{Want: 3, Tail: 4}, logv1.ErrorReason_ERROR_REASON_TAIL, codes.FailedPrecondition, nil},
 	"TrimmedError":       {&api.TrimmedError{LSN: 3, First: 4}, logv1.ErrorReason_ERROR_REASON_TRIMMED, codes.OutOfRange, nil},
 	"BeyondTailError":    {&api.BeyondTailError{LSN: 4, Tail: 3}, logv1.ErrorReason_ERROR_REASON_BEYOND_TAIL, codes.OutOfRange, nil},
-	"SequenceError":      {&api.SequenceError{Have: 4, Last: 9, Conflict: true}, logv1.ErrorReason_ERROR_REASON_SEQUENCE, codes.FailedPrecondition, nil},
+	"SequenceError":      {&api.SequenceError{Have: 4, Last: 9, Conflict: true, ID: "x"}, logv1.ErrorReason_ERROR_REASON_SEQUENCE, codes.FailedPrecondition, nil},
 	"LimitError":         {&api.LimitError{What: "entry bytes", Limit: 1, Value: 2}, logv1.ErrorReason_ERROR_REASON_LIMIT, codes.ResourceExhausted, nil},
 	"StaleError":         {&api.StaleError{What: "configuration", Have: 1, Want: 2}, logv1.ErrorReason_ERROR_REASON_STALE, codes.Aborted, nil},
 	"DataLossError":      {&api.DataLossError{Log: 7, From: 1, To: 3, Object: "chains/1/2", Err: errors.New("missing")}, logv1.ErrorReason_ERROR_REASON_DATA_LOSS, codes.DataLoss, nil},

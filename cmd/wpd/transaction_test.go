@@ -36,7 +36,7 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 		return append([]string{"append", "--multi", "--create", clitest.InputFile(t, fmt.Sprintf(`{"log":"a","data":%q}`+"\n"+`{"log":"b","data":%[1]q}`, value))}, flags...)
 	}
 	require.Equal(t, w.OK(multi("one", "--id", "k", "-o", "json")...), w.OK(multi("one", "--id", "k", "-o", "json")...))
-	require.Contains(t, w.Fails(exit.Conflict, multi("other", "--id", "k")...), "higher --sequence")
+	require.Regexp(t, `(?s)the id "k" has committed .* other entries.*higher --sequence`, w.Fails(exit.Conflict, multi("other", "--id", "k")...))
 	require.Contains(t, w.Fails(exit.Usage, multi("x", "--producer", "p")...), "exclude each other")
 	require.Contains(t, w.Fails(exit.Usage, "append", "--multi", clitest.InputFile(t, `{"data":"x"}`)), "line 1: it names no log")
 

@@ -140,10 +140,16 @@ type SequenceError struct {
 	Have     uint64 // the first sequence of the batch
 	Last     uint64 // the producer's last stored sequence
 	Conflict bool   // Have is already stored, with different bytes
+	ID       string // of an atomic append; empty for other appends
 }
 
 func (e *SequenceError) Error() string {
-	if e.Conflict {
+	switch {
+	case e.ID != "" && e.Conflict:
+		return fmt.Sprintf("the id %q has committed an atomic append with other entries or logs as sequence %d; a new append needs another id or a higher sequence", e.ID, e.Have)
+	case e.ID != "":
+		return fmt.Sprintf("the id %q has committed sequence %d, so an atomic append with sequence %d is too old", e.ID, e.Last, e.Have)
+	case e.Conflict:
 		return fmt.Sprintf("sequence %d is stored with other bytes (the producer is at %d)", e.Have, e.Last)
 	}
 	return fmt.Sprintf("sequence %d does not follow %d, the producer's last", e.Have, e.Last)

@@ -114,7 +114,7 @@ func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, log
 	case errors.Is(err, wpd.ErrUncertain):
 		return exit.Advise(err, "all entries are stored or none; read one of the logs, and use --id to make a rerun safe")
 	case errs.Has[*wpd.SequenceError](err):
-		return exit.Advise(err, "this id has committed an append before, and nothing was appended now; only if this is another append, give it a higher --sequence or another --id")
+		return exit.Advise(err, "nothing was appended now; only if this is another append, give it a higher --sequence or another --id")
 	case err != nil:
 		return err
 	}

@@ -175,7 +175,7 @@ func (r *row) checkAppend(req atomicAppend) (alreadyCommitted bool, _ error) {
 	case sameSequence && req.digest == r.digest:
 		return true, nil
 	}
-	return false, &api.SequenceError{Have: req.Sequence, Last: r.sequence, Conflict: sameSequence}
+	return false, &api.SequenceError{Have: req.Sequence, Last: r.sequence, Conflict: sameSequence, ID: req.ID}
 }
 
 // beginAppend opens a transaction. Each attempt needs an epoch of its own, so that a delayed write of an earlier

@@ -58,7 +58,7 @@ const (
 	// The position lies past the durable tail: lsn, tail. With conflict, it lay past the tail of the
 	// copy that the cluster was restored from; see Level.incarnation.
 	ErrorReason_ERROR_REASON_BEYOND_TAIL ErrorReason = 14
-	// The batch does not continue its producer's sequence: have, last, conflict.
+	// The batch does not continue its producer's sequence: have, last, conflict. what is the id of an atomic append.
 	ErrorReason_ERROR_REASON_SEQUENCE ErrorReason = 15
 	// Over a limit: what, limit, value.
 	ErrorReason_ERROR_REASON_LIMIT ErrorReason = 16
