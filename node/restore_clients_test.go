@@ -211,6 +211,32 @@ func TestCursorInEmptyLogIsRecovered(t *testing.T) {
 	})
 }
 
+// The recovery loses the entries 2 and 3, and gives their LSNs to 7 and 8.
+func TestBackwardReadAfterRestore(t *testing.T) {
+	inRestoring(t, func(r *restoring) {
+		const page = "entries/a?backward&limit=9&from="
+		kept := nextOffset(r.http(200, "GET", "entries/a"))
+		r.backUp()
+		r.add("2", "3")
+		lost := nextOffset(r.http(200, "GET", "entries/a?backward&limit=1"))
+		r.restore()
+		backward := func() (data []string) {
+			for e, err := range r.log.Read(r.Context(), wpd.Tail, wpd.Backward()) {
+				require.NoError(r, err)
+				data = append(data, string(e.Data))
+			}
+			return data
+		}
+		require.Equal(r, []string{"1"}, backward())
+		r.add("7", "8", "9")
+		require.Equal(r, []string{"9", "8", "7", "1"}, backward())
+
+		require.Regexp(r, `^.*"data":"9".*\n.*"data":"8".*\n.*"data":"7".*\n.*"data":"1".*\n$`, r.http(200, "GET", page+"tail").Body.String())
+		require.Regexp(r, `^.*"data":"1".*\n$`, r.http(200, "GET", page+kept).Body.String())
+		require.Contains(r, r.http(410, "GET", page+lost).Body.String(), "restored from an older copy")
+	})
+}
+
 func TestOffsetsAfterRestore(t *testing.T) {
 	inRestoring(t, func(r *restoring) {
 		kept := nextOffset(r.http(200, "GET", "stream/a"))

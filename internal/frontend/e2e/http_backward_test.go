@@ -50,13 +50,24 @@ func TestEntriesBackward(t *testing.T) {
 	}
 
 	_, header := a.want(200, "GET", "entries/a?backward&limit=1", "")
+	_, early := a.want(200, "GET", "entries/a?backward&limit=1&from=3", "")
 	require.NoError(t, a.log.Trim(t.Context(), 4))
 	require.Equal(t, []string{"8 7 6", "5 4"}, a.scrollBack("entries/a?limit=3", "tail"))
-	a.says(410, "GET", "entries/a?backward&limit=1&from=3", "", "trimmed")
+	require.Equal(t, []string{""}, a.scrollBack("entries/a?limit=1", "3"), "the history ends at a trim")
+	require.Equal(t, []string{""}, a.scrollBack("entries/a?limit=1&where=true", early.Get("Stream-Next-Offset")))
+	a.says(410, "GET", "entries/a?backward&limit=1&from=3&to=1", "", "trimmed")
 	require.NoError(t, a.Client().Delete(t.Context(), "a"))
 	a.create("a", wpd.LogConfig{})
 	a.want(200, "POST", "entries/a", numbered(1, 8))
 	a.says(410, "GET", "entries/a?backward&limit=1&from="+header.Get("Stream-Next-Offset"), "", "another stream")
+}
+
+func TestStreamRefusesTheParametersOfEntries(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	for _, query := range []string{"backward", "from=-1", "to=2", "limit=1", "follow", "life=1"} {
+		a.says(400, "GET", "stream/a?"+query, "", "/v1/entries")
+	}
+	a.want(200, "GET", "stream/a?offset=-1&foo=bar", "")
 }
 
 func TestBackwardPageIsBounded(t *testing.T) {

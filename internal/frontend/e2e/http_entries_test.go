@@ -314,6 +314,11 @@ func TestLogsAndPermissions(t *testing.T) {
 	require.Contains(t, text, `"content_type":"text/plain"`)
 	require.Contains(t, text, `"fork":{"source":""`, "the token has no permission on the source")
 	a.want(400, "GET", "logs?limit=1001", "", root...)
+	for _, key := range []string{"prefix", "after"} {
+		text, _ = a.want(400, "GET", "logs?"+key+"=user:ann+1", "", root...)
+		require.Contains(t, text, "%2B")
+		a.want(200, "GET", "logs?"+key+"=user:ann%2B1", "", root...)
+	}
 
 	a.want(401, "GET", "logs", "")
 	a.want(403, "GET", "entries/a", "", reader...)

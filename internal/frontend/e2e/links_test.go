@@ -145,6 +145,25 @@ func TestLinkServesAPageOfAnyOrigin(t *testing.T) {
 	require.NotContains(t, string(audit)+metrics+string(logged), "eyJ")
 }
 
+func TestLinkReadsALogNamedAfterAnAddress(t *testing.T) {
+	const name = "user:ann+1@example.com"
+	a := newLinkAPI(t, node.Config{})
+	_, token, err := a.Client().CreateToken(t.Context(), "users", wpd.TokenConfig{Allow: []string{"read:user:*"}})
+	require.NoError(t, err)
+	a.backend = a.dial(wpd.WithToken(token))
+	a.create(name, wpd.LogConfig{})
+	a.asRoot(200, "POST", "entries/"+name, numbered(1, 3))
+
+	link := a.link(name, 0)
+	got, _ := eventsOf(t, a.open(200, "GET", link+"&from=-2&live=sse", "")).until("caught_up")
+	require.Equal(t, []string{" 2 2", " 3 3"}, got)
+	require.Equal(t, []string{"3 2", "1"}, a.scrollBack(link+"&limit=2", "tail"))
+	a.says(200, "GET", atRoute("stream", link), "", "123")
+	a.says(200, "GET", strings.Replace(link, name, url.QueryEscape(name), 1), "", `"lsn":3`)
+	a.says(200, "GET", a.prefixLink("user:ann+", 0), "", `"log":"`+name+`"`)
+	a.says(403, "GET", strings.Replace(link, "+1", "+2", 1), "", "only for log")
+}
+
 func TestLinkOpensNoOriginWithoutTokens(t *testing.T) {
 	for _, tokens := range []node.AuthConfig{{}, {AuditLog: filepath.Join(t.TempDir(), "audit")}} {
 		a := linkAPI{linesAPI: newLinesAPI(t, node.Config{Listen: "127.0.0.1:0", Auth: tokens})}
