@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
@@ -53,8 +53,13 @@ async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<void> 
   if (child.kill(signal)) await once(child, "exit");
 }
 
-async function startNode(listen: string, httpListen: string) {
-  const storage = ["--bucket", `file://${dir}/bucket`, "--data-dir", join(dir, "data")];
+/** Creates an empty bucket, and returns the flags of a node that uses it. */
+function newStorage(name: string): string[] {
+  mkdirSync(join(dir, name));
+  return ["--bucket", `file://${dir}/${name}`, "--data-dir", join(dir, `${name}-data`), "--node-id", "n1"];
+}
+
+async function startNode(storage: string[], listen: string, httpListen: string) {
   const listeners = ["--listen", listen, "--http-listen", httpListen, "--http-api", "--root-token-file", rootToken];
   const logging = ["--log-format", "json", "--log-level", "debug"];
   const { child, line } = await start(wpd, ["serve", ...storage, ...listeners, ...logging], /.*"wpd is open".*\n/);
@@ -76,14 +81,30 @@ function launchBrowser() {
 const shown = (page: Page) => page.locator("li").allTextContents();
 const statusOf = (page: Page) => page.getByRole("status").textContent();
 
+/** Returns a page that runs the manual's snippet as it is printed. */
+function manualPage(): string {
+  const manual = readFileSync(join(import.meta.dirname, "../../../docs/use/http.md"), "utf8");
+  const snippet = /\/\/ The page: .*?(?=```)/s.exec(manual)?.[0];
+  assert.ok(snippet);
+  return `<!doctype html><p role="status"></p><ol></ol><script type="module">
+    const list = document.querySelector("ol");
+    const clear = () => list.replaceChildren();
+    const say = (text) => (document.querySelector("p").textContent = text);
+    function show(entry) {
+      const { author, text } = JSON.parse(entry.data);
+      list.appendChild(document.createElement("li")).textContent = author + " " + text;
+    }
+    ${snippet}</script>`;
+}
+
 await test("the chat", async (t) => {
   t.after(async () => {
     await Promise.all(children.map((child) => stop(child, "SIGKILL")));
     rmSync(dir, { recursive: true });
   });
-  mkdirSync(join(dir, "bucket"));
+  const storage = newStorage("bucket");
   writeFileSync(rootToken, randomBytes(32).toString("hex"), { mode: 0o600 });
-  let node = await startNode("127.0.0.1:0", "127.0.0.1:0");
+  let node = await startNode(storage, "127.0.0.1:0", "127.0.0.1:0");
   const asRoot = (args: string[], input = "") =>
     execFileSync(wpd, [...args, "--addr", node.listen, "--token-file", rootToken], { input, env: cleanEnv, stdio: "pipe", encoding: "utf8" });
   const createToken = (name: string) => {
@@ -154,8 +175,8 @@ await test("the chat", async (t) => {
   for (const [signal, downMs] of [["SIGTERM", 0], ["SIGKILL", (linkSeconds + 1) * 1000]] as const) {
     await t.test(`resumes after ${signal} and ${downMs} ms without the node`, async () => {
       await stop(node.child, signal);
-      await setTimeout(downMs); // the link expires meanwhile, so the page gets a status and no event
-      node = await startNode(node.listen, node.httpListen);
+      await setTimeout(downMs); // the link expires meanwhile, so the reconnection is refused
+      node = await startNode(storage, node.listen, node.httpListen);
       append(3);
       await showsAllSinceItOpened();
       await send("bob", `back after ${signal}`);
@@ -183,6 +204,101 @@ await test("the chat", async (t) => {
     await eventually(() => statusOf(page), "Live");
     await withoutLink(() => append(60, "new", all));
     await eventually(() => shown(page), all);
+  });
+
+  await t.test("takes a trim for the beginning of the room", async () => {
+    const all: string[] = [];
+    append(100, "trimmed", all);
+    await page.goto(`${backend}?room=trimmed`);
+    await eventually(() => statusOf(page), "Live");
+    asRoot(["log", "trim", "chat/trimmed", "--before", "80", "--yes"]);
+    const older = page.waitForResponse(/&backward/);
+    await page.locator("#top").scrollIntoViewIfNeeded();
+    const response = await older;
+    assert.equal(response.status(), 200);
+    assert.equal(await response.headerValue("Stream-Next-Offset"), null);
+    append(1, "trimmed", all);
+    await eventually(() => shown(page), all.slice(50));
+  });
+
+  // From here on, the example and the manual's snippet show the same room.
+  const manual = await browser.newPage();
+  manual.on("pageerror", (error) => errors.push(error));
+  const room: string[] = [];
+  let linkFaults: ("dropped" | 503)[] = [];
+  // The snippet's page is the backend's, so that the browser lets it reach the loopback. Only its content is replaced.
+  await manual.route(`${backend}page.js`, (route) => route.fulfill({ contentType: "text/javascript", body: "" }));
+  await manual.route(`${backend}link`, (route) => {
+    const fault = linkFaults.shift();
+    if (fault === "dropped") return route.abort();
+    return fault ? route.fulfill({ status: fault, body: "no link" }) : route.continue({ url: `${backend}link?room=both` });
+  });
+  const openBoth = async () => {
+    await page.goto(`${backend}?room=both`);
+    await manual.goto(backend);
+    await manual.setContent(manualPage());
+  };
+  const bothShow = async (want: string[]) => {
+    await eventually(() => shown(page), want);
+    await eventually(() => shown(manual), want);
+  };
+  const bothSay = async (want: RegExp) => {
+    for (const each of [page, manual]) await each.getByRole("status").filter({ hasText: want }).waitFor({ timeout: patienceMs });
+  };
+
+  await t.test("the manual's page outlasts a failing backend", async () => {
+    append(3, "both", room);
+    await openBoth();
+    await bothShow(room);
+    linkFaults = ["dropped", 503];
+    await eventually(() => linkFaults.length, 0);
+    append(1, "both", room);
+    await bothShow(room);
+  });
+
+  await t.test("starts anew after a recovery has lost messages", async () => {
+    const backup = join(dir, "backup");
+    mkdirSync(backup);
+    asRoot(["backup", "--to", backup]);
+    append(5, "both", room);
+    await bothShow(room);
+    await stop(node.child, "SIGKILL");
+    const recovered = newStorage("recovered");
+    execFileSync(wpd, ["cluster", "recover", "--from", backup, ...recovered, "--yes"], { env: cleanEnv, stdio: "pipe" });
+    node = await startNode(recovered, node.listen, node.httpListen);
+    room.length -= 5;
+    asRoot(["token", "resume", "chat2"]);
+    append(2, "both", room);
+    await bothShow(room);
+  });
+
+  await t.test("starts anew in a room that was deleted and created again", async () => {
+    asRoot(["log", "delete", "chat/both", "--yes"]);
+    room.length = 0;
+    append(1, "both", room);
+    await bothShow(room);
+  });
+
+  await t.test("says why a link is refused", async () => {
+    for (const each of [page, manual]) {
+      await each.route("**/link*", async (route) => {
+        const fresh = await (await fetch(`${backend}link?room=both`)).text();
+        await route.fulfill({ body: fresh.replace("chat/both", "chat/lobby") });
+      });
+    }
+    await bothSay(/^(?!Reconnecting).*only for log/);
+    for (const each of [page, manual]) await each.unroute("**/link*");
+  });
+
+  await t.test("stops at the end of a closed room", async () => {
+    await openBoth();
+    await bothSay(/Live/);
+    const closed = await fetch(`http://${node.httpListen}/v1/stream/chat/both`, {
+      method: "POST",
+      headers: { Authorization: `Bearer ${readFileSync(rootToken, "utf8")}`, "Stream-Closed": "true" },
+    });
+    assert.equal(closed.status, 204);
+    await bothSay(/closed/i);
   });
 
   await t.test("gives a link for one room only, and logs none", async () => {
