@@ -30,7 +30,7 @@ func TestBucketDescribesLogsAsANodeDoes(t *testing.T) {
 	t.Parallel()
 	withFullLogConfig(t, func(w *logConfigWorld) {
 		t, ctx := w.T, w.Context()
-		config := topics.Config{LogConfig: w.full, Settings: map[string]string{topics.CleanupPolicy: "compact,delete"}}
+		config := topics.Config{LogConfig: logConfigWithout(w.full, "TTL"), Settings: map[string]string{topics.CleanupPolicy: "compact,delete"}}
 		_, err := w.Node(0).Node().Logs().Topics().Create(ctx, "wide", 3, config, false)
 		require.NoError(t, err)
 		_, err = w.log("log").Fork(ctx, "fork", wpd.ForkOptions{})

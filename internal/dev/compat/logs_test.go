@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
@@ -86,8 +87,13 @@ func useData(t *testing.T, s server, data compat.Data) {
 
 func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 	t.Helper()
-	if want.Stream != nil { // the release told the content type only over HTTP
+	if want.Stream != nil { // the release told the content type and the time to live only over HTTP
 		want.Config.ContentType = want.Stream.Headers["Content-Type"]
+		if seconds := want.Stream.Headers["Stream-TTL"]; seconds != "" {
+			var err error
+			want.Config.TTL, err = time.ParseDuration(seconds + "s")
+			require.NoError(t, err)
+		}
 	}
 	got := &compat.Log{Producers: map[string]uint64{}, Stream: want.Stream, Term: want.Term, Skipped: want.Skipped, Atomic: want.Atomic} // going on checks those
 	got.Entries = readAround(t, log, unreadable(want))

@@ -169,7 +169,8 @@ func TestReadsGetNoPartOfALargeValue(t *testing.T) {
 	require.Equal(t, all, paged)
 	text, _ = a.want(200, "GET", "entries/a?from=-2", "")
 	require.Equal(t, third+" "+fourth, values(t, text, "lsn"))
-	a.says(400, "GET", "entries/a?from=-3", "", "large_values")
+	text, _ = a.want(200, "GET", "entries/a?from=-3", "") // the chunks of the failed append do not count
+	require.Equal(t, all[1:], strings.Fields(values(t, text, "lsn")))
 
 	value, afterValue := add(largeText)
 	add("last")

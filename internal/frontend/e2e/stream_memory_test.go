@@ -23,8 +23,16 @@ type memoryWorld struct {
 }
 
 func inMemoryWorld(t *testing.T, test func(w *memoryWorld)) {
+	inMemoryWorldWithPrefetch(t, 0, test)
+}
+
+// inMemoryWorldWithPrefetch takes the prefetch budget of the node; 0: the default.
+func inMemoryWorldWithPrefetch(t *testing.T, bytes int64, test func(w *memoryWorld)) {
 	bubble.Test(t, func(t *testing.T) {
-		noCache := testcluster.WithConfig(func(_ int, c *node.Config) { c.Log.CacheBytes = -1 })
+		noCache := testcluster.WithConfig(func(_ int, c *node.Config) {
+			c.Log.CacheBytes = -1
+			c.Log.PrefetchNodeBytes = bytes
+		})
 		n := testcluster.New(t, 1, noCache, testcluster.WithEncryption()).Node(0)
 		test(&memoryWorld{T: t, node: n.Node(), client: n.Client()})
 	})
@@ -113,8 +121,9 @@ func TestGateReachesEveryFetchOfAStream(t *testing.T) {
 	})
 }
 
+// What a search prefetches within the budget needs no gate. Here the budget has no room.
 func TestGateReachesTheSearchForTheStart(t *testing.T) {
-	inMemoryWorld(t, func(w *memoryWorld) {
+	inMemoryWorldWithPrefetch(t, 1, func(w *memoryWorld) {
 		for _, r := range []api.ReadRequest{
 			{Log: w.cleaned("last").ID(), From: api.FromLast, Value: 1},
 			{Log: w.cleaned("time").ID(), From: api.FromTime, Time: 1},

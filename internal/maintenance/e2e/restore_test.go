@@ -22,7 +22,7 @@ func TestRestoreKeepsALog(t *testing.T) {
 		ctx := w.Context()
 		config := wpd.LogConfig{
 			EntryBytesMax: 64 << 10, Dedicated: true, Zone: "a", RetentionAge: time.Hour, RetentionBytes: 1 << 30, Durability: wpd.DurabilityJournal,
-			ContentType: "text/plain", Encrypt: true, ProducerExpiry: time.Hour,
+			ContentType: "text/plain", Encrypt: true, ProducerExpiry: time.Hour, TTL: time.Hour,
 			Compaction: wpd.Compaction{Enabled: true, TombstoneAge: time.Minute, MinLag: time.Microsecond, MaxLag: time.Hour, DirtyRatio: 0.1},
 		}
 		for field, v := range reflect.ValueOf(config).Fields() {
@@ -33,6 +33,7 @@ func TestRestoreKeepsALog(t *testing.T) {
 		value(w.Client().RunGC(ctx))
 		w.append("source", 2)
 		log := value(source.Fork(ctx, "a/log", wpd.ForkOptions{At: 17}))
+		require.NoError(w, log.Configure(ctx, func(c *wpd.LogConfig) { c.TTL = config.TTL })) // a fork gets none
 		require.NoError(w, w.Client().Delete(ctx, "source"))
 		w.append("a/log", 2)
 		large := bytes.Repeat([]byte("large "), 30_000)
@@ -46,6 +47,7 @@ func TestRestoreKeepsALog(t *testing.T) {
 		value(log.HoldCursor(ctx, "billing", true))
 		want, wantInfo := w.contents("a/log"), w.info("a/log")
 		require.NotZero(w, wantInfo.Cleaning.To)
+		require.Equal(w, config.TTL, wantInfo.Config.TTL)
 		w.backUp(0)
 		w.append("a/log", 1)
 
