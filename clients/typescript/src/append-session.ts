@@ -1,3 +1,4 @@
+import timers from "node:timers";
 import { status } from "@grpc/grpc-js";
 import { onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
@@ -76,7 +77,7 @@ export class AppendSession {
     this.#lastSize = size;
     if (sendScheduled) return;
     // The appends of one turn of the event loop share a batch.
-    setImmediate(() => {
+    timers.setImmediate(() => {
       this.#addedBytes = 0;
       this.#sendBatches();
     });
@@ -93,7 +94,7 @@ export class AppendSession {
     this.#finishing = reason;
     if (this.#open && this.#options.producer === undefined) this.#open.finish();
     else this.end(reason);
-    setTimeout(() => this.end(reason), Math.min(farewellMs, this.#nodes.timeoutMs)).unref();
+    timers.setTimeout(() => this.end(reason), Math.min(farewellMs, this.#nodes.timeoutMs)).unref();
   }
 
   confirm(signal: AbortSignal | undefined): Promise<void> {

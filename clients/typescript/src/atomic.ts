@@ -5,7 +5,7 @@ import { type AppendResult, encodeEntries, type NewEntry, pieceBytes, type Posit
 import type * as wire from "./generated/wpd/log/v1/transaction.js";
 import { Log } from "./log.js";
 import type { Nodes } from "./nodes.js";
-import { type DeepPartial, required, transactionService } from "./rpc.js";
+import { required, transactionService } from "./rpc.js";
 
 /** The entries of an atomic append for one log. */
 export interface AtomicPart {
@@ -61,7 +61,7 @@ function encodePart(part: AtomicPart): wire.AtomicPart {
   return { log: "", logId: log.id, entries: encodeEntries(entries, entriesMax), ifTail, generation: 0n };
 }
 
-function* piecesOf(request: wire.AppendAtomicRequest): Generator<DeepPartial<wire.AppendAtomicStreamRequest>, void> {
+function* piecesOf(request: wire.AppendAtomicRequest): Generator<wire.DeepPartial<wire.AppendAtomicStreamRequest>, void> {
   const all = request.parts.flatMap((part) => part.entries);
   const items = all.reduce((sum, entry) => sum + 1 + entry.headers.length, 0);
   const parts = request.parts.map((part) => ({ ...part, entries: [] }));

@@ -1,5 +1,5 @@
 // The one place that decides whether a call is repeated, when, and at which node.
-import { setTimeout as sleep } from "node:timers/promises";
+import timers from "node:timers"; // test frameworks replace the global ones
 import { debuglog } from "node:util";
 import { abortable, ignore, onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
@@ -36,6 +36,8 @@ export class Attempts {
   #failingSince: number | undefined;
   /** The program has a response of a download, and has not asked for the next. That time does not count. */
   #waitsForProgram = false;
+  /** The node may rightly keep the download waiting. Until a failure, its answers to other calls restart the timeout. */
+  #probes = false;
 
   /** `what` names the call in errors, for example "trim log orders". */
   constructor(nodes: Nodes, what: string, signal: AbortSignal | undefined, timeoutMs = nodes.timeoutMs) {
@@ -65,14 +67,15 @@ export class Attempts {
 
   /**
    * Yields the responses of a stream, and resumes it after a failure. `request` says where, or returns undefined if
-   * nothing is left. `timer` says from when the waits for the node count against the timeout.
+   * nothing is left. `timer` says when the waits for the node count against the timeout.
    */
   async *download<Request, Response>(
     method: Method<Request, Response>,
     request: () => Fields<Request> | undefined,
-    timer: "always" | "after a failure" | "never" = "always",
+    timer: "always" | "if the node is silent" | "never" = "always",
   ): AsyncGenerator<Response, void> {
-    if (timer === "always") this.startTimer();
+    this.#probes = timer === "if the node is silent";
+    if (timer !== "never") this.startTimer();
     for (let fields = request(); fields; fields = request()) {
       try {
         const node = await this.node();
@@ -81,11 +84,10 @@ export class Attempts {
           this.#waitsForProgram = true;
           yield response;
           this.#waitsForProgram = false;
-          if (timer === "always") this.startTimer();
+          if (timer !== "never") this.startTimer();
         }
         return;
       } catch (thrown) {
-        if (timer !== "never") this.startTimer();
         await this.retry(thrown);
       }
     }
@@ -97,11 +99,12 @@ export class Attempts {
     const tickMs = Math.ceil(this.#timeoutMs / timeoutTicks);
     let ticks = 0;
     let lastTick = performance.now();
-    this.#timer = setInterval(() => {
+    this.#timer = timers.setInterval(() => {
       // Timers run before I/O, so after a late tick the answer may be waiting unread.
       const late = performance.now() - lastTick > 2 * tickMs;
       lastTick = performance.now();
       if (this.#waitsForProgram) return;
+      if (this.#probes && !this.#lastFailure) this.#node?.hello(this).then(() => (ticks = 0), ignore);
       ticks++;
       if (ticks >= (late ? timeoutTicks + 1 : timeoutTicks)) this.#timeOut();
     }, tickMs);
@@ -109,7 +112,7 @@ export class Attempts {
 
   /** Stops the timer, and forgets earlier failures. */
   progressed(): void {
-    clearInterval(this.#timer);
+    timers.clearInterval(this.#timer);
     this.#timer = undefined;
     this.#failures = 0;
     this.#lastFailure = undefined;
@@ -120,7 +123,7 @@ export class Attempts {
   async retry(thrown: unknown): Promise<void> {
     this.signal.throwIfAborted();
     if (!(thrown instanceof Failure)) throw thrown;
-    const hasNewToken = thrown.reason === "UNAUTHENTICATED" && (await this.askForToken()) !== this.token;
+    const hasNewToken = thrown.reason === "UNAUTHENTICATED" && (await this.askForToken().catch(ignore)) !== this.token; // a source that fails is asked again
     if (!thrown.temporary && !hasNewToken) throw thrown.toError(this.#what);
     debug("%s: will try again after: %s", this.#what, thrown.message);
     this.#lastFailure = thrown;
@@ -133,13 +136,13 @@ export class Attempts {
     this.#failures++;
     const backoffMs = Math.min(firstPauseMs * 2 ** rounds, longestPauseMs) * (0.5 + Math.random() / 2);
     const pauseMs = Math.max(backoffMs, Number(thrown.details.retryMicros) / 1000);
-    await sleep(pauseMs, undefined, { signal: this.signal }).catch(ignore); // the next line throws the signal's own reason
+    await timers.promises.setTimeout(pauseMs, undefined, { signal: this.signal }).catch(ignore); // the next line throws the signal's own reason
     this.signal.throwIfAborted();
   }
 
   /** Cancels the attempt that is under way. */
   end(reason = ended): void {
-    clearInterval(this.#timer);
+    timers.clearInterval(this.#timer);
     this.#node?.streams.delete(this);
     for (const withdraw of this.#withdrawals) withdraw();
     this.#controller.abort(reason);

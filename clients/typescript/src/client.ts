@@ -9,7 +9,7 @@ import { infoOf, Log, type LogInfo } from "./log.js";
 import { type ConnectOptions, Nodes } from "./nodes.js";
 import { PrefixReader, type ReadPrefixOptions } from "./prefix-reader.js";
 import { byName, logService, required } from "./rpc.js";
-import { changeableSettings, encodeSettings, type LogSettings } from "./settings.js";
+import { encodeSettings, type LogSettings, settingNames } from "./settings.js";
 import { generationOf, type Writer } from "./writer.js";
 
 export interface CreateLogOptions extends LogSettings, CallOptions {
@@ -48,7 +48,7 @@ export class Client {
 
   /** Creates a log. Without `existOk`, it rejects with an ExistsError if the name is taken. */
   async createLog(name: string, options: CreateLogOptions = {}): Promise<Log> {
-    checkOptions(options, "existOk", ...changeableSettings, "encrypt");
+    checkOptions(options, "existOk", ...settingNames);
     const request = { name: checkName("the log's name", name), config: encodeSettings(options), existOk: checkFlag("existOk", options.existOk) };
     const policy = { what: `create log ${name}`, signal: options.signal, conclusive: [], setsTtl: Boolean(options.ttlMs) };
     const { log } = await call(this.#nodes, logService.createLog, request, policy).catch((error: unknown) => {
@@ -100,7 +100,7 @@ export class Client {
   ): Promise<AppendResult> {
     checkOptions(options, "id", "create");
     const settings = options.create === true ? {} : options.create || undefined;
-    if (settings) checkFields("create", settings, [...changeableSettings, "encrypt"]);
+    if (settings) checkFields("create", settings, settingNames);
     const log = { name: checkName("the log's name", name), id: 0n, create: settings && encodeSettings(settings) };
     return appendIf(this.#nodes, log, expectedTail, entries, options);
   }

@@ -3,12 +3,12 @@ import { type CallOptions, checkName } from "./arguments.js";
 import { call } from "./attempts.js";
 import { type AppendResult, encodeEntries, type NewEntry, type Position, toPosition, totalSize } from "./entries.js";
 import { UnknownOutcomeError } from "./errors.js";
-import type { LogConfig } from "./generated/wpd/log/v1/log.js";
+import type { DeepPartial, LogConfig } from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
-import { type DeepPartial, entryService } from "./rpc.js";
+import { entryService } from "./rpc.js";
 
 export interface AppendIfOptions extends CallOptions {
-  /** Up to 128 bytes that no other append uses. A repeat with the same id, also by another process, gets the first result. */
+  /** Up to 128 bytes that no other append uses. A repeat with the same id, expected tail and entries, also by another process, gets the first result. */
   id?: string | undefined;
 }
 
@@ -32,7 +32,7 @@ export async function appendIf(nodes: Nodes, log: Target, tail: bigint | Positio
     const { fromLsn, toLsn } = await call(nodes, entryService.appendIf, request, policy);
     return { fromLsn, toLsn };
   } catch (error) {
-    if (error instanceof UnknownOutcomeError) error.message += `; a repeat is safe with the option id: ${JSON.stringify(id)}`;
+    if (error instanceof UnknownOutcomeError) error.message += `; a repeat is safe with the same expected tail and the option id: ${JSON.stringify(id)}`;
     throw error;
   }
 }

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import * as grpc from "@grpc/grpc-js";
 import { abortable, ignore, onAbort } from "./abort.js";
+import type { Attempts } from "./attempts.js";
 import { Failure } from "./failure.js";
 import { type Fields, logService, type Method, required } from "./rpc.js";
 
@@ -27,11 +28,6 @@ export interface Credentials {
   options: grpc.ChannelOptions;
 }
 
-export interface Attempt {
-  readonly signal: AbortSignal;
-  readonly token: string | undefined;
-}
-
 /** The connection to one node. Each method makes one attempt, which ends with a Failure if the signal aborts. */
 export class Connection {
   readonly address: string;
@@ -56,7 +52,7 @@ export class Connection {
   }
 
   /** Connects with a call that changes nothing. If that fails, the caller knows that its own request was not sent. */
-  async hello(attempt: Attempt) {
+  async hello(attempt: Attempts) {
     const client = this.#client;
     try {
       return await this.unary(logService.hello, {}, attempt, { deadline: Date.now() + connectTimeoutMs });
@@ -70,7 +66,7 @@ export class Connection {
     }
   }
 
-  unary<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt, options = {}): Promise<Response> {
+  unary<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempts, options = {}): Promise<Response> {
     return new Promise((resolve, reject) => {
       const done: grpc.requestCallback<Response> = (error, response) => (error ? reject(new Failure(this.address, error)) : resolve(response as Response));
       cancelOnAbort(this.#client.makeUnaryRequest(method.path, method.encode, method.decode, request, metadataOf(attempt), options, done), attempt.signal);
@@ -81,7 +77,7 @@ export class Connection {
    * Opens a stream, which takes encoded requests. On the wire, all kinds of streams are alike.
    * `ended` resolves with its failure, if any, once the responses that it has received are read.
    */
-  stream<Request, Response>(method: Method<Request, Response>, attempt: Attempt) {
+  stream<Request, Response>(method: Method<Request, Response>, attempt: Attempts) {
     const call = this.#client.makeBidiStreamRequest(method.path, (request: Buffer) => request, method.decode, metadataOf(attempt));
     cancelOnAbort(call, attempt.signal);
     call.on("error", ignore); // the status has the same facts
@@ -92,7 +88,7 @@ export class Connection {
   }
 
   /** Yields the responses, and receives at most 16 of them ahead of the caller. An error overtakes those that wait behind them. */
-  async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempt): AsyncGenerator<Response, void> {
+  async *download<Request, Response>(method: Method<Request, Response>, request: Fields<Request>, attempt: Attempts): AsyncGenerator<Response, void> {
     const { call, ended } = this.stream(method, attempt);
     call.end(method.encode(request));
     let wake = ignore;
@@ -113,7 +109,7 @@ export class Connection {
   }
 
   /** Sends the requests as fast as the node takes them. If their source throws, it cancels the call. */
-  async upload<Request, Response>(method: Method<Request, Response>, requests: AsyncIterator<Fields<Request>> | Iterator<Fields<Request>>, attempt: Attempt): Promise<Response> {
+  async upload<Request, Response>(method: Method<Request, Response>, requests: AsyncIterator<Fields<Request>> | Iterator<Fields<Request>>, attempt: Attempts): Promise<Response> {
     const { call, ended } = this.stream(method, attempt);
     let response: Response | undefined;
     call.on("data", (received: Response) => (response = received));
@@ -141,7 +137,7 @@ export class Connection {
   }
 }
 
-function metadataOf({ token }: Attempt): grpc.Metadata {
+function metadataOf({ token }: Attempts): grpc.Metadata {
   const metadata = new grpc.Metadata();
   if (token !== undefined) metadata.set("authorization", `Bearer ${token}`);
   return metadata;

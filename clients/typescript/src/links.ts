@@ -1,5 +1,6 @@
 // A link carries a JWT with an Ed25519 signature. The key is derived from the secret of the client's token.
 import { createPrivateKey, createPublicKey, hkdfSync, sign } from "node:crypto";
+import { ignore } from "./abort.js";
 import { type CallOptions, checkInteger, checkName, checkOptions, checkString } from "./arguments.js";
 import { Attempts, repeat } from "./attempts.js";
 import { RefusedError } from "./errors.js";
@@ -32,15 +33,16 @@ export async function makeLink(nodes: Nodes, baseUrl: string, scope: "log" | "pr
 async function checkSigner(nodes: Nodes, signal: AbortSignal | undefined) {
   using attempts = new Attempts(nodes, what, signal);
   attempts.startTimer();
-  const secret = await attempts.askForToken();
-  if (!secret?.startsWith("wpd_")) {
-    const problem = "a link is signed with the secret of a stored token, and this client has none (OIDC, certificates and the root token cannot sign)";
-    throw new RefusedError(`${what}: ${problem}: create a token with wpd token create, and connect with it`, "INVALID");
-  }
-  if (secret === nodes.linkSigner?.secret) return nodes.linkSigner;
+  const known = nodes.linkSigner;
+  if (known && known.secret === (await attempts.askForToken().catch(ignore))) return known; // after a failure, repeat asks again
+  attempts.progressed(); // repeat has its own timer
   nodes.linkSigner = await repeat(nodes, { what, signal: attempts.signal }, async (node, attempt) => {
+    if (!attempt.token?.startsWith("wpd_")) {
+      const problem = "a link is signed with the secret of a stored token, and this client has none (OIDC, certificates and the root token cannot sign)";
+      throw new RefusedError(`${what}: ${problem}: create a token with wpd token create, and connect with it`, "INVALID");
+    }
     const { clusterId, signsLinks } = await node.hello(attempt);
-    if (signsLinks) return { secret: attempt.token as string, clusterId };
+    if (signsLinks) return { secret: attempt.token, clusterId };
     const advice = "once all nodes run 0.9 or later and wpd cluster upgrade has raised the feature level to 9, create a new token with wpd token create";
     throw new RefusedError(`${what}: this token cannot sign links: ${advice}`, "INVALID");
   });

@@ -3,13 +3,13 @@ import { call, type Policy } from "./attempts.js";
 import { appendIf, type AppendIfOptions } from "./conditional.js";
 import { type Cursor, cursorOf, Cursors } from "./cursors.js";
 import { type AppendResult, encodeStart, type NewEntry, type Position, type Start, targetOf, toOwnPosition, toPosition } from "./entries.js";
-import { UnavailableError } from "./errors.js";
+import { RefusedError, UnavailableError } from "./errors.js";
 import { isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import { byName, cursorService, forkService, logService, required } from "./rpc.js";
-import { changeableSettings, decodeSettings, encodeSettings, type LogConfig, type LogSettings } from "./settings.js";
+import { decodeSettings, encodeSettings, type LogConfig, type LogSettings, settingNames } from "./settings.js";
 import { appendShared } from "./shared-writers.js";
 import { readSnapshot, saveSnapshot, type SaveSnapshotOptions, type Snapshot } from "./snapshots.js";
 import type { Source } from "./transfers.js";
@@ -50,13 +50,15 @@ export class Log {
     return infoOf(required(log, "the log"), allowStale);
   }
 
-  /** Changes the settings that are given, and keeps all others. */
-  async configure(options: Omit<LogSettings, "encrypt"> & CallOptions): Promise<void> {
-    const policy = this.#policy("configure", options, ...changeableSettings);
+  /** Changes the settings that are given, and keeps all others. `encrypt` must be as it is. */
+  async configure(options: LogSettings & CallOptions): Promise<void> {
+    const policy = this.#policy("configure", options, ...settingNames);
     const changes = encodeSettings(options);
     while (true) {
       const { log } = await call(this.#nodes, logService.getLog, { id: this.id, idOnly: true }, policy);
       const { config, configVersion } = required(log, "the log");
+      const changesEncryption = changes.encrypt !== undefined && changes.encrypt !== config?.encrypt; // the node would ignore it
+      if (changesEncryption) throw new RefusedError(`${policy.what}: encrypt is decided when a log is created, and cannot change`, "INVALID");
       const request = { logId: this.id, configVersion, config: { ...config, ...changes } };
       try {
         await call(this.#nodes, logService.configureLog, request, { ...policy, conclusive: ["STALE"], setsTtl: "ttlMicros" in changes });

@@ -6,10 +6,10 @@ import { DataLossError } from "./errors.js";
 import { earlierRelease, isRefusal } from "./failure.js";
 import type * as wire from "./generated/wpd/log/v1/entry.js";
 import type { FilterEntriesRequest } from "./generated/wpd/log/v1/filter.js";
-import { type Level, ReadFrom } from "./generated/wpd/log/v1/log.js";
+import { type DeepPartial, type Level, ReadFrom } from "./generated/wpd/log/v1/log.js";
 import type { Nodes } from "./nodes.js";
 import { PageIterator } from "./page-iterator.js";
-import { type DeepPartial, entryService, filterService, type Method } from "./rpc.js";
+import { entryService, filterService, type Method } from "./rpc.js";
 import { checkMaxValueBytes, readValue, splitAtValues } from "./values.js";
 
 export interface ReadOptions extends CallOptions {
@@ -33,7 +33,7 @@ export interface ReadOptions extends CallOptions {
   follow?: boolean | undefined;
   /**
    * By default, the read has all that was acknowledged before it began, or it fails. `false` accepts what the node knows,
-   * up to the first open transaction. `true` waits for open transactions without a limit, also before it follows.
+   * up to the first open transaction. `true` waits for open transactions as long as the node answers, also before it follows.
    */
   linearizable?: boolean | undefined;
   /**
@@ -155,7 +155,7 @@ export class Reader extends PageIterator<Entry> {
     const { where, follow, level } = this.#query;
     const method = (where === "" ? entryService.readEntries : filterService.filterEntries) as unknown as Method<Request, Response>;
     const awaitsTransactions = level.linearizable && !level.byDefault;
-    const timer = follow ? "never" : awaitsTransactions ? "after a failure" : "always";
+    const timer = follow ? "never" : awaitsTransactions ? "if the node is silent" : "always";
     for await (const response of attempts.download(method, () => this.#request(), timer)) {
       if (response.nextLsn !== this.#position?.nextLsn) attempts.progressed();
       this.#examine(response);

@@ -1,6 +1,7 @@
 import { ignore, onAbort } from "./abort.js";
 import type { Append } from "./append-batch.js";
 import type { AppendQueue } from "./append-queue.js";
+import type { Writer } from "./writer.js";
 
 /** The failures that nothing has told the program of. A failed writer no longer keeps it running, so it may just end. */
 const unreported = new Set<Failures>();
@@ -43,10 +44,6 @@ export class Failures {
   }
 }
 
-interface Owner {
-  readonly failures: Failures;
-}
-
 /**
  * The promise of an append. A program may keep it and await it much later, or drop it and call flush. So its rejection
  * does not count as unhandled. It notes instead whether the program has looked at it, and close reports the others.
@@ -54,7 +51,7 @@ interface Owner {
 export class Receipt extends Promise<bigint> implements Append {
   readonly resolve: (lsn: bigint) => void;
   readonly #reject: (error: Error) => void;
-  readonly #owner: Owner;
+  readonly #owner: Writer;
   observed = false;
   #countedIn: Failures | undefined;
   /** The receipt whose outcome this one passes on. */
@@ -65,7 +62,7 @@ export class Receipt extends Promise<bigint> implements Append {
     return Promise;
   }
 
-  constructor(owner: Owner) {
+  constructor(owner: Writer) {
     let resolveThis: (lsn: bigint) => void = ignore;
     let rejectThis: (error: Error) => void = ignore;
     super((resolve, reject) => {
@@ -82,7 +79,9 @@ export class Receipt extends Promise<bigint> implements Append {
     onFulfilled?: ((lsn: bigint) => A | PromiseLike<A>) | null,
     onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
-    (this.#source ?? this).#observe();
+    const receipt = this.#source ?? this;
+    if (!receipt.observed) receipt.#countedIn?.addUnobserved(-1);
+    receipt.observed = true;
     return super.then(onFulfilled, onRejected);
   }
 
@@ -109,10 +108,5 @@ export class Receipt extends Promise<bigint> implements Append {
     if (this.observed) return;
     failures.addUnobserved(1);
     this.#countedIn = failures;
-  }
-
-  #observe(): void {
-    if (this.#countedIn && !this.observed) this.#countedIn.addUnobserved(-1);
-    this.observed = true;
   }
 }

@@ -12,8 +12,6 @@ import { RetentionServiceDefinition } from "./generated/wpd/log/v1/retention.js"
 import { TransactionServiceDefinition } from "./generated/wpd/log/v1/transaction.js";
 import { TransferServiceDefinition } from "./generated/wpd/log/v1/transfer.js";
 
-export type { DeepPartial };
-
 /** Some fields of a request. The method alone decides its type. */
 export type Fields<Request> = NoInfer<DeepPartial<Request>>;
 

@@ -1,7 +1,6 @@
 // A log's settings as users see them, and their conversion from and to messages.
 import { checkFields, checkFlag, checkInteger, checkString, wrongType } from "./arguments.js";
 import * as wire from "./generated/wpd/log/v1/log.js";
-import type { DeepPartial } from "./rpc.js";
 
 /** The settings of compaction by key, which docs/use/compaction.md explains. 0 stands for the default. */
 export type Compaction = Partial<Record<"tombstoneAgeMs" | "minLagMs" | "maxLagMs" | "dirtyRatio", number | undefined>>;
@@ -28,7 +27,7 @@ export interface LogConfig {
 
 export type LogSettings = { [Name in keyof LogConfig]?: LogConfig[Name] | undefined };
 
-export const changeableSettings = ["maxEntryBytes", "retentionAgeMs", "retentionBytes", "contentType", "ttlMs", "compaction", "durability"];
+export const settingNames = ["maxEntryBytes", "retentionAgeMs", "retentionBytes", "contentType", "ttlMs", "compaction", "durability", "encrypt"];
 
 const durabilities = { bucket: wire.Durability.DURABILITY_UNSPECIFIED, journal: wire.Durability.DURABILITY_JOURNAL };
 
@@ -36,9 +35,9 @@ const toMicros = (name: string, ms: unknown) => BigInt(checkInteger(name, ms, 0)
 const toMs = (micros = 0n) => Number(micros / 1000n);
 
 /** Checks settings. The result has only those that are given. */
-export function encodeSettings(settings: LogSettings): DeepPartial<wire.LogConfig> {
+export function encodeSettings(settings: LogSettings): wire.DeepPartial<wire.LogConfig> {
   const { maxEntryBytes, retentionAgeMs, retentionBytes, contentType, ttlMs, compaction, durability, encrypt } = settings;
-  const config: DeepPartial<wire.LogConfig> = {};
+  const config: wire.DeepPartial<wire.LogConfig> = {};
   if (maxEntryBytes !== undefined) config.entryBytesMax = checkInteger("maxEntryBytes", maxEntryBytes, 0, 8 << 20);
   if (retentionAgeMs !== undefined) config.retentionAgeMicros = toMicros("retentionAgeMs", retentionAgeMs);
   if (retentionBytes !== undefined) config.retentionBytes = BigInt(checkInteger("retentionBytes", retentionBytes, 0));

@@ -1,3 +1,4 @@
+import timers from "node:timers";
 import type { CallOptions } from "./arguments.js";
 import type { LogRef, NewEntry } from "./entries.js";
 import { RefusedError } from "./errors.js";
@@ -24,7 +25,7 @@ function share(nodes: Nodes, log: LogRef) {
     if (nodes.sharedWriters.get(log.id) === shared) nodes.sharedWriters.delete(log.id);
     void writer.close(); // it reports only the failures that no call has got, and there are none
   }
-  const shared = { writer, idle: setTimeout(closeIfIdle, idleMs).unref() };
+  const shared = { writer, idle: timers.setTimeout(closeIfIdle, idleMs).unref() };
   nodes.sharedWriters.set(log.id, shared);
   nodes.writers.add(writer);
   return shared;

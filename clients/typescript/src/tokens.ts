@@ -1,7 +1,8 @@
 import { readFile } from "node:fs/promises";
+import { status } from "@grpc/grpc-js";
 import { checkString } from "./arguments.js";
 import { RefusedError } from "./errors.js";
-import { messageOf } from "./failure.js";
+import { Failure, messageOf } from "./failure.js";
 import type { ConnectOptions } from "./nodes.js";
 
 /** Returns the token for one attempt of a call. */
@@ -12,10 +13,14 @@ export function tokenSourceOf({ token, tokenFile }: ConnectOptions): TokenSource
   const source = tokenFile === undefined ? token : fileSource(checkString("tokenFile", tokenFile));
   if (source === undefined) return undefined;
   if (typeof source !== "function") checkToken(source);
+  let hasWorked = false; // until then, a failure is likely a mistake that a retry would only hide
   return async () => {
     try {
-      return checkToken(typeof source === "function" ? await source() : source);
+      const secret = checkToken(typeof source === "function" ? await source() : source);
+      hasWorked = true;
+      return secret;
     } catch (cause) {
+      if (hasWorked) throw Object.assign(new Failure("get the token", { code: status.UNAVAILABLE, details: messageOf(cause) }), { inDoubt: false, cause });
       throw new RefusedError(`get the token: ${messageOf(cause)}`, "UNAUTHENTICATED", { cause });
     }
   };

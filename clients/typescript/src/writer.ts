@@ -49,18 +49,17 @@ export class Writer {
   constructor(nodes: Nodes, log: LogRef, options: WriterOptions) {
     checkOptions(options, "producer", "term", "stopOnError", "maxBufferBytes");
     options.signal?.throwIfAborted();
-    const what = `append to log ${log.name}`;
     const producer = options.producer === undefined ? undefined : checkName("producer", options.producer);
     const term = options.term === undefined ? 0n : checkUint64("term", options.term);
     this.log = log;
     this.#nodes = nodes;
-    this.#what = what;
+    this.#what = `append to log ${log.name}`;
     this.#stopOnError = checkFlag("stopOnError", options.stopOnError, producer !== undefined);
     this.#maxBufferBytes = checkInteger("maxBufferBytes", options.maxBufferBytes ?? 64 << 20, 1);
-    this.#closed = new RefusedError(`${what}: the writer is closed`, "CLOSED");
-    this.queue = new AppendQueue(what, this.#stopOnError);
+    this.#closed = new RefusedError(`${this.#what}: the writer is closed`, "CLOSED");
+    this.queue = new AppendQueue(this.#what, this.#stopOnError);
     const onSettled = (end?: Error) => this.#onSettled(end);
-    this.#session = new AppendSession(nodes, { what, log, producer, term, queue: this.queue, onSettled });
+    this.#session = new AppendSession(nodes, { what: this.#what, log, producer, term, queue: this.queue, onSettled });
     reportAtExit(this.queue, this.#session.ended);
   }
 

@@ -141,3 +141,15 @@ test("the timeout does not run while the program handles a page without entries"
   call.write({ position: "p2" });
   assert.equal((await pages.next()).value?.position, "p2");
 });
+
+test("a linearizable read waits for as long as its node answers other calls", { timeout: 30_000 }, async (t) => {
+  let answers = 0;
+  function hello(_: unknown, done: grpc.sendUnaryData<unknown>) {
+    if (answers === 15) return; // ten to a timeout
+    answers++;
+    done(null, {});
+  }
+  const { log } = await startFake(t, { hello, readEntries: () => undefined }, { timeoutMs: 1500 });
+  await assert.rejects(log.read({ linearizable: true }).next(), { name: "UnavailableError", message: /does not answer/ });
+  assert.equal(answers, 15);
+});

@@ -11,7 +11,7 @@ import { ErrorReason } from "../src/generated/wpd/log/v1/error.js";
 import type { ConfigureLogRequest } from "../src/generated/wpd/log/v1/log.js";
 import type { AppendAtomicStreamRequest } from "../src/generated/wpd/log/v1/transaction.js";
 import { connect } from "../src/index.js";
-import { nodeError, startFake } from "./fake-node.js";
+import { always, nodeError, startFake } from "./fake-node.js";
 
 const broken = { code: grpc.status.UNAVAILABLE };
 const busy = nodeError(grpc.status.UNAVAILABLE, { reason: ErrorReason.ERROR_REASON_UNAVAILABLE });
@@ -148,4 +148,13 @@ test("configure keeps the other settings, also those of a change that came first
   });
   await log.configure({ retentionBytes: 0 });
   assert.deepEqual([sent[1]?.config?.zone, sent[1]?.config?.retentionBytes], ["z1", 0n]);
+});
+
+test("configure takes the config of info, and refuses another value of encrypt", async (t) => {
+  const configureLog = t.mock.fn(always({}));
+  const { log } = await startFake(t, { hello: always({ knowsTtl: true }), getLog: always({ log: { config: { encrypt: true } } }), configureLog });
+  const { config } = await log.info();
+  await log.configure(config);
+  await assert.rejects(log.configure({ ...config, encrypt: false }), { reason: "INVALID", message: /encrypt/ });
+  assert.equal(configureLog.mock.callCount(), 1);
 });

@@ -57,6 +57,16 @@ test("a node that returns at another address is found by its name", { skip: proc
   assert.equal(resolveTxt.mock.callCount(), 0, "a TXT record could change the channel's settings");
 });
 
+test("the library calls no global timer, which a test framework may replace", async (t) => {
+  const { client, log } = await startFake(t, { appendStream: appendStream() });
+  const names = ["setImmediate", "setInterval", "setTimeout"] as const;
+  const replaced = names.map((name) => t.mock.method(globalThis, name));
+  assert.equal(await log.append("a"), 1n);
+  await client.close();
+  const callers = replaced.flatMap(({ mock }) => mock.calls.map(({ stack }) => stack.stack ?? ""));
+  assert.deepEqual(callers.filter((stack) => stack.split("\n")[2]?.includes(new URL(".", library).href)), []);
+});
+
 test("a worker thread appends and ends, beside one that is terminated", async (t) => {
   const { address } = await startFake(t, { appendStream: appendStream() });
   const program = `

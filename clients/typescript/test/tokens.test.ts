@@ -45,7 +45,32 @@ test("a token file is read again, and its last token outlasts its replacement", 
   assert.deepEqual(sent, ["first", "first", "third"]);
 });
 
-test("a function that gives no token fails the call", async () => {
+test("a function that has worked is asked again after a failure, also when the node has refused the last token", async (t) => {
+  const sent: string[] = [];
+  const token = t.mock.fn(() => "old");
+  const failOnce = () => token.mock.mockImplementationOnce(() => assert.fail("the vault is closed"));
+  function readEntries(call: grpc.ServerWritableStream<unknown, unknown>) {
+    sent.push(tokenOf(call));
+    if (tokenOf(call) === "new") return void call.end();
+    token.mock.mockImplementation(() => "new");
+    failOnce();
+    call.emit("error", unauthenticated);
+  }
+  const { log } = await startFake(t, { readEntries }, { token });
+  failOnce();
+  assert.equal((await log.read({ follow: true }).next()).done, true);
+  assert.deepEqual(sent, ["old", "new"]);
+});
+
+test("a function that keeps failing ends a change after the timeout, and not in doubt", async (t) => {
+  const token = t.mock.fn(() => secret);
+  const { client, log } = await startFake(t, {}, { token, timeoutMs: 1500 });
+  token.mock.mockImplementation(() => assert.fail("the vault is closed"));
+  const calls = [log.trim(1n), log.append("a"), client.link(base, "a")];
+  await Promise.all(calls.map((call) => assert.rejects(call, { name: "UnavailableError", message: /the vault is closed/ })));
+});
+
+test("a function that gives no token fails connect", async () => {
   const cause = new Error("the vault is closed");
   await assert.rejects(connect("127.0.0.1:1", { token: () => Promise.reject(cause) }), { cause });
   await assert.rejects(connect("127.0.0.1:1", { token: () => new Promise(() => undefined), timeoutMs: 10 }), /the token's source or the node does not answer/);
