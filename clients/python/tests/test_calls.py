@@ -183,6 +183,23 @@ with wpd.connect({self.node.address!r}) as client:
             self.assertEqual(log.append(b"x"), 1)
             self.assertTrue(given_back.acquire(timeout=PATIENCE))
 
+    @unittest.mock.patch("wpd._session._IDLE_SECONDS", 2 * PATIENCE)
+    @unittest.mock.patch("wpd._writer._SESSIONS_KEPT", 2)
+    def test_appends_to_many_logs_keep_few_idle_streams(self):
+        def store_until_closed(requests, context):
+            if (yield from store(requests, context)):
+                given_back.release()
+
+        given_back = threading.Semaphore(0)
+        ids = itertools.count(1)
+        self.node.handlers[calls.APPEND_STREAM] = store_until_closed
+        self.node.handlers[calls.GET_LOG] = lambda requests, context: [pb.GetLogResponse(log=pb.Log(id=next(ids)))]
+        self.open_log()
+        for _ in range(5):
+            self.assertEqual(self.client.open_log("log").append(b"x"), 1)
+        for _ in range(3):
+            self.assertTrue(given_back.acquire(timeout=PATIENCE / 4))
+
     def test_a_forgotten_producer_is_replaced(self):
         def forget(requests, context):
             self.node.handlers[calls.APPEND_STREAM] = store
@@ -214,6 +231,17 @@ with wpd.connect({self.node.address!r}) as client:
         ]:
             with self.subTest(line=call.__code__.co_firstlineno):
                 self.assertRaisesRegex(wpd.RefusedError, "upgrade the node", call)
+
+    def test_configure_takes_the_config_of_info_and_refuses_another_value_of_encrypt(self):
+        self.node.handlers |= {
+            calls.HELLO: lambda requests, context: [pb.HelloResponse(knows_ttl=True)],
+            calls.GET_LOG: lambda requests, context: [pb.GetLogResponse(log=pb.Log(id=7, config=pb.LogConfig(encrypt=True)))],
+            calls.CONFIGURE_LOG: lambda requests, context: [pb.ConfigureLogResponse()],
+        }
+        log = self.open_log()
+        log.configure(**vars(log.info().config))
+        self.assertRaisesRegex(wpd.RefusedError, "encrypt", log.configure, encrypt=False)
+        self.assertEqual(self.node.paths.count(calls.CONFIGURE_LOG.path), 1)
 
     def test_a_snapshot_source_is_read_in_the_callers_thread(self):
         def write(requests, context):

@@ -4,9 +4,9 @@ import unittest
 from support import pb
 
 import wpd
-from wpd._encoding import encode_entry
+from wpd._encoding import BATCH_BYTES_MAX, encode_entry
 from wpd._errors import Failure, refusal
-from wpd._queue import Queue
+from wpd._queue import BATCH_BYTES, ENTRY_OVERHEAD, Queue
 from wpd._runtime import Asyncio
 
 
@@ -52,11 +52,15 @@ class QueueTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.sent(), [(1, b"ab"), (3, b"c"), (4, b"d")])
 
     async def test_a_full_batch_fits_into_a_request(self):
-        for size in 1000, 100_000:
+        largest = BATCH_BYTES_MAX - 9
+        cases = [(size, ()) for size in (BATCH_BYTES // 1000 - ENTRY_OVERHEAD, 1000, 100_000, BATCH_BYTES // 2 - ENTRY_OVERHEAD, largest)]
+        for size, headers in [*cases, (0, [("", b"")] * 500), (900, {"name": bytes(200)}), (largest - 16, {"a": b"b"})]:
             self.start(cost_max=4 << 20)
-            for _ in range((2 << 20) // size):
-                await self.add(bytes(size))
-            self.assertLessEqual(len(self.queue.take(self.sender)), 1 << 20)
+            self.attach(2**63, resumed=False)  # the longest sequences
+            entry = encode_entry(bytes(size), None, headers)
+            for _ in range((2 << 20) // len(entry)):
+                await self.queue.add([entry], atomic=False)
+            self.assertTrue(800 << 10 < len(self.queue.take(self.sender)) <= 1 << 20, size)
 
     async def test_at_most_64_batches_are_unanswered(self):
         self.start()

@@ -221,6 +221,28 @@ class AsyncioTest(Base, unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(asyncio.TimeoutError):
             await asyncio.wait_for(anext(items), 0.01)
 
+    async def test_an_async_on_caught_up_is_awaited_and_outlasts_a_timeout(self):
+        async def on_caught_up():
+            started.set()
+            await released.wait()
+            events.append("caught up")
+
+        started = asyncio.Event()
+        released = asyncio.Event()
+        events = []
+        self.serve(calls.READ_ENTRIES, lambda request, context: [pb.ReadEntriesResponse(next_lsn=1, caught_up=True), page(1, next_lsn=2)])
+        reader = self.log.read(on_caught_up=on_caught_up)
+        while not started.is_set():
+            await self.time_out(reader)
+        released.set()
+        events.append((await anext(reader)).lsn)
+        self.assertEqual(events, ["caught up", 1])
+
+        with wpd.connect(self.node.address) as client:
+            log = client.open_log("log")
+            self.assertRaisesRegex(TypeError, "wpd.aio", log.read, on_caught_up=on_caught_up)
+            self.assertRaisesRegex(TypeError, "wpd.aio", list, log.read(on_caught_up=lambda: on_caught_up()))
+
     async def test_a_follower_outlasts_a_timeout(self):
         def follow(request, context):
             self.answering.wait(PATIENCE)

@@ -61,6 +61,21 @@ class TimeoutTest(unittest.IsolatedAsyncioTestCase):
         awaitables = [aio.tail(), aio.writer(), anext(aio.read()), anext(self.aio_client.read_prefix("a")), aio.read_snapshot()]
         self.assertEqual(await self.outcomes(blocking, awaitables), [wpd.UnavailableError] * 10)
 
+    async def test_a_linearizable_read_waits_for_as_long_as_its_node_answers_other_calls(self):
+        def hello(requests, context):
+            if next(greetings) >= 10:
+                ending_of(context).wait(PATIENCE)
+            return [pb.HelloResponse()]
+
+        self.node.handlers |= {calls.HELLO: hello, calls.READ_ENTRIES: silent_after()}
+        self.client._core._nodes.timeout = 2
+        self.aio_client._nodes.timeout = 2
+        greetings = itertools.count()
+        outcomes = await self.outcomes([lambda: next(self.log.read(linearizable=True))], [anext(self.aio_log.read(linearizable=True))])
+        self.assertEqual(outcomes, [wpd.UnavailableError] * 2)
+        self.assertEqual(next(greetings), 12)
+        self.assertEqual(self.node.paths.count(calls.READ_ENTRIES.path), 2)
+
     async def test_changes_end_with_an_unknown_outcome(self):
         self.node.handlers |= {calls.APPEND_STREAM: silent_after(OPENED), calls.WRITE_SNAPSHOT: silent_after()}
         writer = self.log.writer(producer="p")

@@ -12,7 +12,7 @@ from ._nodes import Nodes
 from ._queue import Batch
 from ._reader import Item, Place
 from ._runtime import Blocking, Closable, iterate, run
-from ._security import TLS, Token, TokenFile, token_source
+from ._security import TLS, Token, TokenFile, Tokens
 from ._values import Entry, Headers, Position, PrefixEntry
 
 Self = TypeVar("Self", bound="_Closable")
@@ -203,7 +203,7 @@ class Client(_Closable):
 def connect(
     addresses: str | Iterable[str], *, token: Token = None, token_file: TokenFile = None, tls: bool | TLS = False, timeout: float = TIMEOUT
 ) -> Client:
-    return Client(run(_client.open_client(Nodes(Blocking(), addresses, token_source(token, token_file), tls, timeout))))
+    return Client(run(_client.open_client(Nodes(Blocking(), addresses, Tokens(token, token_file), tls, timeout))))
 
 
 connect.__doc__ = _client.connect.__doc__

@@ -18,7 +18,7 @@ from ._nodes import Nodes, Retry
 from ._prefix import PrefixReader
 from ._reader import VALUE_BYTES
 from ._runtime import Asyncio, Closable, Opening
-from ._security import TLS, Token, TokenFile, sign_link, token_source
+from ._security import TLS, Token, TokenFile, Tokens, sign_link
 from ._values import AppendResult, NewEntry, Position
 from ._writer import AnyWriter, Writers, generation_of
 
@@ -117,7 +117,7 @@ class Client(Closable):
         return await _log.append_if(self._nodes, request, entries, id)
 
     async def append_atomic(self, parts: Iterable[AtomicPart], *, id: str | None = None, sequence: int = 0) -> list[AppendResult]:
-        """Stores the entries of all parts, or none, and returns a result for each. With the same id and sequence, so does a repeat."""
+        """Stores the entries of all parts, or none, and returns a result for each. An unchanged repeat with an id gets the same."""
         request = pb.AppendAtomicRequest(sequence=check.integer("sequence", sequence, low=0))
         if id is not None:
             request.id = check.text("id", id, 512)
@@ -174,7 +174,7 @@ class Client(Closable):
         if not timedelta(0) < lifetime <= _LINK_LIFETIME_MAX:
             raise ValueError(f"lifetime must be above 0 and at most {_LINK_LIFETIME_MAX.days} days, not {lifetime}")
         retry = Retry(self._nodes, "make a link")
-        secret = retry.current_secret()
+        secret = await retry.repeat(retry.current_secret)
         if not secret.startswith("wpd_"):
             problem = "a link is signed with the secret of a stored token, and this client has none"
             advice = "create a token with wpd token create, and connect with it"
@@ -209,6 +209,6 @@ def connect(
     """Connects to a cluster at any of the addresses, which are HOST:PORT. One string may have several, with commas.
 
     A call that breaks is repeated at the next address, until it has got no further for timeout seconds. If token is a function,
-    each attempt calls it. Each also reads token_file.
+    each attempt calls it in another thread, or with wpd.aio awaits it if it is async. Each also reads token_file.
     """
-    return Opening(open_client(Nodes(Asyncio(), addresses, token_source(token, token_file), tls, timeout)))
+    return Opening(open_client(Nodes(Asyncio(), addresses, Tokens(token, token_file), tls, timeout)))

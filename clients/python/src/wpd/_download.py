@@ -22,22 +22,21 @@ class Download(Generic[Request, Response]):
         self._method = method
         self._request = request
         self._patient = patient  # it outlasts any outage
-        self._closed = False
         self.stream: Stream[Response] | None = None
-        self.timed = not patient  # a silent node fails it
+        self.awaits_transactions = False  # so a node may rightly be silent for long
         self.responses = 0  # of the present call
 
     async def receive(self) -> Response | None:
         """Returns None once it is closed, or when a call ends with OK. After that, or after an error, it makes a new call."""
-        since = time.monotonic() if self.timed else math.inf
-        while not self._closed:
+        since = math.inf if self._patient else time.monotonic()
+        while not self._retry.abandoned:
             stream = self.stream
             try:
                 if stream is None or _process.forked:  # in a fork, open() raises
-                    self.stream = self._retry.open(self._method, self._request().SerializeToString())
+                    self.stream = await self._retry.open(self._method, self._request().SerializeToString())
                     self.responses = 0
                     continue  # close() may have missed it
-                with self._retry.limit(stream, since):
+                with self._retry.probe(stream) if self.awaits_transactions else self._retry.limit(stream, since):
                     response = await stream.receive()
             except Failure as failure:
                 if stream is self.stream:  # otherwise hang_up() has caused it
@@ -65,5 +64,5 @@ class Download(Generic[Request, Response]):
             stream.close()
 
     def close(self) -> None:
-        self._closed = True
+        self._retry.abandoned = True
         self.hang_up()

@@ -17,7 +17,7 @@ from ._generated import calls, pb
 from ._log_reader import Reader
 from ._nodes import Nodes
 from ._reader import VALUE_BYTES
-from ._runtime import Loop, Opening
+from ._runtime import Blocking, Loop, Opening, refuse_async
 from ._snapshot import Snapshot
 from ._upload import Source
 from ._values import AppendResult, Cursor, Headers, NewEntry, Position
@@ -52,7 +52,7 @@ async def append_if(nodes: Nodes, request: pb.AppendIfRequest, entries: Iterable
     try:
         response = await nodes.change(f"append to log {request.log!r}", calls.APPEND_IF, request, final=["TAIL"])
     except UnknownOutcomeError as error:
-        error.args = (f"{error}; a repeat is safe only if both calls have the same id argument",)
+        error.args = (f"{error}; a repeat is safe only if both calls have the same id argument and expected tail",)
         raise
     return AppendResult(response.from_lsn, response.to_lsn)
 
@@ -127,8 +127,9 @@ class Log:
         ttl: timedelta | None = None,
         compaction: bool | Compaction | None = None,
         durability: Durability | None = None,
+        encrypt: bool | None = None,
     ) -> None:
-        """Changes the settings that are given, and keeps all others. LogConfig describes them."""
+        """Changes the settings that are given, and keeps all others. LogConfig describes them. encrypt must be as it is."""
         settings = locals().copy()
         apply_settings(pb.LogConfig(), settings)  # a wrong argument raises before any call
         what = self._what("configure")
@@ -136,6 +137,8 @@ class Log:
             await require_ttl(self._nodes, what)
         while True:
             log = (await self._nodes.ask(what, calls.GET_LOG, pb.GetLogRequest(id=self.id, id_only=True))).log
+            if encrypt not in (None, log.config.encrypt):  # the node would ignore it
+                raise refusal("INVALID", f"{what}: encrypt is decided when a log is created, and cannot change")
             log.config.ClearField("ttl_micros")  # to set it again would count as a change
             request = pb.ConfigureLogRequest(log_id=self.id, config_version=log.config_version, config=apply_settings(log.config, settings))
             try:
@@ -157,7 +160,8 @@ class Log:
     async def append_if(self, expected_tail: int | Position, entries: Iterable[bytes | NewEntry], *, id: str | None = None) -> AppendResult:
         """Stores all entries if the first gets the expected LSN, and otherwise raises TailMismatchError.
 
-        A repeat with the same id returns the first result. The first entry gets the header wpd.id, and wpd.count too if there are several.
+        A repeat with the same id, expected tail and entries returns the first result. With a newer tail, it stores them again.
+        The first entry gets the header wpd.id, and wpd.count too if there are several.
         """
         request = pb.AppendIfRequest(log=self.name, if_log_id=self.id)
         request.if_tail, request.incarnation = self._place("expected_tail", expected_tail)
@@ -214,15 +218,17 @@ class Log:
 
         last starts so many entries before the tail. until ends before a time, and limit after so many entries. where is a filter
         in CEL. backward returns the entries before start, by default the tail, newest first. The loop calls on_caught_up once,
-        when it has taken all entries that the log had at the start.
+        when it has taken all entries that the log had at the start. wpd.aio awaits an async one.
 
         By default, the read has all entries that were acknowledged before it, or it fails. linearizable=False accepts what the
-        node knows, up to the first open transaction. True waits for open transactions without a limit, also before it follows.
+        node knows, up to the first open transaction. True waits for open transactions while the node answers, also before it follows.
         strict=False accepts that compaction by key has removed deletions or values which the reader needs, that the log's restore
         has not finished, and that the name of a topic that has grown gives only its partition 0.
 
         With a cursor, the read starts where that is, and fences the cursor's earlier readers. A new cursor is created at start.
         """
+        if isinstance(self._nodes.runtime, Blocking):
+            refuse_async("on_caught_up", on_caught_up)
         if backward:
             check.exclusive("backward", follow=follow, cursor=cursor is not None, on_caught_up=on_caught_up is not None)
         if last is not None:

@@ -1,6 +1,8 @@
 """The reader of one log."""
 
+import asyncio
 import contextlib
+import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -10,6 +12,7 @@ from ._generated import calls, pb
 from ._method import Method
 from ._nodes import Nodes, logger
 from ._reader import BaseReader
+from ._runtime import Blocking, refuse_async
 from ._values import Entry, Position
 
 ReadRequest = pb.ReadEntriesRequest | pb.FilterEntriesRequest
@@ -24,12 +27,12 @@ class Reader(BaseReader[Entry, Position]):
     def __init__(self, nodes: Nodes, what: str, request: ReadRequest, max_value_bytes: int) -> None:
         self._method: Method[Any, Any] = calls.FILTER_ENTRIES if isinstance(request, pb.FilterEntriesRequest) else calls.READ_ENTRIES
         super().__init__(nodes, what, Download(nodes, what, self._method, lambda: request, patient=request.follow), max_value_bytes)
-        if request.level.linearizable and not request.level.by_default:  # it waits for open transactions without a limit
-            self._download.timed = False
+        self._download.awaits_transactions = request.level.linearizable and not request.level.by_default and not request.follow
         self._request = request  # its start and its limit move on with each response
         self._is_complete = False  # it has reached its limit
         self._warnings: set[str] = set()
         self._on_caught_up: Callable[[], object] | None = None  # until it is called
+        self._callback: asyncio.Task[object] | None = None  # runs an async one, so that the timeout of a poll does not cancel it
         self._open_cursor: Callable[[Reader], Awaitable[pb.Cursor]] | None = None  # until it is open
         self._cursor: tuple[str, int] | None = None  # its name and epoch
 
@@ -85,10 +88,11 @@ class Reader(BaseReader[Entry, Position]):
     def _check_node(self, response: ReadResponse) -> None:
         """A node of 0.8.0 ignores the fields that it does not know, counts LSNs for the last n, and is never strict."""
         request = self._request
-        lacks_backward = (request.backward or request.from_ == pb.READ_FROM_LAST) and not response.HasField("backward")
+        has_filter = self._method is calls.FILTER_ENTRIES  # such a node would pass the final entry of a large value for the value
+        lacks_option = (has_filter or request.backward or request.from_ == pb.READ_FROM_LAST) and not response.HasField("backward")
         lacks_caught_up = request.report_caught_up and not response.HasField("caught_up")
-        if self._download.responses == 1 and (lacks_backward or lacks_caught_up):
-            raise outdated_node(f"{self._what} with last, backward or on_caught_up")
+        if self._download.responses == 1 and (lacks_option or lacks_caught_up):
+            raise outdated_node(f"{self._what} with last, where, backward or on_caught_up")
         dropped = response.cleaned.dropped_tombstone_lsn
         if request.strict and not response.HasField("tombstones_from") and 0 < request.value <= dropped:
             raise missed_deletions(self._what, f"up to LSN {dropped}")
@@ -114,11 +118,19 @@ class Reader(BaseReader[Entry, Position]):
             logger.warning("%s: %s", self._what, warning)
             self._warnings.add(warning)
 
-    def _notify(self) -> None:
+    async def _notify(self) -> None:
         callback = self._on_caught_up
         if callback and not self._request.report_caught_up and not self._ready and not self._held:
             self._on_caught_up = None
-            callback()
+            result = callback()
+            if isinstance(self._nodes.runtime, Blocking):
+                refuse_async("on_caught_up", result)
+            elif inspect.iscoroutine(result):
+                self._callback = asyncio.create_task(result)
+        if task := self._callback:
+            await asyncio.wait([task])
+            self._callback = None
+            task.result()
 
     async def _release_value(self, entry: Entry) -> None:
         request = pb.ReadValueRequest(log_id=self._request.log_id, lsn=entry.lsn, incarnation=self._request.level.incarnation)

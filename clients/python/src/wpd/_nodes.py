@@ -17,8 +17,8 @@ from . import _process, _security
 from ._errors import DeletedError, Failure, NotFoundError, UnavailableError, WpdError, refusal, unknown_outcome
 from ._generated import calls, pb
 from ._method import Method, Request, Response
-from ._runtime import Requests, Runtime, Stream
-from ._security import TLS
+from ._runtime import Requests, Runtime, Stream, refuse_async
+from ._security import TLS, Tokens
 from ._watchdog import Watchdog
 
 T = TypeVar("T")
@@ -44,6 +44,7 @@ _STREAMS_MAX = 128  # on one connection; a node allows 256 by default, and count
 _REDIAL_SECONDS = 0.5
 _PAUSE_MIN = 0.02
 _PAUSE_MAX = 1.0
+_PROBES = 10  # in one timeout
 _WARN_AFTER = 2.0
 _WARN_EVERY = 30.0
 
@@ -73,19 +74,17 @@ class Connection:
 class Nodes:
     """All calls go to one node, until one of them breaks there."""
 
-    def __init__(
-        self, runtime: Runtime, addresses: str | Iterable[str], token: Callable[[], str] | None, tls: bool | TLS, timeout: float
-    ) -> None:
+    def __init__(self, runtime: Runtime, addresses: str | Iterable[str], tokens: Tokens, tls: bool | TLS, timeout: float) -> None:
         _process.begin()
         self.runtime = runtime
         self.timeout = check.seconds("timeout", timeout)
-        self.token = token
+        self.tokens = tokens
         self._addresses = _parse_addresses(addresses)
         self._current = 0
         self._connections: set[Connection] = set()
         if tls is False:
             remote = [address for address in self._addresses if not _security.is_loopback(address)]
-            if remote and token:
+            if remote and tokens.is_given:
                 raise ValueError(f"a token for {remote[0]} needs tls: without it, tokens are sent only to the loopback")
             self._dial = functools.partial(runtime.grpc.insecure_channel, options=_CHANNEL_OPTIONS)
         else:
@@ -173,6 +172,8 @@ class Retry:
         self.timeout = nodes.timeout
         self.in_doubt = False  # an attempt may have made the change
         self.secret = ""  # the token of the last attempt
+        self.abandoned = False  # its reader or writer is closed, and must not wait for a token
+        self._connection: Connection | None = None  # of the last attempt, if that had a token
         self.progress()
 
     def progress(self) -> None:
@@ -180,11 +181,32 @@ class Retry:
         self._warn_at = math.inf
         self._pause = _PAUSE_MIN
 
-    def current_secret(self) -> str:
+    async def current_secret(self) -> str:
+        """A function that hangs, or fails after it has once worked, is like a node that does so."""
+        tokens = self._nodes.tokens
+        if not tokens.function:
+            tokens.read_file()
+            return tokens.last
+        since = min(self.since, time.monotonic())
+
+        def gives_up() -> bool:
+            return self.abandoned or self._nodes.closed or time.monotonic() > since + self.timeout
+
+        outcome = await self._nodes.runtime.ask(tokens.function, gives_up)
+        if outcome is None:
+            self.since = since
+            raise Failure("DEADLINE_EXCEEDED", "the token function does not return", "UNAVAILABLE")
+        if not outcome.exception():
+            refuse_async("token", outcome.result())
         try:
-            return _security.secret_of(self._nodes.token()) if self._nodes.token else ""
+            secret = _security.secret_of(outcome.result())
         except Exception as error:
-            raise self.verdict(refusal("UNAUTHENTICATED", f"{self.what}: get the token: {error}")) from error
+            if not tokens.last:
+                raise refusal("UNAUTHENTICATED", f"get the token: {error}") from error
+            self.since = since
+            raise Failure("UNAVAILABLE", f"the token function has failed: {error!r}", "UNAVAILABLE") from error
+        tokens.last = secret
+        return secret
 
     def check_usable(self) -> None:
         if _process.forked:
@@ -193,15 +215,19 @@ class Retry:
         if self._nodes.closed:
             raise self.verdict(refusal("CLOSED", f"{self.what}: the client is closed"))
 
-    def open(self, method: Method[Any, Response], requests: Requests, timeout: float | None = None) -> Stream[Response]:
-        """Begins an attempt at the current node."""
+    async def open(self, method: Method[Any, Response], requests: Requests, deadline: float | None = None) -> Stream[Response]:
+        """Begins an attempt at the current node. The last gets time enough to fail for its own cause, which tells whether it was sent."""
         self.check_usable()
-        nodes = self._nodes
-        self.secret = self.current_secret()
-        headers = {"wpd-cluster": nodes.cluster_id, "authorization": self.secret and f"Bearer {self.secret}"}
+        self._connection = None
+        self.secret = await self.current_secret()
+        self.check_usable()  # the client may have closed meanwhile
+        self._connection = self._nodes.connection()
+        return self._stream(self._connection, method, requests, deadline and max(deadline - time.monotonic(), 1))
+
+    def _stream(self, connection: object, method: Method[Any, Response], requests: Requests, timeout: float | None) -> Stream[Response]:
+        headers = {"wpd-cluster": self._nodes.cluster_id, "authorization": self.secret and f"Bearer {self.secret}"}
         metadata = tuple((name, value) for name, value in headers.items() if value)
-        self._connection = nodes.connection()
-        return nodes.runtime.stream(self._connection, method, requests, metadata=metadata, timeout=timeout)
+        return self._nodes.runtime.stream(connection, method, requests, metadata=metadata, timeout=timeout)
 
     @contextlib.contextmanager
     def limit(self, stream: Stream[Any], since: float | Callable[[], float]) -> Iterator[None]:
@@ -220,35 +246,71 @@ class Retry:
                 raise Failure("DEADLINE_EXCEEDED", "the node does not answer") from None
             raise
 
+    @contextlib.contextmanager
+    def probe(self, stream: Stream[Any]) -> Iterator[None]:
+        """Is like limit, for a wait that may last as long as the stream's node answers other calls."""
+        connection = self._connection
+        pause = self.timeout / _PROBES
+        answered = time.monotonic()
+        silent_since = math.inf  # while a probe has no answer
+
+        async def greet() -> None:
+            nonlocal answered, silent_since
+            try:
+                with contextlib.closing(self._stream(connection, calls.HELLO, b"", self.timeout + 1)) as hello:
+                    await _only_response(hello)
+            except Failure as failure:
+                if not failure.reason:  # the node has not answered, and the limit will report that
+                    return
+            answered = time.monotonic()
+            silent_since = math.inf
+
+        def start() -> None:
+            nonlocal silent_since
+            silent_since = time.monotonic() - pause
+            self._greeting = self._nodes.runtime.spawn(greet())
+
+        def is_due() -> bool:
+            return silent_since == math.inf and time.monotonic() > answered + pause
+
+        with self._nodes.watchdog.watch(is_due, start), self.limit(stream, lambda: silent_since):
+            yield
+
     async def failed(self, failure: Failure, *, patient: bool = False) -> None:
         """Pauses before the next attempt, or raises the call's error. A patient call outlasts the timeout."""
         self.in_doubt = self.in_doubt or (self._changes and failure.in_doubt)
-        has_new_token = failure.reason == "UNAUTHENTICATED" and self.current_secret() != self.secret
+        try:
+            has_new_token = failure.reason == "UNAUTHENTICATED" and await self.current_secret() != self.secret
+        except Failure as no_token:
+            failure = no_token
+            has_new_token = False
         if not failure.broken and not has_new_token:
             error = failure.to_error(self.what)
             raise (error if failure.reason in self._final else self.verdict(error)) from None
-        if self._nodes.closed:
-            return  # open() raises
-        await self._nodes.leave(self._connection, unconnected=failure.unsent)
+        if self._nodes.closed or self.abandoned:
+            return  # open() raises, or is not called
+        if self._connection:
+            await self._nodes.leave(self._connection, unconnected=failure.unsent)
+        cause = f"{self._connection.address}: {failure}" if self._connection else str(failure)
         now = time.monotonic()
         self.since = math.inf if patient else min(self.since, now)
         if failure.code != "DEADLINE_EXCEEDED" or not self.cause:  # the timeout must not hide what a node has said
-            self.cause = f"{self._connection.address}: {failure}"
+            self.cause = cause
         left = self.since + self.timeout - now
         if left <= 0:
             raise self.verdict(UnavailableError(f"{self.what}: no node has served it for {self.timeout:g} s; {self.cause}")) from None
-        self._report(failure, now)
+        self._report(cause, now)
         pause = max(self._pause * random.uniform(0.5, 1), failure.detail.retry_micros / 1e6)
         self._pause = min(2 * self._pause, _PAUSE_MAX)
         await self._nodes.closing.wait(min(pause, left))
 
-    def _report(self, failure: Failure, now: float) -> None:
+    def _report(self, cause: str, now: float) -> None:
         level = logging.WARNING if now >= self._warn_at else logging.INFO
         if level == logging.WARNING:
             self._warn_at = now + _WARN_EVERY
         elif self._warn_at == math.inf:
             self._warn_at = now + _WARN_AFTER
-        logger.log(level, "%s: trying again after a failure at %s: %s", self.what, self._connection.address, failure)
+        logger.log(level, "%s: trying again after a failure: %s", self.what, cause)
 
     def verdict(self, error: WpdError) -> WpdError:
         return unknown_outcome(error) if self.in_doubt else error
@@ -265,11 +327,10 @@ class Retry:
         return await self.repeat(lambda: self.call(method, request))
 
     async def call(self, method: Method[Request, Response], request: Request) -> Response:
-        """Makes one attempt. The last gets time enough to fail for its own cause, which tells whether it was sent."""
+        """Makes one attempt."""
         since = min(self.since, time.monotonic())
-        timeout = max(since + self.timeout - time.monotonic(), 1)
         try:
-            with contextlib.closing(self.open(method, request.SerializeToString(), timeout)) as stream:
+            with contextlib.closing(await self.open(method, request.SerializeToString(), since + self.timeout)) as stream:
                 return await _only_response(stream)
         except Failure:
             self.since = since
@@ -278,7 +339,7 @@ class Retry:
     async def upload(self, method: Method[Request, Response], requests: AsyncIterator[Request]) -> Response:
         """Makes one attempt. It iterates in the caller's thread or task, and an error of the iterator cancels the call."""
         since = math.inf
-        with contextlib.closing(self.open(method, None)) as stream, self.limit(stream, lambda: since):
+        with contextlib.closing(await self.open(method, None)) as stream, self.limit(stream, lambda: since):
             async for request in requests:
                 since = time.monotonic()
                 if not await stream.send(request.SerializeToString()):

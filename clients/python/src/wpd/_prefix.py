@@ -106,7 +106,7 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
         while len(self._last_lsns) > _LAST_LSNS_MAX:
             self._last_lsns.popitem(last=False)
 
-    def _notify(self) -> None:
+    async def _notify(self) -> None:
         page = self._page
         if not page:
             return

@@ -59,7 +59,7 @@ class BaseReader(Closable, ABC, Generic[Item, Place]):
         """Calls _read_value for the entry that is held first."""
 
     @abstractmethod
-    def _notify(self) -> None:
+    async def _notify(self) -> None:
         """Tells the program what it must know before its next entry."""
 
     def _take(self, entries: list[Item]) -> None:
@@ -136,10 +136,10 @@ class BaseReader(Closable, ABC, Generic[Item, Place]):
 
     async def _fill(self) -> bool:
         """Waits until an entry is ready, and returns False at the end. Only one large value is in memory at a time."""
-        self._notify()
+        await self._notify()
         while not self._ready and not self._ended:
             await self._step()
-            self._notify()
+            await self._notify()
         return not self._ended
 
     def __aiter__(self) -> AsyncIterator[Item]:

@@ -5,8 +5,11 @@ complete them without an event loop, in the caller's own thread.
 """
 
 import asyncio
+import concurrent.futures
 import contextlib
+import contextvars
 import functools
+import inspect
 import math
 import queue
 import sys
@@ -95,6 +98,14 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
             yield run(anext(items))
 
 
+def refuse_async(name: str, value: object) -> None:
+    """Checks a function that the program gives to the blocking client, or its result."""
+    if inspect.iscoroutine(value):
+        value.close()  # or Python would also warn that it was never awaited
+    if inspect.iscoroutine(value) or inspect.iscoroutinefunction(value):
+        raise TypeError(f"{name} is async, which needs a client from wpd.aio.connect")
+
+
 def is_interrupt(error: BaseException | None) -> bool:
     """Reports whether a block is left by Ctrl-C or a cancellation, so that its cleanup must not wait for a node."""
     return isinstance(error, KeyboardInterrupt | asyncio.CancelledError)
@@ -157,6 +168,7 @@ class _AsyncEvent(asyncio.Event):
 
 
 Event = _ThreadEvent | _AsyncEvent
+Outcome = concurrent.futures.Future[object] | asyncio.Future[object]
 Requests = bytes | AsyncIterator[bytes] | None
 """The only request of a call, all of them for iteration in the background, or None if the caller sends them."""
 
@@ -166,24 +178,32 @@ def _stub(channel: Any, method: Method[Any, Any], requests: Requests) -> Any:
     return kind(method.path, None, method.response.FromString)
 
 
-def _in_thread(function: Callable[[], T], timeout: float | None = None) -> T | None:
-    """Calls a function where no signal handler can interrupt it. It returns None if the timeout has passed first."""
-    outcome: queue.SimpleQueue[tuple[T | None, Exception | None]] = queue.SimpleQueue()
+def _start(function: Callable[[], T]) -> concurrent.futures.Future[T]:
+    """Calls a function in a thread. Unlike that of an executor, it does not keep the program running if the function hangs."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
 
     def call() -> None:
         try:
-            outcome.put((function(), None))
+            future.set_result(function())
         except Exception as error:
-            outcome.put((None, error))
+            future.set_exception(error)
 
     try:
-        threading.Thread(target=call, name="wpd", daemon=True).start()
+        threading.Thread(target=contextvars.copy_context().run, args=[call], name="wpd", daemon=True).start()
     except RuntimeError:  # Python 3.12 starts no threads during its exit
         call()
-    result, error = _get(outcome, timeout) or (None, None)
-    if error:
-        raise error
-    return result
+    return future
+
+
+def _in_thread(function: Callable[[], T], gives_up: Callable[[], bool] = lambda: False) -> concurrent.futures.Future[T] | None:
+    """Calls a function where no signal handler can interrupt it, and waits for its end. It returns None if it gives up first."""
+    ended: queue.SimpleQueue[concurrent.futures.Future[T]] = queue.SimpleQueue()
+    _start(function).add_done_callback(ended.put)
+    while True:
+        future = _get(ended, _WAKE_SECONDS)
+        if future or gives_up():
+            return future
 
 
 @contextlib.contextmanager
@@ -216,7 +236,8 @@ class _BlockingStream(Generic[Response]):
                 stub = connection.channel.unary_unary(method.path, None, method.response.FromString)
                 self._call: Any = map(functools.partial(stub, **options), [requests])
             else:  # Ctrl-C during the start would make gRPC miscount its calls, and stop serving the others
-                self._call = _in_thread(lambda: _stub(connection.channel, method, requests)(argument, **options))
+                started = _in_thread(lambda: _stub(connection.channel, method, requests)(argument, **options))
+                self._call = started and started.result()
             if requests is None:
                 self._call.add_done_callback(lambda _: self._wanted.put(True))
         self._streams.add(self)
@@ -352,7 +373,13 @@ class Blocking:
 
     async def close(self, connection: Any) -> None:
         # If Ctrl-C has interrupted the start of a call, gRPC waits for that call for ever.
-        _in_thread(connection.channel.close, _CLOSE_SECONDS)
+        deadline = time.monotonic() + _CLOSE_SECONDS
+        if closed := _in_thread(connection.channel.close, lambda: time.monotonic() > deadline):
+            closed.result()
+
+    async def ask(self, function: Callable[[], object], gives_up: Callable[[], bool]) -> Outcome | None:
+        """Calls a function of the program, which may hang. It returns None if it gives up first."""
+        return _in_thread(function, gives_up)
 
     async def let_others_run(self) -> None:
         """Does nothing, because threads are preempted."""
@@ -380,6 +407,20 @@ class Asyncio:
         for stream in list(connection.streams):
             stream.close()
         await connection.channel.close()
+
+    async def ask(self, function: Callable[[], object], gives_up: Callable[[], bool]) -> Outcome | None:
+        async def call() -> object:
+            result = function() if inspect.iscoroutinefunction(function) else await asyncio.wrap_future(_start(function))
+            return await result if inspect.isawaitable(result) else result
+
+        task = asyncio.create_task(call())
+        try:
+            while True:
+                await asyncio.wait([task], timeout=_WAKE_SECONDS)
+                if task.done() or gives_up():
+                    return task if task.done() and not task.cancelled() else None
+        finally:
+            task.cancel()
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)

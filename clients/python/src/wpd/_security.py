@@ -7,7 +7,7 @@ import os
 import pathlib
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 import grpc
@@ -15,7 +15,7 @@ import grpc
 from . import _checks as check
 from ._errors import refusal
 
-Token = str | Callable[[], str] | None
+Token = str | Callable[[], str | Awaitable[str]] | None
 TokenFile = str | os.PathLike[str] | None
 
 
@@ -61,15 +61,25 @@ def _first_token(path: pathlib.Path) -> str:
     return words[0]
 
 
-def token_source(token: Token, file: TokenFile) -> Callable[[], str] | None:
-    if file is not None:
-        check.exclusive("token_file", token=token is not None)
-        path = pathlib.Path(file).absolute()
-        return lambda: _first_token(path)
-    if token is None or callable(token):
-        return token
-    secret = secret_of(token)
-    return lambda: secret
+class Tokens:
+    """Where a client gets its token: a string, a file, a function, or nowhere."""
+
+    def __init__(self, token: Token, file: TokenFile) -> None:
+        if file is not None:
+            check.exclusive("token_file", token=token is not None)
+        self.is_given = token is not None or file is not None
+        self.function = token if callable(token) else None
+        self.last = "" if token is None or callable(token) else secret_of(token)
+        self._path = None if file is None else pathlib.Path(file).absolute()
+
+    def read_file(self) -> None:
+        """While the file is being replaced, it may be missing or empty. The last token then stays."""
+        try:
+            if self._path:
+                self.last = secret_of(_first_token(self._path))
+        except (OSError, ValueError) as error:
+            if not self.last:
+                raise refusal("UNAUTHENTICATED", f"get the token: {error}") from error
 
 
 def sign_link(secret: str, cluster_id: str, seconds: float, scope: dict[str, str]) -> str:

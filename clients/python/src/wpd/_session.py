@@ -15,7 +15,7 @@ from ._runtime import Blocking, Closable, Event, Stream, is_interrupt, run
 
 _REFUSAL_REASONS = ("TAIL", "LIMIT", "INVALID")
 _GOODBYE_SECONDS = 2
-_IDLE_SECONDS = 5
+_IDLE_SECONDS = 1  # an idle stream takes one of the calls that a node allows
 
 OnEnd = Callable[["Session"], None] | None
 
@@ -49,7 +49,7 @@ class Session(Closable):
     def _is_unused(self) -> bool:
         return self._on_end is not None and time.monotonic() > self.queue.changed + _IDLE_SECONDS
 
-    def _retire(self) -> None:
+    def retire(self) -> None:
         self.queue.refuse_new(refusal("IDLE", "the writer was idle"), if_idle=True)
         if self.queue.refusal and self.queue.idle:
             self._finish(gracefully=not self._closing)  # the watchdog calls again if the node does not end the stream
@@ -58,7 +58,7 @@ class Session(Closable):
         error: WpdError = refusal("CLOSED", f"{self._what}: the writer is closed")
         failure = None
         try:
-            with self._nodes.watchdog.watch(self._is_unused, self._retire):
+            with self._nodes.watchdog.watch(self._is_unused, self.retire):
                 while not self._closing and not self.queue.stopped:
                     failure = None
                     failure = await self._serve()
@@ -105,7 +105,7 @@ class Session(Closable):
         queue.detach()
         try:
             first = pb.AppendStreamRequest(open=self.opening).SerializeToString()
-            stream = self._retry.open(calls.APPEND_STREAM, self._requests(first, wake))
+            stream = await self._retry.open(calls.APPEND_STREAM, self._requests(first, wake))
             self._stream = stream
             with contextlib.closing(stream), self._retry.limit(stream, queue.waiting_since):
                 if self._closing:  # close() may have missed this stream
@@ -146,6 +146,7 @@ class Session(Closable):
         elif failure.reason == "UNKNOWN_PRODUCER" and detail.resume:
             self.queue.renumber(detail.last_sequence, failure.to_error(self._what), stop=self._stop_on_error)
         else:
+            self._retry.since = max(self._retry.since, self.queue.changed)  # the wait for a token may have begun before the append
             await self._retry.failed(failure, patient=self.queue.idle and bool(self.opening.resume))
 
     def not_taken(self, cause: BaseException) -> None:
@@ -180,6 +181,7 @@ class Session(Closable):
     def _finish(self, *, gracefully: bool) -> None:
         """Ends the stream, either by closing the client's side or at once. The batches that it has not answered are then unknown."""
         self._closing = True
+        self._retry.abandoned = True
         if self._stream and not gracefully:
             self._stream.close()
         self._wake.set()

@@ -17,6 +17,7 @@ from ._session import Session
 from ._values import Headers, NewEntry
 
 BUFFER_BYTES = 64 << 20
+_SESSIONS_KEPT = 512  # beyond so many, each new one of Log.append ends an idle one, because a node allows 1,280 calls by default
 
 
 class Receipt:
@@ -160,10 +161,14 @@ class Writers:
             raise _process.fork_error()
         with self._lock:
             session = self._sessions.get(log_id)
-            if session is None or session.queue.refusal:
-                session = Session(self._nodes, log, pb.StreamOpen(log_id=log_id), BUFFER_BYTES, stop_on_error=False, on_end=self._forget)
-                self._sessions[log_id] = session
-            return session
+            if session and not session.queue.refusal:
+                return session
+            others = list(self._sessions.values()) if len(self._sessions) >= _SESSIONS_KEPT else []
+            session = Session(self._nodes, log, pb.StreamOpen(log_id=log_id), BUFFER_BYTES, stop_on_error=False, on_end=self._forget)
+            self._sessions[log_id] = session
+        if unused := next((other for other in others if other.queue.idle and not other.queue.refusal), None):
+            unused.retire()
+        return session
 
     def _forget(self, session: Session) -> None:
         _process.sessions.discard(session)
