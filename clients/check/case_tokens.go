@@ -33,6 +33,10 @@ func (t *trial) rotateToken(option string, content func(secret string) string) {
 	t.append(writer, "a")
 	t.wantRead(t.next(follower, 1), "a")
 
+	if option == "tokenFile" {
+		require.NoError(t, os.Truncate(file, 0)) // as "wpd token create > FILE" does first
+		require.EqualValues(t, 2, t.call(log, "tail", nil).Tail)
+	}
 	install("new")
 	t.revokeToken("old")
 	t.append(writer, "b")
