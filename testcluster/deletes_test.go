@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -35,6 +36,14 @@ func collected(t *testing.T) (*Cluster, *blobtest.Mem, *Ledger) {
 	c.Await("the collection of the first chain", func() bool { return len(mem.Keys(fragment.ChainPrefix(1))) == 2 })
 	load.Life, load.Trim = 1, false
 	require.NoError(t, load.Run(t.Context(), c.Client()))
+	c.Await("the commit of the second chain's cuts", func() (committed bool) {
+		synctest.Wait() // a cut that is due has stored its index
+		node.MemberOf(c.Node(0).Node()).View(func(s *fsm.State) {
+			chain, _ := s.Chain(2)
+			committed = len(chain.Cuts) == len(mem.Keys(fragment.IndexPrefix(2)))
+		})
+		return committed
+	})
 	require.NotEmpty(t, mem.Keys(fragment.PacksPrefix()))
 	return c, mem, l
 }
