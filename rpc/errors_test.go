@@ -274,13 +274,16 @@ func TestConvert(t *testing.T) {
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
 		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, Uncommitted: true, WholeLog: true, WholeTopic: true}
 		read.History = api.HistoryMark{Next: 7, Chain: 8 << 24}
+		read.Backward, read.LastOmitsChunks = true, true
+		read.Eager, read.OnlyEnd = true, true
 		read.Memory = &api.ReadMemory{BorrowChunks: true}
 		if from != api.FromEarliest {
 			filled(t, read)
 		}
 		got, err := ReadFrom(ReadTo(read))
 		require.NoError(t, err)
-		read.Memory = nil // it stays in its process
+		read.Memory = nil // these stay in their process
+		read.Eager, read.OnlyEnd = false, false
 		require.Equal(t, read, got)
 	}
 	for _, m := range []*logv1.ReadRequest{{From: 99}, {TimeMicros: -1}, {UntilMicros: -1}, {Level: &logv1.Level{History: "x"}}} {
