@@ -184,9 +184,9 @@ func TestAtomicAppendRules(t *testing.T) {
 		require.Equal(w, must(try("a", encrypted)), must(try("a", encrypted)))
 		small := must(w.Client().Create(w.Context(), "small", wpd.LogConfig{EntryBytesMax: 1024}))
 		for says, change := range map[string]func(*wpd.Atomic){
-			"with other bytes":      same,
-			"is stored with other":  encrypted,
-			"does not follow 5":     func(a *wpd.Atomic) { a.Sequence = 4 },
+			"with other entries":    same,
+			`id "e" has committed`:  encrypted,
+			"sequence 4 is too old": func(a *wpd.Atomic) { a.Sequence = 4 },
 			"t~1: tail is 3, not 2": func(a *wpd.Atomic) { a.Sequence, a.Parts[1].IfTail = 6, 2 },
 			"for the same log":      func(a *wpd.Atomic) { a.Parts[1] = a.Parts[0] },
 			"has no entries":        func(a *wpd.Atomic) { a.Parts[1].Entries = nil },
