@@ -167,7 +167,7 @@ async def outage_growth(address: str, node: int) -> float:
 
         async def flood() -> None:
             while True:
-                await writer.submit(DATA)
+                await writer.submit(os.urandom(len(DATA)))  # the buffer copies nothing, so equal entries would share their bytes
 
         before = resident_mib()
         os.kill(node, signal.SIGSTOP)
