@@ -21,6 +21,15 @@ async def main():
         await writer.submit(b"x")
 """
 
+LOOPS = """
+async def main():
+    async with wpd.aio.connect(address) as client, (await client.open_log("log")).writer() as writer:
+        await writer.append(b"x")
+
+for _ in range(300):
+    asyncio.run(main())
+"""
+
 CLEANUP = """
 import atexit
 atexit.register(lambda: print("the last handler", file=sys.stderr, flush=True))
@@ -119,6 +128,11 @@ class ProcessTest(unittest.TestCase):
                 result = self.run_program(body, timeout)
                 self.assertEqual(result.stderr.count("1000 of its entries were not confirmed"), 1, result.stderr)
                 self.assertEqual(result.returncode, code, result.stderr)
+
+    def test_a_closed_writer_leaves_nothing_to_the_next_event_loop(self):
+        result = self.run_program(LOOPS)
+        self.assertNotIn("Event loop is closed", result.stderr)
+        self.assertEqual((result.returncode, self.stored), (0, 300))
 
     def test_a_refusal_fails_the_exit_and_skips_no_cleanup(self):
         self.node.handlers[calls.APPEND_STREAM] = self.fence

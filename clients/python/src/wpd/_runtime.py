@@ -275,6 +275,7 @@ class _AsyncStream(Generic[Response]):
         self._status: Failure | None = None
         self._status_seen: Event | None = None
         self._sender: asyncio.Task[None] | None = None
+        self._sending = asyncio.Lock()
         if isinstance(requests, bytes):
             self._call = _stub(connection.channel, method, requests)(requests, **options)
         else:
@@ -309,7 +310,8 @@ class _AsyncStream(Generic[Response]):
 
     async def send(self, request: bytes | None) -> bool:
         try:
-            await (self._call.done_writing() if request is None else self._call.write(request))
+            async with self._sending:
+                await (self._call.done_writing() if request is None else self._call.write(request))
         except asyncio.CancelledError as cancellation:
             self._raise_if_task_cancelled(cancellation)
         except (grpc.RpcError, grpc.aio.InternalError, asyncio.InvalidStateError):
@@ -320,6 +322,9 @@ class _AsyncStream(Generic[Response]):
         try:
             # After a failed write, read() would leave responses unread, and the node's status comes only after those.
             response: Response | None = await anext(aiter(self._call), None)
+            if response is None:
+                async with self._sending:  # gRPC prints a traceback if the last write completes after its event loop has ended
+                    pass
             return response
         except asyncio.CancelledError as cancellation:
             self._raise_if_task_cancelled(cancellation)
