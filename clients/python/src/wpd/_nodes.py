@@ -36,6 +36,8 @@ _CHANNEL_OPTIONS = [
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),  # like the wpd command; otherwise https_proxy would get even the loopback's tokens
     ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.http2.bdp_probe", 0),  # it would enlarge the window, which is what a stalled reader holds, almost without limit
+    ("grpc.http2.lookahead_bytes", 4 << 20),  # the window of each stream
     ("grpc.max_receive_message_length", 128 << 20),
     ("grpc.max_metadata_size", 64 << 10),
 ]
