@@ -248,6 +248,31 @@ type Cursors interface {
 	Cursors(ctx context.Context, log fragment.LogID, after string, limit int) ([]api.Cursor, error)
 }
 
+// Subscriptions is the calls with which workers share a log or a prefix. Every method may return ErrInvalid, ErrNotFound
+// (the subscription or its log), ErrNotAllowed, ErrReadOnly, *LevelError and ErrUnavailable. The node's implementation
+// checks the caller's permissions itself.
+type Subscriptions interface {
+	// Pull leases deliveries. It is safe to repeat: a delivery that gets no answer comes again when its lease ends.
+	// Further errors: ErrInvalid for a Config that differs from the subscription's; *TrimmedError and *BeyondTailError
+	// (Start); *LimitError.
+	Pull(ctx context.Context, r api.PullRequest) (api.Pulled, error)
+	// Answer returns once the answers are durable, and is safe to repeat. late has the indexes of those that have changed
+	// nothing because their lease has ended, so that the entries may come again. If a receipt is malformed or belongs to
+	// another subscription, the error is ErrInvalid, and no answer counts.
+	Answer(ctx context.Context, ref api.SubscriptionRef, answers []api.Answer) (late []int, _ error)
+	// Subscription describes a subscription, with its stuck entries.
+	Subscription(ctx context.Context, ref api.SubscriptionRef) (api.Subscription, error)
+	// ListSubscriptions returns a page of subscriptions.
+	ListSubscriptions(ctx context.Context, r api.SubscriptionListing) (api.SubscriptionPage, error)
+	// ResetSubscription moves, changes or creates a subscription. Further errors: those of Pull, ErrUncertain.
+	ResetSubscription(ctx context.Context, r api.SubscriptionReset) (api.Subscription, error)
+	// SkipEntry counts a pending entry as done, which no earlier one may hold back. If it is trimmed or lost, the other
+	// entries of that range go with it. Further errors: ErrNotFound if it is not pending; ErrUncertain.
+	SkipEntry(ctx context.Context, ref api.SubscriptionRef, log fragment.LogID, lsn fragment.LSN) error
+	// DeleteSubscription removes a subscription. Further errors: ErrUncertain.
+	DeleteSubscription(ctx context.Context, ref api.SubscriptionRef) error
+}
+
 // Collector frees space and accounts for it. Any node serves it for the whole cluster.
 type Collector interface {
 	// GCStatus returns the state of garbage collection. It asks every node.

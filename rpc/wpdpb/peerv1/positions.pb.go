@@ -34,6 +34,8 @@ const (
 	CarryStep_CARRY_STEP_RESTORE_CURSORS CarryStep = 3
 	// Return a page of the cursors that a shard has kept.
 	CarryStep_CARRY_STEP_LIST_CURSORS CarryStep = 4
+	// Give the subscriptions of a shard to the restored logs.
+	CarryStep_CARRY_STEP_RESTORE_SUBSCRIPTIONS CarryStep = 5
 )
 
 // Enum value maps for CarryStep.
@@ -44,13 +46,15 @@ var (
 		2: "CARRY_STEP_RESTORE_GROUPS",
 		3: "CARRY_STEP_RESTORE_CURSORS",
 		4: "CARRY_STEP_LIST_CURSORS",
+		5: "CARRY_STEP_RESTORE_SUBSCRIPTIONS",
 	}
 	CarryStep_value = map[string]int32{
-		"CARRY_STEP_UNSPECIFIED":     0,
-		"CARRY_STEP_CATCH_UP":        1,
-		"CARRY_STEP_RESTORE_GROUPS":  2,
-		"CARRY_STEP_RESTORE_CURSORS": 3,
-		"CARRY_STEP_LIST_CURSORS":    4,
+		"CARRY_STEP_UNSPECIFIED":           0,
+		"CARRY_STEP_CATCH_UP":              1,
+		"CARRY_STEP_RESTORE_GROUPS":        2,
+		"CARRY_STEP_RESTORE_CURSORS":       3,
+		"CARRY_STEP_LIST_CURSORS":          4,
+		"CARRY_STEP_RESTORE_SUBSCRIPTIONS": 5,
 	}
 )
 
@@ -347,13 +351,14 @@ const file_wpd_peer_v1_positions_proto_rawDesc = "" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\x121\n" +
 	"\acursors\x18\x05 \x03(\v2\x17.wpd.peer.v1.KeptCursorR\acursors\x12\x12\n" +
 	"\x04more\x18\x06 \x01(\bR\x04more\x12\x16\n" +
-	"\x06denied\x18\a \x01(\rR\x06denied*\x9c\x01\n" +
+	"\x06denied\x18\a \x01(\rR\x06denied*\xc2\x01\n" +
 	"\tCarryStep\x12\x1a\n" +
 	"\x16CARRY_STEP_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CARRY_STEP_CATCH_UP\x10\x01\x12\x1d\n" +
 	"\x19CARRY_STEP_RESTORE_GROUPS\x10\x02\x12\x1e\n" +
 	"\x1aCARRY_STEP_RESTORE_CURSORS\x10\x03\x12\x1b\n" +
-	"\x17CARRY_STEP_LIST_CURSORS\x10\x042l\n" +
+	"\x17CARRY_STEP_LIST_CURSORS\x10\x04\x12$\n" +
+	" CARRY_STEP_RESTORE_SUBSCRIPTIONS\x10\x052l\n" +
 	"\x0fPositionService\x12Y\n" +
 	"\x0eCarryPositions\x12\".wpd.peer.v1.CarryPositionsRequest\x1a#.wpd.peer.v1.CarryPositionsResponseB/Z-github.com/wpd-io/wpd/rpc/wpdpb/peerv1;peerv1b\x06proto3"
 
