@@ -242,6 +242,17 @@ func decodeLine(line []byte, whole any, field, example string) error {
 	if !utf8.Valid(line) {
 		return fmt.Errorf("it is no UTF-8; give such data in base64, as %s_b64", field)
 	}
+	if err := decodeObject(line, whole, example); err != nil {
+		return err
+	}
+	if escape := halfCharacter(line); escape != nil {
+		return fmt.Errorf("%s is half a character; give such data in base64, as %s_b64", escape, field)
+	}
+	return nil
+}
+
+// decodeObject decodes a line that has one object, without unknown fields.
+func decodeObject(line []byte, whole any, example string) error {
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	if err := d.Decode(whole); err != nil {
@@ -249,9 +260,6 @@ func decodeLine(line []byte, whole any, field, example string) error {
 	}
 	if rest := bytes.TrimSpace(line[d.InputOffset():]); len(rest) > 0 {
 		return fmt.Errorf("%q follows the object; want one object a line", rest[:min(len(rest), 20)])
-	}
-	if escape := halfCharacter(line); escape != nil {
-		return fmt.Errorf("%s is half a character; give such data in base64, as %s_b64", escape, field)
 	}
 	return nil
 }

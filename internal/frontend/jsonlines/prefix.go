@@ -7,10 +7,13 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-// Source is the log of an entry in a read of a prefix.
+// Source is the log of an entry in a read of a prefix, or in a delivery of a subscription.
 type Source struct {
 	Log   string    `json:"log"`
 	LogID wpd.LogID `json:"log_id"`
+	// Only a delivery has these.
+	Receipt string `json:"receipt,omitempty"`
+	Attempt uint32 `json:"attempt,omitempty"`
 }
 
 // PrefixEntry is an entry in a read of a prefix.
