@@ -31,7 +31,7 @@ type Client struct {
 
 	node     logservice.Embedded // the service, if it is a node of this process; otherwise nil
 	dialled  bool                // the service is in another process
-	logger   *slog.Logger        // for the warnings of readers; nil: none
+	logger   *slog.Logger        // for the warnings of readers and workers; nil: none
 	reads    context.Context     // ends when the client is closed
 	endReads context.CancelFunc
 

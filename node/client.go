@@ -14,6 +14,7 @@ type clientService struct {
 	logservice.Tokens
 	logservice.Transactions
 	cursorCalls
+	logservice.Subscriptions
 }
 
 type cursorCalls = logservice.Cursors // as a field named Cursors, it would hide its own method

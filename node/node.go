@@ -184,7 +184,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.router.Start(n.logs, n.history)
 	n.kind.startServices()
-	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors})
+	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors, nil})
 	n.client.SetTracerProvider(c.TracerProvider)
 	n.closers = append(n.closers, n.closeClient)
 	if n.peers != nil {

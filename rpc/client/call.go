@@ -32,16 +32,20 @@ const (
 	overwriting
 	// listing is idempotent, but is not repeated after a node has waited in vain for the leader.
 	listing
+	// polling is idempotent, and may wait for long at a healthy node, as a read does.
+	polling
 )
 
 // leaderWait is about the least time that a node waits for the leader before it fails a listing. It outlasts an election.
 const leaderWait = 4 * time.Second
 
+func (k kind) safeToRepeat() bool { return k == idempotent || k == listing || k == polling }
+
 // repeatedIfBroken reports whether a call is sent again although it may have had its effect.
-func (k kind) repeatedIfBroken() bool { return k == idempotent || k == listing || k == overwriting }
+func (k kind) repeatedIfBroken() bool { return k.safeToRepeat() || k == overwriting }
 
 // leavesSilentNode reports whether a call may go to another node while the first could still carry it out.
-func (k kind) leavesSilentNode() bool { return k == idempotent || k == listing || k == deduplicated }
+func (k kind) leavesSilentNode() bool { return k.safeToRepeat() || k == deduplicated }
 
 // request makes a call on a connection.
 type request func(ctx context.Context, c *conn, opts ...grpc.CallOption) error

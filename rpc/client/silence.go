@@ -78,7 +78,7 @@ func (w *silenceWatch) watched(log fragment.LogID, k kind, f request) request {
 	return func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		x := &waiter{log: log}
+		x := &waiter{log: log, read: k == polling}
 		if k.leavesSilentNode() {
 			x.cancel = cancel
 		}

@@ -56,7 +56,8 @@ type Config struct {
 	Cursors   logservice.Cursors       // nil: there is no CursorService
 	Groups    logv1.GroupServiceServer // nil: there is no GroupService
 
-	Transactions logv1.TransactionServiceServer // nil: there is no TransactionService
+	Subscriptions logservice.Subscriptions       // nil: there is no SubscriptionService
+	Transactions  logv1.TransactionServiceServer // nil: there is no TransactionService
 
 	TopicForks topicForker          // nil: there is no TopicForkService
 	Records    topics.Forwarder     // nil: there is no RecordService

@@ -11,7 +11,8 @@ import (
 
 // At HTTP/2's limit on a connection's streams, a client's library waits in silence for a call to end. That suits short
 // calls. But following reads and append streams last for ever, so the server refuses those before they reach the limit.
-// Followers get Limits.Streams, and append streams half of the spare streams beyond it.
+// Followers get Limits.Streams, and append streams half of the spare streams beyond it. A Pull that may wait counts as a
+// follower, so that idle workers leave room for the answers of the others.
 
 // lastingWait is how long a call at the limit waits for a place. A client may cancel calls and replace them at once:
 // the new ones can then arrive before the old handlers have ended, or even before the cancellations.
@@ -33,6 +34,11 @@ func (c *call) countIfLasting(message any) error {
 		most += spareStreams(limits) / 2
 	case interface{ GetFollow() bool }:
 		follows = m.GetFollow()
+		if !follows {
+			return nil
+		}
+	case *logv1.PullRequest:
+		follows = m.GetWaitMicros() > 0
 		if !follows {
 			return nil
 		}

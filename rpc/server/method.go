@@ -70,7 +70,7 @@ func (r registrar) method(service, name string) *method {
 		always:  r.peers || slices.Contains(always, full),
 		foreign: r.peers || strings.HasPrefix(service, "grpc."),
 		peers:   r.peers,
-		reads:   full == "wpd.log.v1.LogService/GetTail",
+		reads:   full == "wpd.log.v1.LogService/GetTail" || full == "wpd.log.v1.SubscriptionService/Pull",
 		upload:  slices.Contains(uploads, full),
 	}
 	m.whileSick = m.always || service == "wpd.admin.v1.AdminService" || slices.Contains(whileSick, full)

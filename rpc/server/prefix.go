@@ -18,10 +18,7 @@ type prefixService struct {
 // ReadPrefix sends one response per page, after a first one that has only the position. Like scan, it sends copies, and
 // frees what it has fetched if the client stalls.
 func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.PrefixService_ReadPrefixServer) error {
-	convert := valuesTo
-	if len(metadata.ValueFromIncomingContext(stream.Context(), api.MetadataValueHeaders)) > 0 {
-		convert = entriesTo
-	}
+	convert := entryConverter(stream.Context())
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
 		request := api.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
 		request.AllowStale = m.GetAllowStale()
@@ -51,6 +48,14 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 			}
 		}
 	})
+}
+
+// entryConverter returns entriesTo for a caller that asks for the headers of large values, and otherwise valuesTo.
+func entryConverter(ctx context.Context) func([]api.Match) []*logv1.Entry {
+	if len(metadata.ValueFromIncomingContext(ctx, api.MetadataValueHeaders)) > 0 {
+		return entriesTo
+	}
+	return valuesTo
 }
 
 // errGapIsNext takes the place of a loss or a trim in a call that has sent entries or notices. Some gRPC libraries drop

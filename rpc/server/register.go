@@ -57,6 +57,9 @@ func (s *Server) registerLogs(r registrar) {
 	if c.Cursors != nil {
 		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})
 	}
+	if c.Subscriptions != nil {
+		logv1.RegisterSubscriptionServiceServer(r, &subscriptionService{s: s, subscriptions: c.Subscriptions})
+	}
 	if c.Transactions != nil {
 		logv1.RegisterTransactionServiceServer(r, c.Transactions)
 	}

@@ -16,6 +16,7 @@ import (
 type Service interface {
 	Logs
 	Cursors
+	Subscriptions
 	Collector
 	Tokens
 	Transactions

@@ -52,6 +52,14 @@ var rules = map[string]rule{
 	"wpd.log.v1.CursorService/GetCursor":    onLog(Read|Cursor, "log", "log_id"),
 	"wpd.log.v1.CursorService/ListCursors":  onLog(Read|Cursor, "log", "log_id"),
 
+	"wpd.log.v1.SubscriptionService/Pull":               inHandler.waiting(), // Read and Cursor on the source, Append on the log for dead letters
+	"wpd.log.v1.SubscriptionService/Answer":             inHandler,
+	"wpd.log.v1.SubscriptionService/GetSubscription":    inHandler,
+	"wpd.log.v1.SubscriptionService/ListSubscriptions":  inHandler,
+	"wpd.log.v1.SubscriptionService/ResetSubscription":  inHandler,
+	"wpd.log.v1.SubscriptionService/SkipEntry":          inHandler,
+	"wpd.log.v1.SubscriptionService/DeleteSubscription": inHandler,
+
 	"wpd.log.v1.RetentionService/TrimLogByTime": onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/TrimLogFenced": onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
