@@ -9,6 +9,7 @@ inputs:
       - ../../rpc/proto/wpd/log/v1/fork.proto
       - ../../rpc/proto/wpd/log/v1/prefix.proto
       - ../../rpc/proto/wpd/log/v1/retention.proto
+      - ../../rpc/proto/wpd/log/v1/subscription.proto
       - ../../rpc/proto/wpd/log/v1/transaction.proto
       - ../../rpc/proto/wpd/log/v1/transfer.proto
 plugins:

@@ -1,3 +1,4 @@
+import { abortable, ignore } from "./abort.js";
 import { type CallOptions, checkFields, checkFlag, checkName, checkOptions, checkString, type FreshOptions } from "./arguments.js";
 import { appendAtomic, type AtomicOptions, type AtomicPart } from "./atomic.js";
 import { call } from "./attempts.js";
@@ -10,6 +11,8 @@ import { type ConnectOptions, Nodes } from "./nodes.js";
 import { PrefixReader, type ReadPrefixOptions } from "./prefix-reader.js";
 import { byName, logService, required } from "./rpc.js";
 import { encodeSettings, type LogSettings, settingNames } from "./settings.js";
+import type { Handler, WorkOptions } from "./subscription.js";
+import { Worker } from "./worker.js";
 import { generationOf, type Writer } from "./writer.js";
 
 export interface CreateLogOptions extends LogSettings, CallOptions {
@@ -40,6 +43,7 @@ export async function connect(addresses: string | readonly string[], options: Co
 /** The connection to a cluster. Keep one for the whole program. */
 export class Client {
   readonly #nodes: Nodes;
+  readonly #workers = new Set<Worker>();
 
   /** @internal */
   constructor(nodes: Nodes) {
@@ -115,6 +119,16 @@ export class Client {
     return new PrefixReader(this.#nodes, prefix, options);
   }
 
+  /**
+   * Is a worker of a subscription, which its first use creates. All its workers share the entries, and each entry is handled at least once.
+   * It resolves after a shutdown by `signal` or by `close`, or once the log is closed and all its entries are done. It outlasts any outage.
+   */
+  async work(name: string, options: WorkOptions, handler: Handler): Promise<void> {
+    const worker = new Worker(this.#nodes, name, options, handler);
+    this.#workers.add(worker);
+    await worker.ended.finally(() => this.#workers.delete(worker));
+  }
+
   /** Returns a URL with which a browser can read one log for a time. `baseUrl` is where the browser reaches the HTTP API. */
   link(baseUrl: string, name: string, options: LinkOptions = {}): Promise<string> {
     return makeLink(this.#nodes, baseUrl, "log", name, options);
@@ -125,14 +139,25 @@ export class Client {
     return makeLink(this.#nodes, baseUrl, "prefix", prefix, options);
   }
 
-  /** Closes the open writers as Writer.close does, and then ends all other calls with the reason CLOSED. */
+  /**
+   * Shuts the workers down, closes the open writers as Writer.close does, and then ends all other calls with the reason CLOSED.
+   * It waits for the running handlers, so a handler must not await it.
+   */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions(options);
+    if (this.#workers.size > 0) await this.#stopWorkers(options.signal); // first, because their handlers may append
     this.#nodes.closing = true;
     const results = await Promise.allSettled([...this.#nodes.writers].map((writer) => writer.close(options)));
     this.#nodes.close();
     const failed = results.find((result) => result.status === "rejected");
     if (failed) throw failed.reason;
+  }
+
+  /** A worker's own call reports its error, also if the signal has cut its shutdown short. */
+  async #stopWorkers(signal: AbortSignal | undefined): Promise<void> {
+    const workers = [...this.#workers];
+    for (const worker of workers) worker.stop();
+    await abortable(Promise.allSettled(workers.map(({ ended }) => ended)), signal).catch(ignore);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

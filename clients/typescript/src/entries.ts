@@ -72,7 +72,7 @@ export const pieceBytes = 256 << 10;
 const keyHeader = "kafka.key";
 const nullHeader = "kafka.null";
 const empty = Buffer.alloc(0);
-const entryFields = ["data", "key", "headers", "tombstone", "lsn", "time", "log", "logId"];
+const entryFields = ["data", "key", "headers", "tombstone", "lsn", "time", "log", "logId", "attempt"];
 
 /** Checks an entry. The message shares the caller's bytes. */
 export function encodeEntry(entry: NewEntry): wire.Entry {

@@ -1,3 +1,5 @@
+import { checkInteger } from "./arguments.js";
+
 /** The base of the library's errors. A wrong argument is a TypeError or a RangeError instead. */
 export class WpdError extends Error {
   override name = "WpdError";
@@ -15,7 +17,7 @@ export class RefusedError extends WpdError {
   }
 }
 
-/** No log, cursor or snapshot has that name. */
+/** No log, cursor, snapshot or subscription has that name. */
 export class NotFoundError extends RefusedError {
   override name = "NotFoundError";
   override readonly reason: string = "NOT_FOUND";
@@ -89,5 +91,16 @@ export class DataLossError extends WpdError {
     this.fromLsn = fromLsn;
     this.toLsn = toLsn;
     this.resume = resume;
+  }
+}
+
+/** A handler of Client.work throws it to get its entry again after a delay of up to 30 days. That counts as a failed attempt. */
+export class RetryAfter extends Error {
+  override name = "RetryAfter";
+  readonly delayMs: number;
+
+  constructor(delayMs: number, message = "the handler has asked for a later attempt", options?: ErrorOptions) {
+    super(message, options);
+    this.delayMs = checkInteger("delayMs", typeof delayMs === "number" ? Math.ceil(delayMs) : delayMs, 0, 30 * 86_400_000);
   }
 }

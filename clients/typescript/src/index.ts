@@ -14,6 +14,7 @@ export type { DeletedLog, PrefixEntry, PrefixPage, PrefixReader, PrefixTrim, Rea
 export type { Reader, ReadOptions } from "./reader.js";
 export type { Compaction, LogConfig, LogSettings } from "./settings.js";
 export type { SaveSnapshotOptions, Snapshot } from "./snapshots.js";
+export type { Handler, Job, WorkOptions } from "./subscription.js";
 export type { Source, Source as SnapshotSource } from "./transfers.js";
 export type { AppendValueOptions } from "./values.js";
 export type { Writer, WriterOptions } from "./writer.js";

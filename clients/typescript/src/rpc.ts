@@ -9,6 +9,7 @@ import { ForkServiceDefinition } from "./generated/wpd/log/v1/fork.js";
 import { type DeepPartial, LogServiceDefinition, type MessageFns } from "./generated/wpd/log/v1/log.js";
 import { PrefixServiceDefinition } from "./generated/wpd/log/v1/prefix.js";
 import { RetentionServiceDefinition } from "./generated/wpd/log/v1/retention.js";
+import { SubscriptionServiceDefinition } from "./generated/wpd/log/v1/subscription.js";
 import { TransactionServiceDefinition } from "./generated/wpd/log/v1/transaction.js";
 import { TransferServiceDefinition } from "./generated/wpd/log/v1/transfer.js";
 
@@ -48,6 +49,7 @@ export const forkService = methodsOf(ForkServiceDefinition);
 export const logService = methodsOf(LogServiceDefinition);
 export const prefixService = methodsOf(PrefixServiceDefinition);
 export const retentionService = methodsOf(RetentionServiceDefinition);
+export const subscriptionService = methodsOf(SubscriptionServiceDefinition);
 export const transactionService = methodsOf(TransactionServiceDefinition);
 export const transferService = methodsOf(TransferServiceDefinition);
 

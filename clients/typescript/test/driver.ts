@@ -70,12 +70,21 @@ interface Request {
   wait?: boolean;
   count: number;
   size: number;
+  log?: string;
+  concurrency?: number;
+  order?: wpd.WorkOptions["order"];
+  maxAttempts?: number;
+  deadLetters?: string;
+  leaseMs?: number;
 }
 
 const objects = new Map<string, unknown>();
 const openClients = new Set<wpd.Client>();
 /** For each reader of a log: how many entries were taken from it, now and at each call of onCaughtUp. */
 const progress = new Map<string, { taken: number; caughtUpAfter: number[] }>();
+/** For each client, the calls of its handlers. */
+const jobs = new Map<string, unknown[]>();
+const workers = new Map<string, { ended: Promise<void>; stop: AbortController; proceed: () => void }>();
 
 const clientOf = (request: Request) => objects.get(request.on) as wpd.Client;
 const logOf = (request: Request) => objects.get(request.on) as wpd.Log;
@@ -182,6 +191,24 @@ const operations: Record<string, (request: Request) => unknown> = {
     const { prefix, from, position, follow, strict, maxValueBytes } = request;
     keep(request, clientOf(request).readPrefix(prefix as string, { from: (position as string | undefined) ?? from, follow, strict, maxValueBytes }));
   },
+  work(request) {
+    const { name, log, prefix, concurrency, order, from, maxAttempts, deadLetters, leaseMs } = request;
+    const stop = new AbortController();
+    const held = Promise.withResolvers<undefined>();
+    const options = { log, prefix, concurrency, order, from, maxAttempts, deadLetters, leaseMs, signal: stop.signal };
+    const ended = clientOf(request).work(name, options, async (job) => {
+      jobs.getOrInsert(request.on, []).push(fromEntry(job));
+      const data = job.data.toString();
+      if (data === "fail") throw new Error("the handler has failed");
+      if (data === "later") throw new wpd.RetryAfter(3_600_000, "not yet");
+      if (data === "hold") await held.promise;
+    });
+    void Promise.allSettled([ended]); // the operation "ended" reports its error
+    workers.set(request.as, { ended, stop, proceed: () => held.resolve(undefined) });
+  },
+  jobs: (request) => ({ jobs: jobs.get(request.on) }),
+  stop: (request) => workers.get(request.on)?.stop.abort(),
+  proceed: (request) => workers.get(request.on)?.proceed(),
   info: async (request) => ({ info: await logOf(request).info() }),
   tail: async (request) => ({ tail: await logOf(request).tail() }),
   configure: (request) => logOf(request).configure(request.config ?? {}),
@@ -235,7 +262,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     }
     await writer.flush();
   },
-  ended: (request) => writerOf(request).waitClosed(),
+  ended: (request) => workers.get(request.on)?.ended ?? writerOf(request).waitClosed(),
   confirm: (request) => writerOf(request).confirm(),
   flush: (request) => writerOf(request).flush(),
   async next(request) {

@@ -9,6 +9,7 @@ import { FenceServiceDefinition } from "../src/generated/wpd/log/v1/fence.js";
 import { FilterServiceDefinition } from "../src/generated/wpd/log/v1/filter.js";
 import { type DeepPartial, LogServiceDefinition, type MessageFns } from "../src/generated/wpd/log/v1/log.js";
 import { PrefixServiceDefinition } from "../src/generated/wpd/log/v1/prefix.js";
+import { SubscriptionServiceDefinition } from "../src/generated/wpd/log/v1/subscription.js";
 import { TransactionServiceDefinition } from "../src/generated/wpd/log/v1/transaction.js";
 import { TransferServiceDefinition } from "../src/generated/wpd/log/v1/transfer.js";
 import { connect, type ConnectOptions } from "../src/index.js";
@@ -28,6 +29,7 @@ const services = [
   FilterServiceDefinition,
   LogServiceDefinition,
   PrefixServiceDefinition,
+  SubscriptionServiceDefinition,
   TransactionServiceDefinition,
   TransferServiceDefinition,
 ];
