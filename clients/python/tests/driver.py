@@ -6,10 +6,13 @@ One coroutine serves both forms: with the blocking form, its calls block and ret
 import asyncio
 import base64
 import collections
+import concurrent.futures
+import functools
 import inspect
 import json
 import pathlib
 import sys
+import threading
 from datetime import datetime, timedelta, timezone
 
 import wpd
@@ -20,10 +23,32 @@ clients = []
 page_loops = {}
 taken = collections.Counter()  # entries, by the name of their reader
 caught_up_after = collections.defaultdict(list)
+jobs = collections.defaultdict(list)  # the calls of handlers, by their client
 
 
 class SourceError(Exception):
     pass
+
+
+class Worker:
+    """Runs in a task, or with the blocking form in a thread."""
+
+    def __init__(self, client, request):
+        self.client = client
+        self.stop = asyncio.Event() if AIO else threading.Event()
+        self.proceed = asyncio.Event() if AIO else threading.Event()
+        settings = options(request, log="log", prefix="prefix", concurrency="concurrency", order="order", start="from")
+        settings |= options(request, max_attempts="maxAttempts", dead_letters="deadLetters", lease=("leaseMs", duration))
+        work = functools.partial(client.work, request["name"], self.handle, stop=self.stop, **settings)
+        self.ended = asyncio.create_task(work()) if AIO else asyncio.wrap_future(concurrent.futures.ThreadPoolExecutor(1).submit(work))
+
+    def handle(self, job):
+        jobs[self.client].append(show_entry(job) | {"attempt": job.attempt})
+        if job.data == b"fail":
+            raise RuntimeError("the handler has failed")
+        if job.data == b"later":
+            raise wpd.RetryAfter(timedelta(hours=1), "not yet")
+        return self.proceed.wait() if job.data == b"hold" else None
 
 
 async def value(result):
@@ -275,6 +300,8 @@ async def open_object(on, request):
             return await value(on.writer(**settings))
         case "read":
             return read(on, request)
+        case "work":
+            return Worker(on, request)
         case "fork":
             return await value(on.fork(request["name"], **options(request, at=("at", int))))
     raise NotImplementedError(request["op"])
@@ -352,7 +379,13 @@ async def serve(request):
         case "flush":
             await value(on.flush())
         case "ended":
-            await value(on.wait_closed())
+            await value(on.ended if isinstance(on, Worker) else on.wait_closed())
+        case "jobs":
+            return {"jobs": jobs[on].copy()}
+        case "stop":
+            on.stop.set()
+        case "proceed":
+            on.proceed.set()
         case "next":
             return await take(request["on"], request["count"])
         case "nextPage":

@@ -13,6 +13,7 @@ from ._errors import (
     FencedError,
     NotFoundError,
     RefusedError,
+    RetryAfter,
     TailMismatchError,
     TrimmedError,
     UnavailableError,
@@ -20,7 +21,7 @@ from ._errors import (
     WpdError,
 )
 from ._security import TLS
-from ._values import AppendResult, Cursor, DeletedLog, Entry, NewEntry, Position, PrefixEntry, PrefixPage, PrefixTrim
+from ._values import AppendResult, Cursor, DeletedLog, Entry, Job, NewEntry, Position, PrefixEntry, PrefixPage, PrefixTrim
 
 __all__ = [
     "TLS",
@@ -35,6 +36,7 @@ __all__ = [
     "Entry",
     "ExistsError",
     "FencedError",
+    "Job",
     "Log",
     "LogConfig",
     "LogInfo",
@@ -48,6 +50,7 @@ __all__ = [
     "Reader",
     "Receipt",
     "RefusedError",
+    "RetryAfter",
     "Snapshot",
     "TailMismatchError",
     "TrimmedError",

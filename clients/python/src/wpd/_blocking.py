@@ -196,6 +196,7 @@ class Client(_Closable):
     append_if = _blocks(_client.Client.append_if)
     append_atomic = _blocks(_client.Client.append_atomic)
     read_prefix = _converts(_client.Client.read_prefix, PrefixReader)
+    work = _blocks(_client.Client.work)
     link = _blocks(_client.Client.link)
     prefix_link = _blocks(_client.Client.prefix_link)
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Protocol
 from urllib.parse import quote
 
-from . import _atomic, _log
+from . import _atomic, _log, _process
 from . import _checks as check
 from ._config import Compaction, Durability, LogConfig, LogInfo, apply_settings, log_info, require_ttl
 from ._encoding import messages
@@ -19,7 +19,9 @@ from ._prefix import PrefixReader
 from ._reader import VALUE_BYTES
 from ._runtime import Asyncio, Closable, Opening
 from ._security import TLS, Token, TokenFile, Tokens, sign_link
+from ._subscription import Order, first_pull
 from ._values import AppendResult, NewEntry, Position
+from ._worker import Flag, Handler, Worker
 from ._writer import AnyWriter, Writers, generation_of
 
 TIMEOUT = 60.0
@@ -43,11 +45,15 @@ class AtomicPart:
 
 
 class Client(Closable):
-    """The connections to one cluster. Keep one for the whole program. Closing it flushes its writers, and ends all calls."""
+    """The connections to one cluster. Keep one for the whole program.
+
+    Closing it shuts its workers down, flushes its writers, and ends all calls.
+    """
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
         self._writers = Writers(nodes)
+        self._workers: set[Worker] = set()
         self._atomic = _atomic.AtomicAppender(nodes)
         self._signer = ""  # the last secret that a node has accepted for links
 
@@ -159,6 +165,43 @@ class Client(Closable):
             reader._start_now(lambda name: name.startswith(prefix))
         return reader
 
+    async def work(
+        self,
+        name: str,
+        handler: Handler,
+        *,
+        log: str | None = None,
+        prefix: str | None = None,
+        concurrency: int = 1,
+        order: Order | None = None,
+        start: str | int = "earliest",
+        max_attempts: int | None = None,
+        dead_letters: str | None = None,
+        lease: timedelta | None = None,
+        max_value_bytes: int = VALUE_BYTES,
+        stop: Flag | None = None,
+    ) -> None:
+        """Is a worker of the subscription of a log or a prefix, which its first use creates. All its workers share the entries.
+
+        An entry is done when the handler returns. If it raises, the entry is tried again later. The blocking form calls it in
+        concurrency threads. With asyncio, the handler is cancelled if its lease is lost, so that another worker may have the entry.
+
+        order says which entries wait for each other: by default "log" for a prefix, and "key" for a log. start is where a new
+        subscription begins: "earliest", "tail", an LSN, or the position of a prefix reader. After max_attempts failures, an entry is
+        appended to the log dead_letters. lease, by default 30 seconds, is how long the entries of a dead worker wait for another.
+
+        The worker outlasts any outage. It shuts down at Ctrl-C, a cancellation, the event stop or the client's close, and once its
+        log is closed and done. It then waits until the running handlers have finished, and their outcomes are durable.
+        """
+        first = first_pull(name, log, prefix, order, start, max_attempts, dead_letters, lease)
+        Retry(self._nodes, f"work on subscription {name!r}").check_usable()
+        worker = Worker(self._nodes, first, handler, concurrency, max_value_bytes, stop)
+        self._workers.add(worker)
+        try:
+            await worker.run()
+        finally:
+            self._workers.discard(worker)
+
     async def link(self, base_url: str, name: str, *, lifetime: timedelta | None = None) -> str:
         """Returns a URL at which a browser can read a log, by default for 15 minutes. base_url is that of the HTTP API."""
         return await self._link(base_url, f"/{quote(check.name(name))}?", {"log": name}, lifetime)
@@ -188,7 +231,14 @@ class Client(Closable):
         return f"{base_url.rstrip('/')}/v1/entries{target}link={sign_link(secret, self._nodes.cluster_id, lifetime.total_seconds(), scope)}"
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        workers = [] if _process.forked else list(self._workers)  # a fork lacks their threads
+        if any(self._nodes.runtime.caller() in worker.slots for worker in workers):
+            raise RuntimeError("a handler cannot close its client, which would wait for it: pass an event to work as stop, and set that")
+        for worker in workers:
+            worker.stop()
         try:
+            for worker in workers:  # before the writers, because their handlers may append
+                await worker.ended.wait()
             await self._writers.__aexit__(kind, error, traceback)
         finally:
             await self._nodes.close()

@@ -1,7 +1,9 @@
 """The library's errors, and how they follow from a failed call."""
 
 import re
+from datetime import timedelta
 
+from . import _checks as check
 from ._generated import pb
 
 
@@ -33,7 +35,7 @@ class RefusedError(WpdError):
 
 
 class NotFoundError(RefusedError):
-    """There is no such log or cursor."""
+    """There is no such log, cursor or subscription."""
 
 
 class ExistsError(RefusedError):
@@ -60,6 +62,19 @@ class TrimmedError(RefusedError):
     first_lsn: int = 0
     resume: str = ""
     """For a read of a prefix, the position after the trimmed entries."""
+
+
+class RetryAfter(Exception):
+    """A handler of Client.work raises it to get its entry again after a delay of up to 30 days. That counts as a failed attempt."""
+
+    def __init__(self, delay: timedelta, message: str = "the handler has asked for a later attempt") -> None:
+        if not timedelta(0) <= check.instance("delay", delay, timedelta) <= timedelta(days=30):
+            raise ValueError(f"delay must be from 0 to 30 days, not {delay}")
+        super().__init__(delay, message)  # pickle passes these again, for example from a process pool
+        self.delay = delay
+
+    def __str__(self) -> str:
+        return str(self.args[1])
 
 
 _REFUSALS: dict[str, type[RefusedError]] = {

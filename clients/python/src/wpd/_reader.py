@@ -25,6 +25,20 @@ _LINGER_SECONDS = 5  # how long a call goes on after its reader's wait was cance
 _data_of = operator.attrgetter("data")
 
 
+async def read_value(nodes: Nodes, request: pb.ReadValueRequest, size: int, max_value_bytes: int) -> bytes:
+    """Returns all bytes of a large value."""
+    what = f"read the value at LSN {request.lsn}"
+    if size > max_value_bytes:
+        raise refusal("LIMIT", f"{what}: it has {size} bytes, but max_value_bytes is {max_value_bytes}")
+    pieces: list[bytes] = []
+    with contextlib.closing(Download(nodes, what, calls.READ_VALUE, lambda: request)) as download:
+        while response := await download.receive():
+            if download.responses == 1:
+                pieces.clear()
+            pieces.append(response.data)
+    return b"".join(pieces)
+
+
 class BaseReader(Closable, ABC, Generic[Item, Place]):
     """An iterator that holds one response at a time. Leaving a loop ends the call, and another loop goes on from there."""
 
@@ -67,17 +81,7 @@ class BaseReader(Closable, ABC, Generic[Item, Place]):
         (self._held if may_have_large_values else self._ready).extend(entries)
 
     async def _read_value(self, entry: Item, request: pb.ReadValueRequest) -> None:
-        what = f"read the value at LSN {entry.lsn}"
-        size = entry._message.value_bytes
-        if size > self._max_value_bytes:
-            raise refusal("LIMIT", f"{what}: it has {size} bytes, but max_value_bytes is {self._max_value_bytes}")
-        pieces: list[bytes] = []
-        with contextlib.closing(Download(self._nodes, what, calls.READ_VALUE, lambda: request)) as download:
-            while response := await download.receive():
-                if download.responses == 1:
-                    pieces.clear()
-                pieces.append(response.data)
-        entry.data = b"".join(pieces)
+        entry.data = await read_value(self._nodes, request, entry._message.value_bytes, self._max_value_bytes)
         self._ready.append(self._held.popleft())
 
     async def _work(self) -> Exception | None:

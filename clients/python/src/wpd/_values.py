@@ -128,7 +128,7 @@ class Entry:
         return f"Entry(lsn={self.lsn}, key={self.key!r}, headers={self.headers!r}, data={self.data!r})"
 
     def __getstate__(self) -> dict[str, Any]:
-        state = {name: getattr(self, name) for name in (*Entry.__slots__, *self.__slots__)}
+        state = {name: getattr(self, name) for kind in type(self).__mro__ for name in getattr(kind, "__slots__", ())}
         return state | {"_message": self._message.SerializeToString()}  # pickle cannot import the message's class
 
     def __setstate__(self, state: dict[str, Any]) -> None:
@@ -149,6 +149,22 @@ class PrefixEntry(Entry):
 
     def __repr__(self) -> str:
         return f"PrefixEntry(log={self.log!r}, {super().__repr__().removeprefix('Entry(')}"
+
+
+class Job(PrefixEntry):
+    """An entry that a subscription has delivered. Its attempt counts from 1."""
+
+    __slots__ = ("attempt",)
+
+    def __init__(self, message: pb.Entry, log: str, log_id: int, attempt: int) -> None:
+        self._message = message
+        self.data = message.data
+        self.log = log
+        self.log_id = log_id
+        self.attempt = attempt
+
+    def __repr__(self) -> str:
+        return f"Job(attempt={self.attempt}, {super().__repr__().removeprefix('PrefixEntry(')}"
 
 
 @dataclass(frozen=True)

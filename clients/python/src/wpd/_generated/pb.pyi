@@ -56,6 +56,21 @@ class ReadFrom(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     READ_FROM_LSN: _ClassVar[ReadFrom]
     READ_FROM_LAST: _ClassVar[ReadFrom]
     READ_FROM_TIME: _ClassVar[ReadFrom]
+
+class Order(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ORDER_UNSPECIFIED: _ClassVar[Order]
+    ORDER_LOG: _ClassVar[Order]
+    ORDER_KEY: _ClassVar[Order]
+    ORDER_NONE: _ClassVar[Order]
+
+class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    OUTCOME_UNSPECIFIED: _ClassVar[Outcome]
+    OUTCOME_DONE: _ClassVar[Outcome]
+    OUTCOME_RETRY: _ClassVar[Outcome]
+    OUTCOME_WORKING: _ClassVar[Outcome]
+    OUTCOME_RELEASE: _ClassVar[Outcome]
 ERROR_REASON_UNSPECIFIED: ErrorReason
 ERROR_REASON_NOT_FOUND: ErrorReason
 ERROR_REASON_DELETED: ErrorReason
@@ -95,6 +110,15 @@ READ_FROM_TAIL: ReadFrom
 READ_FROM_LSN: ReadFrom
 READ_FROM_LAST: ReadFrom
 READ_FROM_TIME: ReadFrom
+ORDER_UNSPECIFIED: Order
+ORDER_LOG: Order
+ORDER_KEY: Order
+ORDER_NONE: Order
+OUTCOME_UNSPECIFIED: Outcome
+OUTCOME_DONE: Outcome
+OUTCOME_RETRY: Outcome
+OUTCOME_WORKING: Outcome
+OUTCOME_RELEASE: Outcome
 
 class Error(_message.Message):
     __slots__ = ("reason", "message", "what", "have", "want", "lsn", "tail", "first", "last", "from_", "to", "limit", "value", "log_id", "object", "conflict", "retry_micros", "node", "addr", "age_micros", "max_lag_micros", "hold", "resume", "last_sequence")
@@ -1194,6 +1218,104 @@ class TrimLogFencedRequest(_message.Message):
 class TrimLogFencedResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class SubscriptionRef(_message.Message):
+    __slots__ = ("name", "log", "prefix", "id")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    log: str
+    prefix: str
+    id: int
+    def __init__(self, name: _Optional[str] = ..., log: _Optional[str] = ..., prefix: _Optional[str] = ..., id: _Optional[int] = ...) -> None: ...
+
+class SubscriptionConfig(_message.Message):
+    __slots__ = ("order", "max_attempts", "dead_letters")
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    order: Order
+    max_attempts: int
+    dead_letters: str
+    def __init__(self, order: _Optional[_Union[Order, str]] = ..., max_attempts: _Optional[int] = ..., dead_letters: _Optional[str] = ...) -> None: ...
+
+class PullRequest(_message.Message):
+    __slots__ = ("subscription", "config", "start", "entries", "run", "wait_micros", "lease_micros", "owner")
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MICROS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_MICROS_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    subscription: SubscriptionRef
+    config: SubscriptionConfig
+    start: str
+    entries: int
+    run: int
+    wait_micros: int
+    lease_micros: int
+    owner: str
+    def __init__(self, subscription: _Optional[_Union[SubscriptionRef, _Mapping]] = ..., config: _Optional[_Union[SubscriptionConfig, _Mapping]] = ..., start: _Optional[str] = ..., entries: _Optional[int] = ..., run: _Optional[int] = ..., wait_micros: _Optional[int] = ..., lease_micros: _Optional[int] = ..., owner: _Optional[str] = ...) -> None: ...
+
+class PullResponse(_message.Message):
+    __slots__ = ("id", "deliveries", "pending", "waiting", "finished")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
+    pending: int
+    waiting: str
+    finished: bool
+    def __init__(self, id: _Optional[int] = ..., deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., pending: _Optional[int] = ..., waiting: _Optional[str] = ..., finished: _Optional[bool] = ...) -> None: ...
+
+class Delivery(_message.Message):
+    __slots__ = ("receipt", "log", "log_id", "attempt", "entries")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    LOG_ID_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    receipt: str
+    log: str
+    log_id: int
+    attempt: int
+    entries: _containers.RepeatedCompositeFieldContainer[Entry]
+    def __init__(self, receipt: _Optional[str] = ..., log: _Optional[str] = ..., log_id: _Optional[int] = ..., attempt: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ...) -> None: ...
+
+class DeliveryAnswer(_message.Message):
+    __slots__ = ("receipt", "outcome", "next_lsn", "delay_micros", "error")
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    NEXT_LSN_FIELD_NUMBER: _ClassVar[int]
+    DELAY_MICROS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    receipt: str
+    outcome: Outcome
+    next_lsn: int
+    delay_micros: int
+    error: str
+    def __init__(self, receipt: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., next_lsn: _Optional[int] = ..., delay_micros: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
+class AnswerRequest(_message.Message):
+    __slots__ = ("subscription", "answers")
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    subscription: SubscriptionRef
+    answers: _containers.RepeatedCompositeFieldContainer[DeliveryAnswer]
+    def __init__(self, subscription: _Optional[_Union[SubscriptionRef, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[DeliveryAnswer, _Mapping]]] = ...) -> None: ...
+
+class AnswerResponse(_message.Message):
+    __slots__ = ("late",)
+    LATE_FIELD_NUMBER: _ClassVar[int]
+    late: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, late: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class AppendAtomicRequest(_message.Message):
     __slots__ = ("id", "sequence", "parts")
