@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -15,7 +16,10 @@ import (
 	"github.com/wpd-io/wpd/wal/trash"
 )
 
-// openCursors makes the services of cursors, consumer groups and transactions. Their rounds end as soon as the node begins to close.
+// subscriptionsShare is the part of the memory limit, as 1/n, for entries that wait for workers.
+const subscriptionsShare = 16
+
+// openCursors makes the services of cursors, consumer groups, subscriptions and transactions. Their rounds end as soon as the node begins to close.
 func (n *Node) openCursors() {
 	n.positions = &trashpositions.Service{Context: n.draining, Meta: n.member, Router: n.router}
 	n.cursors = cursors.New(n.draining, cursors.Config{
@@ -31,6 +35,11 @@ func (n *Node) openCursors() {
 		ExpiryTime: expiryTime,
 		Settings:   n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
+	n.subscriptions = subscriptions.New(n.draining, subscriptions.Config{
+		Meta: n.member, History: n.router.History, Logs: n.router, Sources: n.router.Sources(), Watchers: n.router.Topics(), AtWriter: n.atSubscriptions,
+		CacheBytes: n.cfg.MemoryLimit / subscriptionsShare, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+	})
+	n.positions.Subscriptions = n.subscriptions
 	n.positions.Groups = n.groups
 	n.positions.Cursors = n.cursors
 	n.groups.SampleLag(n.router.WriterTail)
@@ -45,6 +54,7 @@ func (n *Node) openCursors() {
 		n.txns.Close()
 		n.cursors.Close()
 		n.groups.Close()
+		n.subscriptions.Close()
 		return nil
 	})
 }
@@ -59,9 +69,18 @@ func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable
 	})
 }
 
+// atSubscriptions implements subscriptions.Config.AtWriter.
+func (n *Node) atSubscriptions(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, logservice.Subscriptions) error) error {
+	return n.router.CursorsAtWriter(ctx, log, repeatable, func(ctx context.Context, writer logservice.Cursors) error {
+		other, _ := writer.(logservice.Subscriptions)
+		return f(ctx, other)
+	})
+}
+
 // expire applies retention, after the holds have followed their cursors.
 func (n *Node) expire(ctx context.Context, all bool) ([]fsm.Expiry, error) {
-	maintainErr := errors.Join(n.positions.Maintain(ctx), n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all))
+	maintainErr := errors.Join(n.positions.Maintain(ctx), n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all),
+		n.subscriptions.Maintain(ctx))
 	valuesErr := n.expireSnapshots(ctx, all) // retention waits for its search
 	trims, err := n.retention.Run(ctx, all)
 	return trims, errors.Join(maintainErr, err, valuesErr)

@@ -25,7 +25,7 @@ func (n *Node) serveGRPC() (err error) {
 		Logs: n.router, Admin: n, Cluster: clusterCalls{n}, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version, Zone: n.cfg.Cluster.Zone, Zones: n.otherZones,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
-		Cursors: n.cursors, Groups: n.groups.Admin(), Topics: n.router.Topics(), Keys: &n.keyStore, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
+		Cursors: n.cursors, Subscriptions: n.subscriptions, Groups: n.groups.Admin(), Topics: n.router.Topics(), Keys: &n.keyStore, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
 		SnapshotData: n.isSnapshotData, Transfers: n.transfers, ReadOnly: n.cfg.ReadOnly,
 		Transactions: n.txns.Server(), Records: n.router.Topics(), TrialConnections: n.plan.GRPCTrials,
 		TLS: n.credentials.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),

@@ -17,7 +17,7 @@ import (
 
 // registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
-	set := telemetry.Metrics{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns, sickCollector{n.member}, backupCollector{n.member}}}
+	set := telemetry.Metrics{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.subscriptions, n.txns, sickCollector{n.member}, backupCollector{n.member}}}
 	if j := n.journals.buckets; j.used {
 		set.All = append(set.All, &bucketjournal.MeterCollector{Meters: j.meters, Problems: j.problems})
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/router"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
 	"github.com/wpd-io/wpd/internal/service/trashpositions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -55,38 +56,39 @@ type Node struct {
 
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
-	store      *blobstore.Bucket
-	budget     *requestbudget.Budget // nil: none
-	keys       keys.Store
-	keyStore   keyAdmin
-	reserve    *reserve.Store
-	member     *cluster.Member
-	history    positions.History
-	logs       *wal.Service
-	gc         *gc.Service
-	gcOpen     atomic.Bool // gc is set; Status may run earlier
-	saver      *save.Saver
-	retention  *retention.Service
-	cursors    *cursors.Service
-	groups     *groups.Service
-	positions  *trashpositions.Service
-	txns       *txncoordinator.Service
-	router     *router.Router
-	transfers  logservice.Transfers
-	peers      *peers      // nil: there are none
-	reach      *reachWatch // nil without peers
-	mover      *mover
-	departure  *departure // nil on a read-only instance
-	client     *wpd.Client
-	server     *server.Server // nil without a listener and without the console
-	early      error          // why it could not be served before the node was open
-	served     chan struct{}  // closed once Open has succeeded
-	done       chan struct{}  // see Done
-	job        exclusiveJob
-	check      storeCheck
-	stallCheck storeCheck // with less patience
-	outages    health.Outage
-	drained    atomic.Bool // it takes no logs: see setDraining
+	store         *blobstore.Bucket
+	budget        *requestbudget.Budget // nil: none
+	keys          keys.Store
+	keyStore      keyAdmin
+	reserve       *reserve.Store
+	member        *cluster.Member
+	history       positions.History
+	logs          *wal.Service
+	gc            *gc.Service
+	gcOpen        atomic.Bool // gc is set; Status may run earlier
+	saver         *save.Saver
+	retention     *retention.Service
+	cursors       *cursors.Service
+	subscriptions *subscriptions.Service
+	groups        *groups.Service
+	positions     *trashpositions.Service
+	txns          *txncoordinator.Service
+	router        *router.Router
+	transfers     logservice.Transfers
+	peers         *peers      // nil: there are none
+	reach         *reachWatch // nil without peers
+	mover         *mover
+	departure     *departure // nil on a read-only instance
+	client        *wpd.Client
+	server        *server.Server // nil without a listener and without the console
+	early         error          // why it could not be served before the node was open
+	served        chan struct{}  // closed once Open has succeeded
+	done          chan struct{}  // see Done
+	job           exclusiveJob
+	check         storeCheck
+	stallCheck    storeCheck // with less patience
+	outages       health.Outage
+	drained       atomic.Bool // it takes no logs: see setDraining
 
 	storeChecked func() error  // waits for the check of the bucket at the start
 	overdueDone  chan struct{} // closed when the work of startOverdue has ended; nil: there was none
@@ -184,7 +186,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.router.Start(n.logs, n.history)
 	n.kind.startServices()
-	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors, nil})
+	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.txns, n.cursors, n.subscriptions})
 	n.client.SetTracerProvider(c.TracerProvider)
 	n.closers = append(n.closers, n.closeClient)
 	if n.peers != nil {

@@ -71,6 +71,8 @@ type PrefixPage struct {
 	MissedDeletions []string
 	// DeletedLogs were deleted, or have expired, with entries that the reader has not had. A later page may name one again.
 	DeletedLogs []DeletedLog
+	// DeletedFrom has, for each of DeletedLogs, an LSN below which the reader has had its entries. It is not sent over gRPC.
+	DeletedFrom []fragment.LSN
 	// Trimmed has the entries that were trimmed before the reader got them, in a read that goes on without an error:
 	// one with AllowIncomplete, or one from PrefixEarliest that has never caught up.
 	Trimmed []PrefixTrim

@@ -25,6 +25,23 @@ func historyOf(m *fsm.State, p api.PrefixPoint) uint64 {
 	return max(fsm.HistoryDigest(m, p.Epoch, open)>>(64-historyBits), 1)
 }
 
+// KeptPoint returns a point of an earlier incarnation, without the objects that the recoveries since then have not kept.
+func KeptPoint(m *fsm.State, p api.PrefixPoint, incarnation uint64) api.PrefixPoint {
+	_, deleted := fsm.Deletions(m)
+	kept := api.PrefixPoint{Log: min(p.Log, m.HighestLog()), Base: min(p.Base, m.HighestLog()), Deleted: min(p.Deleted, deleted)}
+	for c := range m.Chains() {
+		if c.Epoch > p.Epoch || c.Incarnation > incarnation {
+			break
+		}
+		kept.Epoch = c.Epoch
+		if n, open := p.Next(c.Epoch); open {
+			kept.Open = append(kept.Open, api.ChainEnd{Epoch: c.Epoch, N: max(min(n, c.Seal.At), 1)})
+		}
+	}
+	kept.History = historyOf(m, kept)
+	return kept
+}
+
 var errPointOfOtherHistory = fmt.Errorf("%w: the position lies beyond what the cluster holds, or is from another history of it: "+
 	"the bucket may have been put back to an older copy; drop what you have built from the entries, and start over from %s",
 	api.ErrInvalid, api.PrefixEarliest)

@@ -72,10 +72,22 @@ func (st *prefixStream) passDeleted(page *pageBuilder, p *logPart) {
 	unread := p.to == 0 || p.to > st.next[id]
 	if unread && record != nil && (!st.inFirstRound() || record.Number > st.at.From.Deleted) {
 		page.DeletedLogs = append(page.DeletedLogs, api.DeletedLog{Name: record.Name, Log: id})
+		page.DeletedFrom = append(page.DeletedFrom, st.hadBefore(p))
 		page.bytes += itemBytes + len(record.Name)
 	}
 	delete(st.at.Next, id)
 	st.enter(id + 1)
+}
+
+// hadBefore returns an LSN below which the reader has had the entries of a part's log.
+func (st *prefixStream) hadBefore(p *logPart) fragment.LSN {
+	if next, seen := st.next[p.id]; seen {
+		return next
+	}
+	if st.inFirstRound() || st.at.Inexact || p.id > st.at.From.Log {
+		return 0
+	}
+	return p.first
 }
 
 // mayHaveMissed reports whether the round that ends may have passed over entries without saying so.

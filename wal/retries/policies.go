@@ -41,6 +41,10 @@ var (
 	Cursor = Policy{retry: unavailable | busy, pause: slowPause}
 	// RepeatableCursor is for the other cursor calls.
 	RepeatableCursor = Policy{retry: unavailable | busy | uncertain, pause: slowPause}
+	// SubscriptionChange is for a call about a subscription that must not take effect twice.
+	SubscriptionChange = Policy{retry: unavailable | busy, pause: routePause}
+	// Subscription is for the other calls about a subscription.
+	Subscription = Policy{retry: unavailable | busy | uncertain, pause: routePause}
 	// OpenStream is for opening the producer of a streaming append, or checking it.
 	OpenStream = Policy{retry: moved | unavailable | uncertain | ended, never: busy, pause: appendPause}
 	// Resend is for a batch under a producer, which is sent again unchanged.

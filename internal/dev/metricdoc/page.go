@@ -42,6 +42,7 @@ var sections = []section{
 	{"The HTTP API", []string{"wpd_http_"}, "See [the HTTP API](../use/http.md)."},
 	{"Kafka clients", []string{"wpd_kafka_"}, "These need a [Kafka listener](../kafka/README.md)."},
 	{"Cursors and consumer groups", []string{"wpd_cursor_", "wpd_group_"}, "See [cursors](../use/clients.md) and [consumer groups](../kafka/groups.md)."},
+	{"Subscriptions", []string{"wpd_subscription_"}, "See [subscriptions](../use/subscriptions.md)."},
 	{"Transactions", []string{"wpd_transaction_"}, "See [Transactions](../use/transactions.md)."},
 	{"PostgreSQL", []string{"wpd_pg_"}, "[`wpd pg receive`](commands/pg.md#wpd-pg-receive) serves these at the address of `--metrics-listen`."},
 	{"Mirror", []string{"wpd_mirror_"}, "[`wpd mirror`](commands/mirror.md#wpd-mirror) serves these at the address of `--metrics-listen`."},

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/security/keys"
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
 	"github.com/wpd-io/wpd/internal/service/txncoordinator"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/journal/bucketjournal"
@@ -180,7 +181,7 @@ func Open(ctx context.Context, c Config, buckets Buckets, convert bool) (_ *Reco
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot, Backup: r.backupState,
-		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: txncoordinator.Stored,
+		Positions: []positions.Lister{cursors.Stored, groups.Stored, subscriptions.Stored}, Transactions: txncoordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert, DryRun: c.DryRun,
 		JournalBuckets: c.hasJournalBuckets(), Keys: c.Keys,
 	})

@@ -45,3 +45,17 @@ func (c *Call) lacksOnPrefix(need Permission, prefix string) error {
 	return fmt.Errorf("%w: %s lacks the permission %s on the whole prefix %.300q; it needs the grant %.300q, or a wider one",
 		api.ErrNotAllowed, c.who, need, prefix, wanted)
 }
+
+// AllowPrefix is Allow for every name that begins with a prefix, by the rule of onPrefix.
+func (c *Call) AllowPrefix(need Permission, prefix string) error {
+	if c == nil {
+		return nil
+	}
+	return c.allow(c.who.grants(), need, target{name: prefix, prefix: true})
+}
+
+// Reads reports whether the caller may read a log, or all logs under a prefix. The audit log gets no denial.
+func (c *Call) Reads(name string, isPrefix bool) bool {
+	t := target{name: name, prefix: isPrefix}
+	return c == nil || c.who.grants().allowTarget(Read, t) && c.checkLinkScope(t) == nil
+}

@@ -66,15 +66,7 @@ func (s *Service) awaitRestored(ctx context.Context, log fragment.LogID) error {
 func (s *Service) restoredFrom(log fragment.LogID) (from *fsm.TrashItem, known bool) {
 	s.cfg.Meta.View(func(m *fsm.State) {
 		known = log <= m.HighestLog()
-		l, ok := m.Log(log)
-		if !ok || l.Fork == nil || len(l.Fork.Ancestors) == 0 {
-			return
-		}
-		for item, p := range m.TrashSharing(l.Fork.Ancestors[0].Log) {
-			if item.Restored != 0 && item.Restored+fragment.LogID(p) == log {
-				from = item
-			}
-		}
+		from = shardlog.RestoredFrom(m, log)
 	})
 	return from, known
 }

@@ -10,10 +10,7 @@ import (
 // ReadPrefix implements api.PrefixReader. Every node serves it itself.
 func (s *Router) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.PrefixStream, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.PrefixStream, error) {
-		if err := l.Reads().AdmitPrefixRead(); err != nil {
-			return nil, err
-		}
-		stream, err := l.Reads().ReadPrefix(ctx, r, s.incarnation, s.openRead)
+		stream, err := s.openPrefix(ctx, l, r)
 		if err != nil {
 			return nil, err
 		}
@@ -22,4 +19,11 @@ func (s *Router) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.Prefi
 		}
 		return renewingPrefixRead{PrefixStream: stream, release: s.alive.HoldPrefix(ctx, r.Prefix)}, nil
 	})
+}
+
+func (s *Router) openPrefix(ctx context.Context, l *wal.Service, r api.PrefixRequest) (api.PrefixStream, error) {
+	if err := l.Reads().AdmitPrefixRead(); err != nil {
+		return nil, err
+	}
+	return l.Reads().ReadPrefix(ctx, r, s.incarnation, s.openRead)
 }

@@ -41,8 +41,10 @@ type Config struct {
 	Logs     logservice.Router
 	NewTable func() Table
 	Journal  bool // new shards get journal durability
-	ReadOnly bool // see Writable
-	Logger   *slog.Logger
+	// OwnDurability lets each shard keep the durability that SetJournal has given it, whatever Journal says.
+	OwnDurability bool
+	ReadOnly      bool // see Writable
+	Logger        *slog.Logger
 	// History tells conversions from recoveries. It is called only after Logs has answered.
 	// nil: each new incarnation is a recovery.
 	History func() positions.History

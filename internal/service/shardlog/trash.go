@@ -202,6 +202,20 @@ func SetRestored(t Table, item *fsm.TrashItem, outcome KeptOutcome) {
 	records.Put(r)
 }
 
+// RestoredFrom returns the item whose unfinished restore has made a log, or nil.
+func RestoredFrom(m *fsm.State, log fragment.LogID) *fsm.TrashItem {
+	l, ok := m.Log(log)
+	if !ok || l.Fork == nil || len(l.Fork.Ancestors) == 0 {
+		return nil
+	}
+	for item, p := range m.TrashSharing(l.Fork.Ancestors[0].Log) {
+		if item.Restored != 0 && item.Restored+fragment.LogID(p) == log {
+			return item
+		}
+	}
+	return nil
+}
+
 // RestoredLogs returns the logs of item.Restored by partition; none if they were deleted again.
 func (s *Set) RestoredLogs(item *fsm.TrashItem) (logs []*fsm.Log) {
 	s.cfg.Meta.View(func(m *fsm.State) {

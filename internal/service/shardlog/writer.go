@@ -47,18 +47,29 @@ func (sh *Shard) writtenUnder(a fragment.Attachment) bool {
 	return here == a
 }
 
-// configureDurability gives the shard the durability that this node is set to. The log then moves to
-// another chain, which ends the attachment.
+// configureDurability gives the shard the durability that this node is set to.
 func (sh *Shard) configureDurability(ctx context.Context, a fragment.Attachment) {
 	cfg := &sh.set.cfg
-	var l *fsm.Log
-	cfg.Meta.View(func(m *fsm.State) { l, _ = m.Log(sh.Log) })
-	if l == nil || l.Config.Journal == cfg.Journal || !sh.writtenUnder(a) {
+	if cfg.OwnDurability || !sh.writtenUnder(a) {
 		return
 	}
-	config := l.Config
-	config.Journal = cfg.Journal
-	if _, err := cfg.Meta.Propose(ctx, fsm.NewConfigureLog(l.ID, l.ConfigVersion, config)); err != nil {
-		cfg.Logger.Warn(cfg.Noun+"s keep their durability until their coordinator changes", "shard", l.Name, "journal", l.Config.Journal, "err", err)
+	if err := sh.set.SetJournal(ctx, sh.Log, cfg.Journal); err != nil {
+		cfg.Logger.Warn(cfg.Noun+"s keep their durability until their coordinator changes", "shard", sh.Name, "journal", !cfg.Journal, "err", err)
 	}
+}
+
+// SetJournal says whether a shard's log has journal durability. After a change the log moves to another chain,
+// which ends its attachment.
+func (s *Set) SetJournal(ctx context.Context, log fragment.LogID, journal bool) error {
+	var l *fsm.Log
+	s.cfg.Meta.View(func(m *fsm.State) { l, _ = m.Log(log) })
+	if l == nil || l.Config.Journal == journal {
+		return nil
+	}
+	config := l.Config
+	config.Journal = journal
+	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewConfigureLog(l.ID, l.ConfigVersion, config)); err != nil {
+		return fmt.Errorf("%w: change the durability of %s: %v", api.ErrUnavailable, l.Name, err)
+	}
+	return nil
 }

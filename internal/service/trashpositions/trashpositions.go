@@ -1,4 +1,4 @@
-// Package trashpositions takes the offsets of groups and the positions of cursors through the trash.
+// Package trashpositions takes the offsets of groups, cursors and subscriptions through the trash.
 //
 // Each shard keeps the positions of an item by itself (package shardlog), and a shard of groups also restores them
 // by itself. This package asks the shards' writers, all at once, and moves cursors to the shards of the restored logs.
@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/retries"
@@ -41,11 +42,12 @@ type Router interface {
 // Service implements trash.Positions. Safe for concurrent use.
 type Service struct {
 	// Context ends when the node closes.
-	Context context.Context
-	Meta    shardlog.Meta
-	Router  Router
-	Groups  *groups.Service
-	Cursors *cursors.Service
+	Context       context.Context
+	Meta          shardlog.Meta
+	Router        Router
+	Groups        *groups.Service
+	Cursors       *cursors.Service
+	Subscriptions *subscriptions.Service
 }
 
 var _ trash.Positions = (*Service)(nil)
@@ -90,6 +92,7 @@ func (s *Service) Restore(ctx context.Context, item *fsm.TrashItem) (r trash.Res
 		ofCursors, err = eachShard(func(shard int) (shardlog.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) })
 		return err
 	})
+	g.Go(func() error { return s.restoreSubscriptions(ctx, item) })
 	if err := g.Wait(); err != nil {
 		return r, err
 	}
@@ -114,7 +117,7 @@ func (s *Service) HasGroups() bool {
 	return false
 }
 
-// Maintain restores the cursors of the items whose restore was interrupted, so that they are not lost if the item
+// Maintain restores the cursors and subscriptions of the items whose restore was interrupted, so that they are not lost if the item
 // expires before the restore is repeated.
 func (s *Service) Maintain(ctx context.Context) error {
 	var interrupted []*fsm.TrashItem
@@ -130,6 +133,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 		if _, err := eachShard(func(shard int) (shardlog.KeptOutcome, error) { return s.restoreCursors(ctx, item, shard) }); err != nil {
 			failed = append(failed, fmt.Errorf("restore the cursors of %q: %w", item.Name(), err))
 		}
+		failed = append(failed, s.restoreSubscriptions(ctx, item))
 	}
 	return errors.Join(failed...)
 }
@@ -161,6 +165,19 @@ func (s *Service) restoreGroups(ctx context.Context, item *fsm.TrashItem, shard 
 		return shardlog.KeptOutcome{}, fmt.Errorf("restore the offsets of the groups of shard %d: %w", shard, err)
 	}
 	return outcomeOf(a), nil
+}
+
+func (s *Service) restoreSubscriptions(ctx context.Context, item *fsm.TrashItem) error {
+	_, err := eachShard(func(shard int) (_ shardlog.KeptOutcome, err error) {
+		if log := s.Subscriptions.Log(shard); log != 0 {
+			_, err = s.ask(ctx, log, &request{Step: peerv1.CarryStep_CARRY_STEP_RESTORE_SUBSCRIPTIONS, Shard: uint32(shard), Item: uint64(item.ID)})
+		}
+		return shardlog.KeptOutcome{}, err
+	})
+	if err != nil {
+		return fmt.Errorf("restore the subscriptions of %q: %w", item.Name(), err)
+	}
+	return nil
 }
 
 func (s *Service) hasTopicName(log fragment.LogID) (ok bool) {
@@ -243,6 +260,8 @@ func (s *Service) Serve(ctx context.Context, q *request) (*response, error) {
 		return responseOf(s.Groups.Restore(ctx, shard, item))
 	case peerv1.CarryStep_CARRY_STEP_RESTORE_CURSORS:
 		return responseOf(s.Cursors.Restore(ctx, shard, item, func() ([]shardlog.KeptPosition, bool, error) { return s.fetchCursors(ctx, item, shard) }))
+	case peerv1.CarryStep_CARRY_STEP_RESTORE_SUBSCRIPTIONS:
+		return &response{}, s.Subscriptions.Restore(ctx, shard, item)
 	case peerv1.CarryStep_CARRY_STEP_LIST_CURSORS:
 		return s.listCursors(ctx, item, q)
 	}

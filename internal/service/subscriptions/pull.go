@@ -1,0 +1,188 @@
+package subscriptions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// pullBytes is the size from which a response is full.
+const pullBytes = 1 << 20
+
+// waiter is a call that waits for deliveries.
+type waiter struct {
+	request api.PullRequest
+	since   fragment.Micros
+	check   uint64 // for a call that does not wait for new entries: the read that must have caught up
+	done    chan struct{}
+	pulled  api.Pulled
+	err     error
+}
+
+// pull takes a request that has no defaults left.
+func (c *coordinator) pull(ctx context.Context, r api.PullRequest) (api.Pulled, error) {
+	w := &waiter{request: r, since: now(), done: make(chan struct{})}
+	var s *subscription
+	join := func(found *subscription) error {
+		s = found
+		if err := checkSame(r.Ref, s.config, r.Config); err != nil {
+			return err
+		}
+		s.waiters = append(s.waiters, w)
+		s.appetite = r.Entries
+		if r.Wait == 0 {
+			w.check = s.opened + 1
+		}
+		return nil
+	}
+	err := c.with(ctx, r.Ref, join)
+	if errors.Is(err, errMissing) && r.Ref.ID == 0 {
+		if err = c.create(ctx, r.Ref, r.Config, r.Start, r.Owner); err == nil {
+			err = c.with(ctx, r.Ref, join)
+		}
+	}
+	if err != nil {
+		return api.Pulled{}, err
+	}
+	s.await(ctx, w)
+	if w.err != nil || len(w.pulled.Deliveries) == 0 && r.Wait != 0 {
+		return w.pulled, w.err
+	}
+	// A node that was paused must not deliver what its successor has acknowledged as done.
+	if err := errors.Join(c.term.Confirm(ctx), ctx.Err()); err != nil {
+		s.takeBack(w.pulled.Deliveries)
+		return api.Pulled{}, err
+	}
+	return w.pulled, nil
+}
+
+// await returns once the waiter has its reply.
+func (s *subscription) await(ctx context.Context, w *waiter) {
+	wait := w.request.Wait
+	if wait == 0 {
+		wait = api.PullWaitMax
+	}
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
+	select {
+	case <-w.done:
+		return
+	case <-ctx.Done():
+	case <-timeout.C:
+	}
+	s.locked(func() {
+		if !slices.Contains(s.waiters, w) {
+			return
+		}
+		err := context.Cause(ctx)
+		if err == nil && w.request.Wait == 0 {
+			err = fmt.Errorf("%w: %v is still reading its source", api.ErrUnavailable, s.ref())
+		}
+		s.reply(w, api.Pulled{Waiting: s.waitingFor()}, err)
+	})
+	<-w.done // otherwise stop has replied, or is about to
+}
+
+func (s *subscription) reply(w *waiter, pulled api.Pulled, err error) {
+	i := slices.Index(s.waiters, w)
+	s.waiters = slices.Delete(s.waiters, i, i+1)
+	s.pulledAt = now()
+	pulled.ID = s.id
+	pulled.Pending = uint64(s.pending)
+	pulled.Finished = s.closed && s.pending == 0
+	w.pulled = pulled
+	w.err = err
+	close(w.done)
+}
+
+// serveWaiters replies to the calls in the order of their arrival.
+func (s *subscription) serveWaiters(t fragment.Micros) {
+	if t < s.resumeAt {
+		return
+	}
+	for len(s.waiters) > 0 && s.ready.len > 0 {
+		w := s.waiters[0]
+		if deliveries := s.deliver(w.request, t); len(deliveries) > 0 {
+			s.reply(w, api.Pulled{Deliveries: deliveries}, nil)
+		}
+	}
+	busy := s.cold.len+s.loading.len > 0 || s.dead.len > 0 && s.lettersErr == nil
+	finished := s.closed && len(s.units) == 0
+	for i := len(s.waiters) - 1; i >= 0; i-- {
+		switch w := s.waiters[i]; {
+		case finished:
+			s.reply(w, api.Pulled{}, nil)
+		case w.check == 0 || busy:
+		case s.checked >= w.check || s.isHeldUp():
+			s.reply(w, api.Pulled{Waiting: s.waitingFor()}, nil)
+		case s.readErr != nil:
+			s.reply(w, api.Pulled{}, s.readErr)
+		default:
+			s.wanted = max(s.wanted, w.check)
+		}
+	}
+}
+
+// deliver leases runs of the ready units.
+func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries []api.Delivery) {
+	entries, bytes := 0, 0
+	var log fragment.LogID
+	var name string
+	for u := s.ready.first; u != nil && entries < r.Entries; u = s.ready.first {
+		if u.id.log != log {
+			l := s.c.logOf(u.id.log)
+			if l == nil {
+				s.dropLog(u.id.log)
+				return deliveries
+			}
+			log, name = l.ID, l.Name
+		}
+		most := min(r.Run, r.Entries-entries, len(u.cached))
+		if u.failure.attempts > 0 || u.singleBelow != 0 {
+			most = 1
+		}
+		bytes += receiptCharsMax/2 + len(name)
+		n := 0
+		for ; n < most; n++ {
+			bytes += sizeOf(&u.cached[n])
+			if bytes > pullBytes && entries+n > 0 {
+				break
+			}
+		}
+		if n == 0 {
+			break
+		}
+		entries += n
+		deliveries = append(deliveries, s.leaseRun(u, n, name, r.Lease, t))
+	}
+	s.c.storeSoon()
+	s.c.counts.delivered.Add(float64(entries))
+	return deliveries
+}
+
+func (s *subscription) leaseRun(u *unit, n int, logName string, duration time.Duration, t fragment.Micros) api.Delivery {
+	run := u.cached[:n:n]
+	s.c.serial++
+	u.lease = lease{term: s.c.nonce, serial: s.c.serial, to: run[n-1].LSN + 1, duration: duration}
+	u.due = t + micros(duration)
+	s.touchUnit(u)
+	s.schedule(u)
+	r := receipt{subscription: s.id, epoch: s.epoch, unit: u.id, from: run[0].LSN, attempt: u.failure.attempts + 1, lease: u.lease}
+	return api.Delivery{Receipt: r.encode(), Log: logName, LogID: u.id.log, Attempt: r.attempt, Entries: run}
+}
+
+// takeBack ends the leases of deliveries that no worker has got.
+func (s *subscription) takeBack(deliveries []api.Delivery) {
+	s.locked(func() {
+		for _, d := range deliveries {
+			if r, err := decodeReceipt(d.Receipt); err == nil {
+				s.answer(r, api.Answer{Outcome: api.OutcomeRelease})
+			}
+		}
+	})
+}
