@@ -84,6 +84,13 @@ var cases = []testCase{
 	{name: "prefix: trimmed entries", run: readTrimmedPrefix},
 	{name: "prefix: deleted and expired logs", run: readPrefixOfDeletedLogs},
 
+	{name: "workers: several share a prefix, in order", run: shareAPrefix},
+	{name: "workers: retries and dead letters", run: retryFailures},
+	{name: "workers: a handler that outlasts its lease", run: outlastLease, alone: true},
+	{name: "workers: a shutdown", run: shutDownWorker},
+	{name: "workers: another definition, and a deletion", run: redefineAndDelete},
+	{name: "workers: a node's restart", run: workThroughRestart, alone: true},
+
 	{name: "snapshots: save, restore and trim", run: saveAndRestore},
 	{name: "snapshots: a fenced writer", run: saveAsFencedWriter},
 	{name: "snapshots: broken transfers", run: breakTransfers},

@@ -74,6 +74,10 @@ func (c *goCall) flood() (fields, error) {
 }
 
 func (c *goCall) ended() (fields, error) {
+	if c.worker != nil {
+		<-c.worker.ended
+		return nil, c.worker.err
+	}
 	<-c.writer.Done()
 	return nil, c.writer.Err()
 }

@@ -26,7 +26,7 @@ type goDriver struct {
 	objects map[object]goObject
 }
 
-// goObject is a client, a log, a writer or a reader, with all that it was opened from.
+// goObject is a client, a log, a writer, a reader or a worker, with all that it was opened from.
 type goObject struct {
 	// timeout bounds each call. Go has contexts where the libraries have an option.
 	timeout time.Duration
@@ -35,6 +35,8 @@ type goObject struct {
 	writer  *wpd.Writer
 	reader  *goReader
 	prefix  *goPrefixReader
+	jobs    *goJobs
+	worker  *goWorker
 }
 
 // goCall is a request with the objects that it names.
@@ -79,6 +81,10 @@ var goOperations = map[string]func(*goCall) (fields, error){
 	"ended":          (*goCall).ended,
 	"next":           (*goCall).next,
 	"nextPage":       (*goCall).nextPage,
+	"work":           (*goCall).work,
+	"jobs":           (*goCall).listJobs,
+	"stop":           (*goCall).stopWorker,
+	"proceed":        (*goCall).proceed,
 	"close":          (*goCall).close,
 }
 

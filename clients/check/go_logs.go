@@ -41,6 +41,7 @@ func (c *goCall) connect() (fields, error) {
 	if c.client, err = wpd.Dial(c.ctx, strings.Join(list, ","), options...); err != nil {
 		return nil, err
 	}
+	c.jobs = new(goJobs)
 	c.keep()
 	return nil, nil
 }

@@ -74,6 +74,13 @@ type goRequest struct {
 	Reader       object
 	Hold         *bool
 
+	Log         string
+	Concurrency int
+	Order       string
+	MaxAttempts int
+	DeadLetters string
+	LeaseMs     int64
+
 	Chunks  [][]byte
 	Headers headerList
 	Fail    bool

@@ -14,7 +14,7 @@ import (
 // fields is a request, or a part of one.
 type fields map[string]any
 
-// object is the name under which the driver keeps a client, a log, a writer or a reader.
+// object is the name under which the driver keeps a client, a log, a writer, a reader or a worker.
 type object string
 
 // decimal is an LSN, an id or a term as the protocol has it.
@@ -41,6 +41,7 @@ type reply struct {
 	LSN      wpd.LSN `json:",string"`
 	Cursors  []cursor
 	URL      string
+	Jobs     []job
 
 	CaughtUpAfter []int
 
@@ -149,6 +150,12 @@ type entry struct {
 	Tombstone bool
 	Log       string
 	LogID     wpd.LogID `json:",string"`
+}
+
+// job is a call of a worker's handler.
+type job struct {
+	entry
+	Attempt int
 }
 
 // header is a header as the protocol has it.
