@@ -1,10 +1,13 @@
 package examples_test
 
 import (
+	"context"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,16 +52,21 @@ func TestReadmeCurl(t *testing.T) {
 	require.Contains(t, string(out), "event: data\ndata:[{\"id\":1}]\n")
 }
 
-// TestPrimaryWithCurl runs the recipe of the manual.
-func TestPrimaryWithCurl(t *testing.T) {
-	url := serveHTTP(t)
+// recipe returns the first script in a section of the manual's page on HTTP, for the node at url.
+func recipe(t *testing.T, heading, url string) string {
 	page, err := os.ReadFile("../docs/use/http.md")
 	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## A primary\n")
+	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	_, script, _ := strings.Cut(section, "```sh\n")
 	script, _, found := strings.Cut(script, "```")
 	require.True(t, found)
-	script = strings.ReplaceAll(script, "http://127.0.0.1:7073", url) + `
+	return strings.ReplaceAll(script, "http://127.0.0.1:7073", url)
+}
+
+// TestPrimaryWithCurl runs the recipe of the manual.
+func TestPrimaryWithCurl(t *testing.T) {
+	url := serveHTTP(t)
+	script := recipe(t, "A primary", url) + `
 		curl -fsS $v1/stream/wal
 		curl -fsS -X POST "$v1/writer/wal?term=8"
 		curl -sS -o /dev/null -w ' %{http_code} %header{wpd-fenced}' -H "Wpd-Writer: $writer" $v1/writer/wal`
@@ -71,4 +79,27 @@ func TestPrimaryWithCurl(t *testing.T) {
 	out, err = exec.CommandContext(t.Context(), "sh", "-e", "-c", script).CombinedOutput()
 	require.Error(t, err, "%s", out)
 	require.Contains(t, string(out), "error: 410")
+}
+
+// TestWorkerWithCurl runs the manual's loop with a handler that fails once.
+func TestWorkerWithCurl(t *testing.T) {
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip("jq is not installed")
+	}
+	url := serveHTTP(t)
+	dir := t.TempDir()
+	handler := "#!/bin/sh\n[ -e failed ] || { touch failed; exit 1; }\njq -j .data >>handled\n"
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "handle.sh"), []byte(handler), 0o700))
+	// The loop never ends by itself. Here it does once the last job is answered.
+	loop := strings.Replace(recipe(t, "Subscriptions", url), "while true;", "until grep -qs last handled;", 1)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	worker := exec.CommandContext(ctx, "sh", "-e", "-c", `
+		curl -fsS -X PUT -H 'Content-Type: application/json' -d '["a\\b $HOME", "last"]' `+url+"/v1/stream/job/1\n"+loop+`
+		curl -fsS "$s?prefix=job/" | jq -j '.backlog, .stuck'
+		cat handled`)
+	worker.Dir = dir
+	out, err := worker.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Equal(t, `00"a\\b $HOME""last"`, string(out))
 }

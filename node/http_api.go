@@ -68,6 +68,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	front := httpapi.New(n.draining, mux, config)
 	front.HandleTransfers(n.transfers, n.router)
 	front.HandleCursors(func() logservice.Cursors { return n.cursors })
+	front.HandleSubscriptions(func() logservice.Subscriptions { return n.subscriptions })
 	front.HandleLogs(n.router)
 	front.HandlePrefixes(n.router)
 	front.HandleWriters(n.router)

@@ -162,6 +162,11 @@ func TestOtherConditionsAreRefused(t *testing.T) {
 		"POST /v1/cursor/c/a":                          none,
 		"PUT /v1/cursor/c/a?offset=now":                none,
 		"DELETE /v1/cursor/c/a":                        none,
+		"POST /v1/subscription/s/pull?log=a":           none,
+		"POST /v1/subscription/s/answer?log=a":         none,
+		"POST /v1/subscription/s/skip?log=a":           none,
+		"PUT /v1/subscription/s?log=a":                 none,
+		"DELETE /v1/subscription/s?log=a":              none,
 		"POST /ui/api/wpd.log.v1.LogService/DeleteLog": none,
 		"PUT /loglevel":                                none,
 	} {

@@ -39,7 +39,7 @@ const (
 	exposedHeaders = "ETag, Location, Retry-After, Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, " +
 		"Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Filter-Counts, Filter-Warnings, Log-Life, Topic-Partitions, Link, " +
 		"Snapshot-Id, Snapshot-Next-Lsn, Snapshot-Metadata, " +
-		"Log-Open-Transaction, Log-Missed-Deletions, Wpd-Writer, Wpd-Fenced"
+		"Log-Open-Transaction, Log-Missed-Deletions, Wpd-Writer, Wpd-Fenced, Subscription-Id, Subscription-Waiting"
 )
 
 // safeHeaders keep a browser from running a response, or embedding it in another site's page.

@@ -42,6 +42,12 @@ func parseCount(query url.Values, key string, least uint64) (uint64, error) {
 	return n, nil
 }
 
+// setNextPage links to the next page of a listing. The link is relative, so that it keeps a proxy's prefix.
+func setNextPage(h http.Header, route string, query url.Values) {
+	next := url.URL{Path: route, RawQuery: query.Encode()}
+	h.Set("Link", "<"+next.String()+`>; rel="next"`)
+}
+
 // acceptsGzip reports whether Accept-Encoding names gzip, with a weight above 0.
 func acceptsGzip(h http.Header) bool {
 	for coding := range strings.SplitSeq(strings.ToLower(strings.Join(h.Values("Accept-Encoding"), ",")), ",") {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
@@ -78,8 +77,7 @@ func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs logservic
 	}
 	if len(found) > limit {
 		query.Set("after", found[limit-1].Name)
-		next := url.URL{Path: "logs", RawQuery: query.Encode()} // relative, so that it keeps a proxy's prefix
-		w.Header().Set("Link", "<"+next.String()+`>; rel="next"`)
+		setNextPage(w.Header(), "logs", query)
 	}
 	_ = newLinesWriter(w, r).write(body.Bytes(), true) // fails only if the client has left
 	return nil

@@ -35,7 +35,7 @@ func NewMetrics() *Metrics {
 		}, []string{"method", "status"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "wpd_http_request_seconds",
-			Help:    "Time from a request's header to its status, by method. Live reads are left out, because they wait for entries.",
+			Help:    "Time from a request's header to its status, by method. Live reads and the pulls of subscriptions are left out, because they wait for entries.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"method"}),
 	}
@@ -101,7 +101,8 @@ func (w *measuredWriter) count(code int) {
 		status = abandoned
 	}
 	w.metrics.requests.WithLabelValues(method, status).Inc()
-	if method != http.MethodGet || !r.URL.Query().Has("live") {
+	waitsForEntries := isPull(r) || method == http.MethodGet && r.URL.Query().Has("live")
+	if !waitsForEntries {
 		w.metrics.seconds.WithLabelValues(method).Observe(time.Since(w.begin).Seconds())
 	}
 }

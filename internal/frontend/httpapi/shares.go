@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// followersFlow stands for the live reads of a token, whatever their logs. It is no log's name.
+// followersFlow stands for the live reads and the pulls of a token, whatever their logs. It is no log's name.
 const followersFlow = "?followers"
 
 // consoleOwner has all requests of the console, whose callers are not known here.
@@ -28,7 +28,7 @@ func (s *Server) claimSlot(w http.ResponseWriter, r *http.Request) error {
 	p := pacerOf(r.Context())
 	p.owner = listenerbudget.Owner{Tenant: auth.From(r.Context()).Tenant(), Flow: r.PathValue("name"), Journal: s.passesBucketLogs(r)}
 	owner := p.owner
-	if isLive(r) {
+	if isLive(r) || isPull(r) {
 		owner.Flow = followersFlow
 	}
 	p.slot.Release()

@@ -191,6 +191,15 @@ var rules = map[string]rule{
 	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Cursor, "name"), // and Trim for a holding cursor
 	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Cursor, "name"), // likewise
 
+	// The service checks Read and Cursor on the source, and Append on the log for dead letters.
+	"POST /v1/subscription/{subscription}/pull":   inHandler.waiting(),
+	"POST /v1/subscription/{subscription}/answer": inHandler,
+	"POST /v1/subscription/{subscription}/skip":   inHandler,
+	"GET /v1/subscription/{subscription}":         inHandler,
+	"PUT /v1/subscription/{subscription}":         inHandler,
+	"DELETE /v1/subscription/{subscription}":      inHandler,
+	"GET /v1/subscriptions":                       inHandler,
+
 	"PUT /v1/snapshot/{name...}":    onLog(Trim, "name"), // the handler checks Append too
 	"GET /v1/snapshot/{name...}":    onLog(Read, "name"),
 	"DELETE /v1/snapshot/{name...}": onLog(Trim, "name"),
