@@ -62,6 +62,10 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.CursorService/ListCursors": unary,
 	"wpd.log.v1.CursorService/GetCursor":   unary,
 
+	"wpd.log.v1.SubscriptionService/ListSubscriptions": unary,
+	"wpd.log.v1.SubscriptionService/GetSubscription":   unary,
+	"wpd.log.v1.SubscriptionService/SkipEntry":         unary,
+
 	"wpd.log.v1.GroupService/GetGroup":   unary,
 	"wpd.log.v1.GroupService/ResetGroup": unary,
 

@@ -196,6 +196,11 @@ export class Cluster {
     await this.send(method, `/v1/stream/${name}`, headers);
   }
 
+  /** Pulls or answers, as a worker does with the HTTP API. */
+  subscription(path: string, query: Record<string, string>): Promise<string> {
+    return this.send("POST", `/v1/subscription/${path}?${new URLSearchParams(query).toString()}`, {});
+  }
+
   async log(name: string): Promise<Log> {
     return (await this.call<{ log: Log }>("wpd.log.v1.LogService/GetLog", { name })).log;
   }

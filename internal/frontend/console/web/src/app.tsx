@@ -17,6 +17,7 @@ import { LogPage } from "./pages/log/page";
 import { LogsPage } from "./pages/logs/page";
 import { OverviewPage } from "./pages/overview/page";
 import { SignIn } from "./pages/sign-in";
+import { SubscriptionPage } from "./pages/subscription/page";
 import { TopicPage } from "./pages/topic/page";
 import { TopicsPage } from "./pages/topics/page";
 import { TrashPage } from "./pages/trash/page";
@@ -87,6 +88,7 @@ function Page({ identity, page, params }: Route & { identity: Identity }) {
   if (page === "consumers") return <ConsumersPage params={params} />;
   if (page === "trash") return <TrashPage params={params} />;
   if (page === "group") return <GroupPage name={params.name ?? ""} params={params} />;
+  if (page === "subscription" && params.name) return <SubscriptionPage name={params.name} params={params} />;
   if (page === "log" && params.name) return <LogPage name={params.name.trim()} params={params} />;
   const needsMetrics = page === "overview" || page === "cluster";
   if (needsMetrics && identity.metrics) return page === "overview" ? <OverviewPage /> : <ClusterPage />;

@@ -9,6 +9,7 @@ const sections = new Map([
   ["log", "logs"],
   ["topic", "topics"],
   ["group", "consumers"],
+  ["subscription", "consumers"],
 ]);
 
 interface Props {

@@ -15,6 +15,7 @@ import { logHref, searchOf, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { GroupsCard } from "./groups-card";
 import { ResetDialog } from "./reset-dialog";
+import { SubscriptionsCard } from "./subscriptions-card";
 import { TransactionsCard } from "./transactions-card";
 
 export function ConsumersPage({ params }: { params: Params }) {
@@ -25,7 +26,7 @@ export function ConsumersPage({ params }: { params: Params }) {
   return (
     <>
       <PageHeader title="Consumers">
-        The cursors of all logs that you may read, and your Kafka groups, the furthest behind first
+        The cursors and subscriptions of all logs that you may read, and your Kafka groups, the furthest behind first
       </PageHeader>
       <div class="card">
         <div class="toolbar" role="search">
@@ -47,6 +48,7 @@ export function ConsumersPage({ params }: { params: Params }) {
         </Loaded>
         <Command text={cli("cursor list")} />
       </div>
+      <SubscriptionsCard params={params} />
       <GroupsCard params={params} />
       <TransactionsCard params={params} />
     </>
