@@ -419,6 +419,14 @@ groups:
           summary: "{{ $labels.instance }} refuses connections because it has too many."
           runbook: docs/operations/monitor.md#wpdconnectionsrefused
 
+      - alert: WpdSubscriptionBehind
+        expr: max by (job, source, subscription) (wpd_subscription_oldest_age_seconds) > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Subscription {{ $labels.subscription }} has an entry that is over an hour old and not done.
+          runbook: docs/operations/monitor.md#wpdsubscriptionbehind
+
       - alert: WpdGroupFallsBehind
         expr: |
           max by (job, group, topic) (wpd_group_lag_records)

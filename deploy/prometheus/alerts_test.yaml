@@ -1056,6 +1056,32 @@ tests:
     alert_rule_test:
       - {alertname: WpdConnectionsRefused, eval_time: 20m, exp_alerts: []}
 
+  - name: WpdSubscriptionBehind fires, also across a takeover
+    interval: 1m
+    input_series:
+      - {series: 'wpd_subscription_oldest_age_seconds{job="wpd", instance="n1", source="job/*", subscription="mailer"}', values: '0+60x70 stale'}
+      - {series: 'wpd_subscription_oldest_age_seconds{job="wpd", instance="n2", source="job/*", subscription="mailer"}', values: '_x71 4260+60x10'}
+      - {series: 'wpd_subscription_oldest_age_seconds{job="wpd", instance="n1", subscription="@42"}', values: '0+60x80'}
+    alert_rule_test:
+      - alertname: WpdSubscriptionBehind
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, source: 'job/*', subscription: mailer}
+            exp_annotations:
+              summary: Subscription mailer has an entry that is over an hour old and not done.
+              runbook: docs/operations/monitor.md#wpdsubscriptionbehind
+          - exp_labels: {severity: warning, job: wpd, subscription: '@42'}
+            exp_annotations:
+              summary: Subscription @42 has an entry that is over an hour old and not done.
+              runbook: docs/operations/monitor.md#wpdsubscriptionbehind
+  - name: WpdSubscriptionBehind ignores a steady backlog, and a short replay of old entries
+    interval: 1m
+    input_series:
+      - {series: 'wpd_subscription_oldest_age_seconds{job="wpd", instance="n1", source="orders", subscription="steady"}', values: '900x80'}
+      - {series: 'wpd_subscription_oldest_age_seconds{job="wpd", instance="n1", source="orders", subscription="replays"}', values: '0x69 90000-8000x10'}
+    alert_rule_test:
+      - {alertname: WpdSubscriptionBehind, eval_time: 80m, exp_alerts: []}
+
   - name: WpdGroupFallsBehind fires
     interval: 1m
     input_series:

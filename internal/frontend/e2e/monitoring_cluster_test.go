@@ -76,6 +76,7 @@ func startCluster(t *testing.T) *monitoredCluster {
 		require.NoError(t, err)
 		c.logs = append(c.logs, log)
 	}
+	c.request(t, 0, http.MethodPut, "/v1/subscription/workers?log=log0&from=earliest", "")
 	status, err := c.Node(0).Node().Status(t.Context())
 	require.NoError(t, err)
 	backup := &adminv1.LastBackup{TimeMicros: time.Now().UnixMicro(), Target: "s3://copy", Incarnation: 1}
