@@ -55,7 +55,8 @@ so that it does not lose what was just restored. wpd gc resume --retention NAME 
 
 --groups and --cursors bring the consumers' positions too. A group that has members, and a
 consumer that has a position in the new log already, are left out; the exit code is then 6,
-also with --dry-run.
+also with --dry-run. --cursors includes the log's subscriptions, but not those of a prefix. Each
+starts at its first entry that was not done, so later ones that were done come again.
 
 This process reads the backup, and needs no more than to read and list it. An encrypted log
 needs the key store and master key of the cluster that was backed up, and gets a new key.
@@ -81,7 +82,7 @@ If the backup has lost entries, the restore stops before them with exit code 7. 
 	f.StringVar(&c.from, "from", "", "the backup: a directory, or file:///path, s3://, gs://, azblob://")
 	f.StringVar(&c.As, "as", "", "the `NAME` that the log or topic gets (default: the one that it had)")
 	f.BoolVar(&c.groups, "groups", false, "also restore the offsets that Kafka groups had in it")
-	f.BoolVar(&c.Cursors, "cursors", false, "also restore its cursors")
+	f.BoolVar(&c.Cursors, "cursors", false, "also restore its cursors and subscriptions")
 	f.BoolVar(&c.pauseRetention, "pause-retention", true, "hold the restored entries; with =false, retention and cleaning remove them as usual")
 	f.BoolVar(&c.SkipLost, "skip-lost", false, "go on without the entries and snapshots that the backup has lost")
 	f.BoolVar(&c.DryRun, "dry-run", false, "say what would be restored, and change nothing")

@@ -53,6 +53,7 @@ func fields(ink output.Ink, r *restore.Report) (all [][2]string) {
 	add(len(r.Holds) > 0, "holds", strings.Join(r.Holds, ", "))
 	add(len(r.Groups) > 0, "groups", quoted(r.Groups))
 	add(r.Cursors > 0, "cursors", output.Count(r.Cursors))
+	add(r.Subscriptions > 0, "subscriptions", output.Count(r.Subscriptions))
 	add(r.OpenTransactions > 0, "aborted", output.Plural(r.OpenTransactions, "transaction")+" that had not ended when the backup was made")
 	for _, l := range r.LeftOut {
 		add(true, "left out", ink.Red(fmt.Sprintf("%s %q of %s: %s", l.Kind, l.Name, l.Log, l.Reason)))

@@ -26,11 +26,12 @@ type Groups interface {
 	ResetGroup(context.Context, *logv1.ResetGroupRequest) (*logv1.ResetGroupResponse, error)
 }
 
-// bringPositions gives the groups and cursors that were asked for their positions in the backup. It changes no position
+// bringPositions gives the consumers that were asked for their positions in the backup. It changes no position
 // that the cluster has. It comes after the entries, so that no consumer finds its position beyond the tail.
 func (r *restore) bringPositions(ctx context.Context) error {
 	r.report.Groups = []string{}
 	r.report.Cursors = 0
+	r.report.Subscriptions = 0
 	r.report.LeftOut = []LeftOut{}
 	partitionOf := make(map[fragment.LogID]int, len(r.logs))
 	for p, l := range r.logs {
@@ -41,13 +42,16 @@ func (r *restore) bringPositions(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.Cursors {
-		return r.bringCursors(ctx, partitionOf)
+	if !r.Cursors {
+		return nil
 	}
-	return nil
+	if err := r.bringCursors(ctx, partitionOf); err != nil {
+		return err
+	}
+	return r.bringSubscriptions(ctx, partitionOf)
 }
 
-// noteUnasked names the groups and cursors that have positions in the backup, and that the restore was not asked to
+// noteUnasked names the consumers that have positions in the backup, and that the restore was not asked to
 // bring. The restore needs nothing else of their tables, so it goes on if they cannot be read.
 func (r *restore) noteUnasked(ctx context.Context) {
 	restored := make(map[fragment.LogID]bool, len(r.logs))
@@ -56,7 +60,7 @@ func (r *restore) noteUnasked(ctx context.Context) {
 	}
 	strict := *r
 	strict.SkipLost = false // or the report would count a loss in a table
-	note := func(kind string, read func(found func(log fragment.LogID, name string)) error) {
+	note := func(kind, flag string, read func(found func(log fragment.LogID, name string)) error) {
 		names := make(map[string]bool)
 		err := read(func(log fragment.LogID, name string) {
 			if restored[log] {
@@ -65,14 +69,14 @@ func (r *restore) noteUnasked(ctx context.Context) {
 		})
 		switch {
 		case err != nil:
-			r.note("the backup may have %s of %s, which are left out without --%[1]s; it cannot tell: %[3]v", kind, r.origin.name, err)
+			r.note("the backup may have %s of %s, which are left out without --%s; it cannot tell: %v", kind, r.origin.name, flag, err)
 		case len(names) > 0:
-			r.note("the backup has %s of %s, which are left out: %s; to get them, run the same command with --%[1]s",
-				kind, r.origin.name, someOf(slices.Sorted(maps.Keys(names))))
+			r.note("the backup has %s of %s, which are left out: %s; to get them, run the same command with --%s",
+				kind, r.origin.name, someOf(slices.Sorted(maps.Keys(names))), flag)
 		}
 	}
 	if r.Groups == nil {
-		note("groups", func(found func(fragment.LogID, string)) error {
+		note("groups", "groups", func(found func(fragment.LogID, string)) error {
 			if err := strict.loadDecisions(ctx); err != nil {
 				return err
 			}
@@ -84,8 +88,11 @@ func (r *restore) noteUnasked(ctx context.Context) {
 		})
 	}
 	if !r.Cursors {
-		note("cursors", func(found func(fragment.LogID, string)) error {
+		note("cursors", "cursors", func(found func(fragment.LogID, string)) error {
 			return cursors.BackedUp(ctx, tables{&strict, "cursors"}, func(log fragment.LogID, c api.Cursor) { found(log, c.Name) })
+		})
+		note("subscriptions", "cursors", func(found func(fragment.LogID, string)) error {
+			return strict.eachSubscription(ctx, func(log fragment.LogID, s subscription) { found(log, s.name) })
 		})
 	}
 }
@@ -195,8 +202,36 @@ func offsetsIn(g *logv1.Group, topic string) groupOffsets {
 	return offsets
 }
 
+// consumer is a cursor or a subscription of one partition.
+type consumer struct {
+	name  string
+	bring func(context.Context) error
+}
+
+// bringConsumers brings consumers of one kind, which are given by partition. It returns how many were not left out.
+func (r *restore) bringConsumers(ctx context.Context, kind string, all [][]consumer) (brought int, _ error) {
+	left := make([][]LeftOut, len(r.logs))
+	err := r.eachPartition(ctx, func(ctx context.Context, p int) error {
+		slices.SortFunc(all[p], func(a, b consumer) int { return strings.Compare(a.name, b.name) })
+		for _, c := range all[p] {
+			err := retries.Import.Call(ctx, func() error { return c.bring(ctx) })
+			if reason := reasonOf(err); reason != "" {
+				left[p] = append(left[p], LeftOut{Kind: kind, Name: c.name, Log: r.targetName(p), Reason: reason})
+			} else if err != nil {
+				return fmt.Errorf("restore %s %q of %s: %w", kind, c.name, r.targetName(p), err)
+			}
+		}
+		return nil
+	})
+	for p := range all {
+		brought += len(all[p]) - len(left[p])
+		r.report.LeftOut = append(r.report.LeftOut, left[p]...)
+	}
+	return brought, err
+}
+
 func (r *restore) bringCursors(ctx context.Context, partitionOf map[fragment.LogID]int) error {
-	all := make([][]api.Cursor, len(r.logs))
+	all := make([][]consumer, len(r.logs))
 	err := cursors.BackedUp(ctx, tables{r, "cursors"}, func(log fragment.LogID, c api.Cursor) {
 		p, restored := partitionOf[log]
 		if !restored {
@@ -206,28 +241,12 @@ func (r *restore) bringCursors(ctx context.Context, partitionOf map[fragment.Log
 			c.Next = end
 			r.noteLowered("cursor", c.Name)
 		}
-		all[p] = append(all[p], c)
+		all[p] = append(all[p], consumer{c.Name, func(ctx context.Context) error { return r.bringCursor(ctx, p, c) }})
 	})
 	if err != nil {
 		return err
 	}
-	left := make([][]LeftOut, len(r.logs))
-	err = r.eachPartition(ctx, func(ctx context.Context, p int) error {
-		slices.SortFunc(all[p], func(a, b api.Cursor) int { return strings.Compare(a.Name, b.Name) })
-		for _, c := range all[p] {
-			err := retries.Import.Call(ctx, func() error { return r.bringCursor(ctx, p, c) })
-			if reason := reasonOf(err); reason != "" {
-				left[p] = append(left[p], LeftOut{Kind: "cursor", Name: c.Name, Log: r.targetName(p), Reason: reason})
-			} else if err != nil {
-				return fmt.Errorf("restore cursor %q of %s: %w", c.Name, r.targetName(p), err)
-			}
-		}
-		return nil
-	})
-	for p := range all {
-		r.report.Cursors += len(all[p]) - len(left[p])
-		r.report.LeftOut = append(r.report.LeftOut, left[p]...)
-	}
+	r.report.Cursors, err = r.bringConsumers(ctx, "cursor", all)
 	return err
 }
 

@@ -33,9 +33,11 @@ type Report struct {
 	// OpenTransactions counts the transactions whose entries are left out, because the backup has no commit of them.
 	OpenTransactions int `json:"open_transactions"`
 
-	Groups  []string  `json:"groups"`  // that have their offsets
-	Cursors int       `json:"cursors"` // that have their positions
-	LeftOut []LeftOut `json:"left_out"`
+	Groups  []string `json:"groups"`  // that have their offsets
+	Cursors int      `json:"cursors"` // that have their positions
+	// Subscriptions counts those that start at their first entry that was not done.
+	Subscriptions int       `json:"subscriptions"`
+	LeftOut       []LeftOut `json:"left_out"`
 
 	// Lost has up to lossesMax of the ranges and snapshots that this call has skipped, and LostTotal counts all.
 	Lost      []Loss `json:"lost"`
@@ -67,7 +69,7 @@ func (m Missing) String() string {
 
 // LeftOut is a consumer that did not get its position from the backup.
 type LeftOut struct {
-	Kind   string `json:"kind"` // "group" or "cursor"
+	Kind   string `json:"kind"` // "group", "cursor" or "subscription"
 	Name   string `json:"name"`
 	Log    string `json:"log"`
 	Reason string `json:"reason"`

@@ -41,7 +41,7 @@ type Config struct {
 	Client *wpd.Client
 	// Groups, unless nil, gets the offsets that the backup's consumer groups have in the topic.
 	Groups Groups
-	// Cursors brings the cursors of the logs.
+	// Cursors brings the cursors and subscriptions of the logs. The subscription of a prefix belongs to no log.
 	Cursors bool
 	// NoPause lets retention and cleaning work on the log once it is complete. Otherwise a log that has either keeps api.RecoveryHold.
 	NoPause bool

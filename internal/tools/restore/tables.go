@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/wal/txn"
 )
 
-// tables implements positions.Offline. It reads the backup's internal logs of transactions, groups or cursors.
+// tables implements positions.Offline. It reads the backup's internal logs of transactions, groups, cursors or subscriptions.
 type tables struct {
 	*restore
 	of string // what the tables hold
