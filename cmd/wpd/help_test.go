@@ -45,18 +45,24 @@ func TestCompletion(t *testing.T) {
 		for _, name := range []string{"orders", "orders/new", "photos"} {
 			w.OK("log", "create", name)
 		}
+		w.OK("subscription", "reset", "orders", "billing", "earliest")
+		w.OK("subscription", "reset", "--prefix", "orders", "audit", "earliest")
 		for args, want := range map[string][]string{
-			"log show ":                  {"orders", "orders/new", "photos"},
-			"log show ord":               {"orders", "orders/new"},
-			"read orders/":               {"orders/new"},
-			"append p":                   {"photos"},
-			"tail nosuch":                nil,
-			"log show orders ":           nil,
-			"log create ":                nil,
-			"read photos --format ":      entryformat.ForRead,
-			"append photos --format l":   {"lines", "length"},
-			"log list -o ":               {"table", "json", "yaml"},
-			"append photos --compress s": {"s2"},
+			"subscription show ph":                {"photos"},
+			"subscription show orders ":           {"billing"},
+			"subscription skip --prefix orders ":  {"audit"},
+			"subscription delete orders billing ": nil,
+			"log show ":                           {"orders", "orders/new", "photos"},
+			"log show ord":                        {"orders", "orders/new"},
+			"read orders/":                        {"orders/new"},
+			"append p":                            {"photos"},
+			"tail nosuch":                         nil,
+			"log show orders ":                    nil,
+			"log create ":                         nil,
+			"read photos --format ":               entryformat.ForRead,
+			"append photos --format l":            {"lines", "length"},
+			"log list -o ":                        {"table", "json", "yaml"},
+			"append photos --compress s":          {"s2"},
 		} {
 			words := strings.Split(args, " ")
 			last := len(words) - 1

@@ -130,3 +130,35 @@ func TestAnUnfinishedRestoreIsSeenAndCanBeDeleted(t *testing.T) {
 		w.Fails(exit.Conflict, "topic", "delete", "t2", "--yes")
 	})
 }
+
+func TestRestoreBringsSubscriptions(t *testing.T) {
+	clitest.OnFakeTime(t, func(t *testing.T, base *clitest.World) {
+		copied := filepath.Join(t.TempDir(), "copy")
+		original, w := base.NewServer(), base.NewServer()
+		original.AppendNumbers("orders", 1, 2)
+		original.OK("log", "create", "dead")
+		original.OK("read", "orders", "--subscription", "billing", "--order", "log")
+		original.AppendNumbers("orders", 3, 3)
+		original.OK("subscription", "reset", "orders", "limited", "5", "--max-attempts", "3", "--dead-letters", "dead")
+		original.OK("subscription", "reset", "--prefix", "ord", "wide", "earliest")
+		original.OK("backup", "--to", copied)
+
+		code, stdout, _ := w.Run("restore", "orders", "--from", copied, "--cursors", "--dry-run")
+		require.Equal(t, exit.Unknown, code)
+		require.Contains(t, stdout, `subscription "limited" of orders: the log dead for its dead letters is missing`)
+		require.Contains(t, w.OK("restore", "orders", "--from", copied), `subscriptions of orders, which are left out: "billing"`)
+		require.Equal(t, "[]\n", w.OK("subscription", "list", "-o", "json"))
+
+		w.OK("log", "create", "dead")
+		for range 2 { // the second finds them in place
+			require.Equal(t, 2, clitest.ObjectOf[restore.Report](w, "restore", "orders", "--from", copied, "--cursors").Subscriptions)
+		}
+		require.Contains(t, w.OK("subscription", "show", "orders", "limited"), "at most 3, then to log dead")
+		require.Equal(t, "3\n4\n5\n", w.OK("read", "orders", "--subscription", "billing", "--order", "log"))
+
+		code, stdout, _ = w.Run("restore", "orders", "--from", copied, "--cursors")
+		require.Equal(t, exit.Unknown, code)
+		require.Contains(t, stdout, `subscription "billing" of orders: it exists already`)
+		require.Empty(t, w.OK("read", "orders", "--subscription", "billing"), "it was not moved back")
+	})
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/securitycmd"
 	"github.com/wpd-io/wpd/internal/cli/servecmd"
 	"github.com/wpd-io/wpd/internal/cli/statuscmd"
+	"github.com/wpd-io/wpd/internal/cli/subscriptioncmd"
 	"github.com/wpd-io/wpd/internal/cli/topiccmd"
 	"github.com/wpd-io/wpd/internal/cli/verifycmd"
 	_ "github.com/wpd-io/wpd/internal/security/keys/services" // for --master-key-url
@@ -80,6 +81,7 @@ Exit codes:
 		readcmd.NewCommand(),
 		readcmd.NewTailCommand(),
 		logcmd.NewCursorCommand(),
+		subscriptioncmd.NewCommand(),
 		topiccmd.NewCommand(),
 		topiccmd.NewGroupCommand(),
 		topiccmd.NewTransactionCommand(),

@@ -87,10 +87,10 @@ func ParseLSNOrTime(flag, s string, now time.Time) (Place, error) {
 	}
 }
 
-// LSNIn returns the LSN of what ParseLSNOrTime has read. A time stands for the first entry left
+// LSNIn returns the LSN of a place other than earliest and tail. A time stands for the first entry left
 // that was appended then or later, or for the tail.
 func (p Place) LSNIn(ctx context.Context, log *wpd.Log) (wpd.LSN, error) {
-	if p.Kind != PlaceTime {
+	if p.Kind != PlaceTime && p.Kind != PlaceLast {
 		return wpd.LSN(p.N), nil
 	}
 	r, err := log.Reader(ctx, p.Position(), wpd.Linearizable(), wpd.AllowIncomplete())

@@ -25,7 +25,7 @@ func newRestoreCommand() *cobra.Command {
 		Short: "Bring back a log or topic",
 		Long: `Bring back a log or topic as it was before a change: with its entries at their LSNs and times,
 also those that were appended since, with its producers,
-its earlier settings, and the offsets of its groups and cursors. No entry is copied. The
+its earlier settings, and its groups, cursors and subscriptions. No entry is copied. The
 item leaves the trash. If the name has several items, the newest is restored, or the one of --id.
 
 A restore never overwrites. After a trim or a change of settings the name is still in use,

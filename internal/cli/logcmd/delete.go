@@ -100,6 +100,7 @@ func trimLog(ctx context.Context, cmd *cobra.Command, c *wpd.Client, a *client.A
 	}
 	request := &logv1.TrimLogRequest{LogId: uint64(info.ID), BeforeLsn: uint64(lsn), KeepInTrash: true}
 	preview := warn.Ask(ctx, cmd, a, warn.Target{Name: info.Name}, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_TrimLog{TrimLog: request}})
+	preview.AddSubscriptions(ctx, c, cmp.Or(preview.FirstLSN(), lsn), info.Tail)
 	count, where := describeTrim(info, lsn, cmp.Or(preview.FirstLSN(), lsn))
 	what := "this drops " + preview.Amount(count) + where
 	if warn.DryRun(cmd) {
@@ -200,6 +201,7 @@ under another key. The command names such keys, and does not destroy them.`,
 		}
 		request := &logv1.DeleteLogRequest{LogId: uint64(info.ID), Erase: *erase}
 		preview := warn.Ask(ctx, cmd, a, warn.Target{Name: info.Name}, &logv1.PreviewChangeRequest{Change: &logv1.PreviewChangeRequest_DeleteLog{DeleteLog: request}})
+		preview.AddSubscriptions(ctx, c, info.Tail, info.Tail)
 		content := preview.Amount(output.Entries(jsonlines.EntryCount(info)))
 		if n := len(info.Snapshots); n > 0 {
 			content += " and " + output.Plural(n, "snapshot")

@@ -1,8 +1,10 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -51,6 +53,31 @@ func CompleteTrash(cmd *cobra.Command, args []string, prefix string) ([]string, 
 			}
 			if !slices.Contains(names, item.Name) {
 				names = append(names, item.Name)
+			}
+		}
+		return names
+	}), cobra.ShellCompDirectiveNoFileComp
+}
+
+// CompleteSubscription completes the arguments LOG NAME, or NAME after --prefix, by what a server has.
+func CompleteSubscription(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	prefix, _ := cmd.Flags().GetString("prefix") // the command has that flag
+	var log string
+	switch {
+	case prefix == "" && len(args) == 0:
+		return CompleteLogs(cmd, args, typed)
+	case prefix == "" && len(args) == 1:
+		log = args[0]
+	case len(args) > 0:
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return askServer(cmd, func(ctx context.Context, c *wpd.Client) (names []string) {
+		for s, err := range c.Subscriptions(ctx, cmp.Or(prefix, log)) {
+			if err != nil || len(names) == completeMax {
+				break
+			}
+			if s.Ref.Log == log && s.Ref.Prefix == prefix && strings.HasPrefix(s.Ref.Name, typed) {
+				names = append(names, s.Ref.Name)
 			}
 		}
 		return names

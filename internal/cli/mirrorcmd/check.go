@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -65,24 +63,16 @@ func countProblems(r *check.Report) (n int) {
 	return n
 }
 
-// oneLine quotes text from the source if it could end a line or control the terminal.
-func oneLine(text string) string {
-	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
-		return strconv.Quote(text)
-	}
-	return text
-}
-
 func printCheck(w io.Writer, r *check.Report) error {
 	var out strings.Builder
-	comment := func(text string) { out.WriteString("# " + oneLine(text) + "\n") }
+	comment := func(text string) { out.WriteString("# " + output.OneLine(text) + "\n") }
 	problems := countProblems(r)
 	comment(fmt.Sprintf("%s with %s, and %s: %s, %s", output.Plural(r.Topics, "topic"), output.Plural(r.Partitions, "partition"),
 		output.Plural(r.Groups, "group"), output.Plural(problems, "problem"), output.Plural(len(r.Findings)-problems, "warning")))
 	for _, level := range []string{"problem", "warning"} {
 		for _, f := range r.Findings {
 			if f.Blocks == (level == "problem") {
-				comment(fmt.Sprintf("%s: %s: %s", level, strings.TrimSpace(f.Kind+" "+oneLine(f.Name)), f.Text))
+				comment(fmt.Sprintf("%s: %s: %s", level, strings.TrimSpace(f.Kind+" "+output.OneLine(f.Name)), f.Text))
 			}
 		}
 	}

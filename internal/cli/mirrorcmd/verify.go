@@ -89,14 +89,14 @@ func printVerify(w io.Writer, ink output.Ink, r *verify.Report) error {
 	var details strings.Builder
 	add := func(kind, unit string, items []*verify.Item) {
 		for _, item := range items {
-			name := kind + " " + oneLine(item.Name)
+			name := kind + " " + output.OneLine(item.Name)
 			rows = append(rows, []string{name, output.Count(item.Partitions), output.Plural(int(item.Equal), unit), item.Result.String()})
 			for _, f := range item.Findings[:min(len(item.Findings), findingsShown)] {
 				where := name
 				if f.Partition != nil {
 					where += fmt.Sprintf(", partition %d", *f.Partition)
 				}
-				fmt.Fprintf(&details, "%s: %s\n", where, oneLine(f.Text))
+				fmt.Fprintf(&details, "%s: %s\n", where, output.OneLine(f.Text))
 			}
 			if more := len(item.Findings) - findingsShown; more > 0 {
 				fmt.Fprintf(&details, "%s: %d more, which -o json lists\n", name, more)

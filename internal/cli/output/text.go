@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // Count is a number with commas: 1,234,567.
@@ -80,6 +81,14 @@ func Round(v float64) float64 { return math.Round(v*1000) / 1000 }
 func OneOf(values []string) string {
 	last := len(values) - 1
 	return strings.Join(values[:last], ", ") + " or " + values[last]
+}
+
+// OneLine quotes foreign text if it could end a line or control the terminal.
+func OneLine(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }) {
+		return strconv.Quote(text)
+	}
+	return text
 }
 
 // Entries is "1 entry" or "2 entries".

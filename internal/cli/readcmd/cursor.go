@@ -305,7 +305,7 @@ func (c *cursorRead) advise(err error) error {
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
 	case errs.Has[*wpd.FencedError](err):
-		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own")
+		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own, or let them share the entries with wpd read --subscription")
 	case code == exit.Unknown:
 		return exit.Advise(err, "the same command goes on at the cursor; the last entries may come again")
 	case code == exit.Unavailable && c.out.count > 0:

@@ -39,7 +39,7 @@ func (c *cursorFlags) check(cmd *cobra.Command) error {
 	case f.Changed("cursor") && c.Name == "":
 		return errors.New("--cursor is empty; want the name of a cursor")
 	case f.Changed("exec") && (c.Exec == "" || c.Name == ""):
-		return errors.New("--exec needs a command, and --cursor")
+		return errors.New("--exec needs a command, and --cursor or wpd read --subscription")
 	case f.Changed("batch") && (c.Batch == 0 || c.Exec == ""):
 		return errors.New("--batch needs a number from 1, and --exec")
 	case c.SkipLost && c.Name == "":

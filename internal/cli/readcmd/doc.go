@@ -7,6 +7,9 @@
 // a topic at a node (topic_run.go), the logs under a prefix (prefix_run.go), and partitions in a bucket, where a log is a
 // topic with one partition (bucket.go). A cursor adds a commit step to the first (cursor.go).
 //
+// A worker of a subscription (worker.go) is no such read: Subscription.Work passes it one entry at a time, for stdout or
+// for a command (worker_command.go).
+//
 // A read also checks whether its result is complete: for an end in the cleaned part (bound.go), for
 // expired tombstones (strict.go, and deletions.go for a bucket), and for open transactions (strict.go).
 package readcmd

@@ -32,7 +32,7 @@ formats warn of both on stderr, and JSON has them in the position line.
 
 `
 
-const ownPosition = "a prefix has no cursors; store the position that the command prints, and give it as --from"
+const ownPosition = "a prefix has no cursors; use --subscription, or store the position that the command prints, and give it as --from"
 
 // notWithPrefix has the flags that only the read of one log can honour, with what to do instead.
 var notWithPrefix = []struct{ flag, why string }{

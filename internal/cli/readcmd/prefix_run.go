@@ -205,14 +205,7 @@ func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, of *wpd.P
 	out := p.out
 	out.values.log = e.Log
 	out.values.begun = false
-	var log *wpd.Log
-	err := out.outlastOutage(ctx, func() (err error) {
-		log, err = p.client.Log(ctx, e.Log)
-		return err
-	})
-	if err == nil && log.ID() != e.LogID { // the name belongs to a newer log
-		err = wpd.ErrDeleted
-	}
+	log, err := out.openLog(ctx, p.client, e.Log, e.LogID)
 	if err == nil {
 		out.takeValuesFrom(ctx, log)
 		err = write()

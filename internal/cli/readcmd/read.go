@@ -31,6 +31,7 @@ type readCommand struct {
 	separator            entryformat.Separator
 	cursor               cursorFlags
 	filter               filterFlags
+	subscription         subscriptionFlags
 }
 
 const readFormatsLong = `Formats:
@@ -82,7 +83,7 @@ return entries that were removed since. It returns what is uploaded, and warns i
 journals may have more. A lost object makes it fail, and so does an open transaction,
 except in a backup.
 
-` + readPrefixLong + readFilterLong + readCursorLong + readFormatsLong,
+` + readPrefixLong + readFilterLong + readCursorLong + readSubscriptionLong + readFormatsLong,
 		Example: `  wpd read orders
   wpd read orders --from -100 --format json | jq .data
   wpd read orders --backward --limit 50 --format json
@@ -92,10 +93,17 @@ except in a backup.
   wpd read orders --from -1h --where 'text.contains("refund")' --count
   wpd read orders --cursor billing --follow --exec ./bill.sh
   wpd read --prefix account/ --follow -o json
+  wpd read --prefix job/ --subscription workers --follow --exec ./handle.sh --concurrency 4
   wpd read --bucket file:///var/lib/wpd/objects orders`,
 		Args:              logOrPrefix,
 		ValidArgsFunction: lookup.CompleteLogs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := c.subscription.check(cmd); err != nil {
+				return exit.UsageError(cmd, err)
+			}
+			if c.subscription.name != "" {
+				return c.runWorker(cmd)
+			}
 			if cmd.Flags().Changed("prefix") {
 				return c.runPrefix(cmd)
 			}
@@ -103,6 +111,7 @@ except in a backup.
 		},
 	}
 	c.addFlags(cmd)
+	c.subscription.add(cmd)
 	connect.AddBucketAtFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m; with --prefix: earliest, tail or a position")

@@ -66,6 +66,18 @@ func (o *readOutput) takeValuesFrom(ctx context.Context, log *wpd.Log) {
 	}
 }
 
+// openLog returns the log of a large value, in a read that has several logs.
+func (o *readOutput) openLog(ctx context.Context, client *wpd.Client, name string, id wpd.LogID) (log *wpd.Log, _ error) {
+	err := o.outlastOutage(ctx, func() (err error) {
+		log, err = client.Log(ctx, name)
+		return err
+	})
+	if err == nil && log.ID() != id { // the name belongs to a newer log
+		return nil, wpd.ErrDeleted
+	}
+	return log, err
+}
+
 // outlastOutage repeats f while the server is away, if the read follows.
 func (o *readOutput) outlastOutage(ctx context.Context, f func() error) error {
 	for {

@@ -44,7 +44,7 @@ type purgedItem struct {
 }
 
 type unreadBy struct {
-	Kind    string  `json:"kind"` // group or cursor
+	Kind    string  `json:"kind"` // group, cursor or subscription
 	Name    string  `json:"name"`
 	Entries *uint64 `json:"entries"` // null: unknown
 	AtMost  bool    `json:"at_most"`
@@ -75,6 +75,10 @@ func (p *Preview) Report() Report {
 	for _, u := range a.GetUnread() {
 		kind, name := consumerOf(u)
 		r.Unread = append(r.Unread, unreadBy{Kind: kind, Name: name, Entries: u.Entries, AtMost: u.GetAtMost()})
+	}
+	r.Unread = append(r.Unread, p.subscriptions...)
+	if r.UnreadUnknown == "" && p.subscriptionsErr != nil {
+		r.UnreadUnknown = "the subscriptions: " + p.subscriptionsErr.Error()
 	}
 	if h := a.GetTightening().GetHold(); h != nil {
 		r.Hold = &hold{Log: a.GetTightening().GetHoldLog(), Name: h.GetName(), FromLSN: h.GetFromLsn()}

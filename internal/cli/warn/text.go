@@ -141,7 +141,7 @@ func (p *Preview) details() (lines []string) {
 	} else if lsn != 0 {
 		lines = append(lines, fmt.Sprintf("the entries before LSN %d are shared with the source of a fork, have another key or none, and are not erased", lsn))
 	}
-	return slices.Concat(lines, p.Unerased().Lines(), p.unreadLines(), p.trashLines())
+	return slices.Concat(lines, p.Unerased().Lines(), p.unreadLines(), p.subscriptionLines(), p.trashLines())
 }
 
 // trashLines say what the trash would lose.

@@ -56,6 +56,9 @@ type Preview struct {
 	request *logv1.PreviewChangeRequest
 	answer  *logv1.PreviewChangeResponse // nil after a failure
 	failure error                        // of the preview itself
+
+	subscriptions    []unreadBy // that are behind
+	subscriptionsErr error      // why some may be missing
 }
 
 // Ask gets the preview of a request.
