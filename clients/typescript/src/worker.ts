@@ -14,8 +14,8 @@ import { checkMaxValueBytes, readValue } from "./values.js";
 
 /** The worker holds this much work for each slot, in two runs, so that it can pull one while it handles the other. */
 const aheadMs = 200;
-/** One fast entry says little about the next, so the number of entries that are held grows by this factor at most. */
-const growthMax = 4;
+/** One short delivery says little about the next, so it changes the number of entries to hold by this factor at most. */
+const stepMax = 4;
 /** Entries that have waited so long behind slow ones are given back, for other workers. */
 const staleMs = 1000;
 const pullEntriesMax = 4096;
@@ -199,7 +199,7 @@ export class Worker {
     } catch (thrown) {
       return this.#retry(lease, thrown);
     } finally {
-      if (begun > 0) this.#adapt((performance.now() - startedAt) / begun);
+      if (begun > 0) this.#adapt(begun, performance.now() - startedAt);
     }
   }
 
@@ -219,9 +219,11 @@ export class Worker {
     return { outcome: wire.Outcome.OUTCOME_RETRY, nextLsn: lease.nextLsn, delayMicros, error: shortText(thrown) };
   }
 
-  #adapt(msPerEntry: number): void {
-    const fitting = Math.max(Math.floor(aheadMs / msPerEntry), 1);
-    this.#ahead = Math.min(fitting, this.#ahead * growthMax, 2 * pullEntriesMax);
+  #adapt(entries: number, ms: number): void {
+    const fitting = Math.floor((aheadMs * entries) / ms);
+    const least = ms < aheadMs ? Math.ceil(this.#ahead / stepMax) : 1; // a short delay may be a pause of the process
+    const most = Math.min(this.#ahead * stepMax, 2 * pullEntriesMax);
+    this.#ahead = Math.min(Math.max(fitting, least), most);
   }
 
   #finish({ delivery }: Lease, outcome: Fields<wire.DeliveryAnswer>): void {

@@ -14,7 +14,7 @@ from ._subscription import Answers
 PULL_ENTRIES_MAX = 4096
 STALE_SECONDS = 1  # entries that have waited so long behind slow ones are given back, for other workers
 _AHEAD_SECONDS = 0.2  # of work for each slot. They are held in two runs, so that one can be pulled while the other is handled
-_GROWTH_MAX = 4  # of the entries that are held, with each delivery, because one fast entry says little about the next
+_STEP_MAX = 4  # one short delivery says little about the next, so it changes the number of entries to hold by this factor at most
 _UNCONFIRMED_MAX = 8192
 
 
@@ -91,8 +91,13 @@ class Leases:
             self._running.remove(lease)
             self._answer_last(lease, answer)
             if begun:
-                fitting = int(_AHEAD_SECONDS * begun / max(seconds, 1e-6))
-                self._ahead = min(max(fitting, 1), self._ahead * _GROWTH_MAX, 2 * PULL_ENTRIES_MAX)
+                self._adapt(begun, seconds)
+
+    def _adapt(self, entries: int, seconds: float) -> None:
+        fitting = int(_AHEAD_SECONDS * entries / max(seconds, 1e-6))
+        least = math.ceil(self._ahead / _STEP_MAX) if seconds < _AHEAD_SECONDS else 1  # a short delay may be a pause of the process
+        most = min(self._ahead * _STEP_MAX, 2 * PULL_ENTRIES_MAX)
+        self._ahead = min(max(fitting, least), most)
 
     def close(self) -> None:
         """Gives back all leases that wait now or arrive later."""
