@@ -19,6 +19,7 @@ func (c *coordinator) answer(ctx context.Context, ref api.SubscriptionRef, answe
 		}
 	}
 	var stored *round
+	var stores bool
 	err = c.with(ctx, ref, func(s *subscription) error {
 		for i, r := range receipts {
 			if r.subscription != s.id {
@@ -31,10 +32,16 @@ func (c *coordinator) answer(ctx context.Context, ref api.SubscriptionRef, answe
 			}
 		}
 		stored = c.last // also if this call repeats one whose round has not ended
+		stores = c.next != nil
 		return nil
 	})
 	if err != nil {
 		return nil, err
+	}
+	if !stores { // then no round proves that this node is still the coordinator, and knows what is done
+		if err := c.term.Confirm(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return late, c.await(ctx, stored)
 }
@@ -92,7 +99,7 @@ func (s *subscription) answer(r receipt, a api.Answer) (accepted bool) {
 	}
 	u.lease = lease{}
 	s.touchUnit(u)
-	if a.Outcome == api.OutcomeRetry {
+	if a.Outcome == api.OutcomeRetry && u.isPendingBelow(r.lease.to) { // an entry that is not read again yet may be long done
 		s.fail(u, cmp.Or(clipError(a.Error), "the worker has asked for a retry"), a.Delay, true)
 	}
 	s.c.store()
@@ -159,7 +166,7 @@ func (s *subscription) expire(u *unit) {
 	l := u.lease
 	u.lease = lease{}
 	s.touchUnit(u)
-	if len(u.spans) == 0 || u.head() >= l.to {
+	if !u.isPendingBelow(l.to) {
 		return
 	}
 	alone := u.count(l.to) == 1

@@ -125,8 +125,8 @@ func (s *subscription) describe(tails map[fragment.LogID]fragment.LSN) api.Subsc
 			oldest = t
 		}
 		info.Backlog += uint64(u.count(u.end()))
-		info.Leased += flag(u.lease.held(), 1)
-		info.Stuck += flag(u.failure.text != "", 1)
+		info.Leased += bit(u.lease.held(), 1)
+		info.Stuck += bit(u.failure.text != "", 1)
 	}
 	info.Oldest = timeOf(oldest)
 	if tail, known := tails[s.log]; known {
@@ -167,8 +167,9 @@ func (s *subscription) waitingFor() string {
 		return strings.ToValidUTF8(s.readErr.Error(), "")
 	case s.lettersErr != nil && s.hasLetters():
 		return fmt.Sprintf("dead letters cannot be appended to log %q: %v", s.config.DeadLetters, s.lettersErr)
-	case s.awaitsGap():
-		return "entries were trimmed or lost before they were read, so their keys are unknown; skip them with wpd subscription skip"
+	case s.behindGap.len > 0:
+		return fmt.Sprintf("the keys of log %q wait for entries that were trimmed or lost before they were read; skip those with wpd subscription skip",
+			s.c.nameOf(s.behindGap.first.id.log))
 	case !s.isFull():
 		return ""
 	}

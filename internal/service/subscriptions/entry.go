@@ -66,9 +66,9 @@ func (b *encoder) texts(values ...string) {
 
 func (b *encoder) rowID(id rowID) { b.numbers(uint64(id.log), uint64(id.kind), id.n) }
 
-func flag(set bool, bit uint64) uint64 {
+func bit(set bool, value uint64) uint64 {
 	if set {
-		return bit
+		return value
 	}
 	return 0
 }
@@ -92,7 +92,7 @@ func (e entry) encode() []byte {
 
 func (b *encoder) header(h *header) {
 	b.texts(h.name, h.source, h.config.DeadLetters, h.owner, h.position, h.warning)
-	b.numbers(h.epoch, uint64(h.log), uint64(h.config.Order), uint64(h.config.MaxAttempts), uint64(h.created), flag(h.journal, 1))
+	b.numbers(h.epoch, uint64(h.log), uint64(h.config.Order), uint64(h.config.MaxAttempts), uint64(h.created), bit(h.journal, 1))
 	b.numbers(uint64(h.next), h.incarnation, uint64(h.since), h.deadLettered, h.skipped, h.deletedLogs)
 	b.numbers(uint64(h.letters.log), h.letters.sequence, uint64(len(h.letters.letters)))
 	for _, l := range h.letters.letters {
@@ -109,7 +109,7 @@ func (b *encoder) row(r *rowChange) {
 	}
 	f := r.failure
 	failed := f != failure{}
-	flags := flag(r.singleBelow != 0, flagSingle) | flag(failed, flagFailure) | flag(f.dead, flagDead) | flag(r.lease.held(), flagLease)
+	flags := bit(r.singleBelow != 0, flagSingle) | bit(failed, flagFailure) | bit(f.dead, flagDead) | bit(r.lease.held(), flagLease)
 	b.numbers(flags, uint64(r.floor), uint64(len(r.spans)))
 	previous := span{to: r.floor}
 	for _, s := range r.spans {

@@ -48,8 +48,12 @@ func (s *subscription) move(p *page) {
 	s.position = p.Position
 	s.incarnation = s.c.cfg.Logs.Incarnation()
 	s.touch()
-	if now() > s.storedAt+micros(positionStoredEvery) {
-		s.c.store()
+	// Without an entry, no answer stores the position. But if it stayed before the marker of a transaction, a trim of
+	// that would look like one of entries.
+	mayPassMarker := len(p.Runs) == 0 && (s.log != 0 || s.hadEntries && s.c.usesTransactions())
+	s.hadEntries = len(p.Runs) > 0
+	if mayPassMarker || now() > s.storedAt+micros(positionStoredEvery) {
+		s.c.storeSoon()
 	}
 }
 

@@ -148,7 +148,7 @@ func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries
 		}
 		bytes += receiptCharsMax/2 + len(name)
 		n := 0
-		for ; n < most; n++ {
+		for ; n < most && !s.isBehindGap(u, u.cached[n].LSN); n++ {
 			bytes += sizeOf(&u.cached[n])
 			if bytes > pullBytes && entries+n > 0 {
 				break

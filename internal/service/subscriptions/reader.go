@@ -42,6 +42,8 @@ type reading struct {
 	watched bool // the metrics need to know when an entry arrives
 	closed  bool // the log is closed, and read to its end
 	readErr error
+
+	hadEntries bool // the last page that moved the position
 }
 
 type reader struct {
@@ -72,12 +74,9 @@ func (s *subscription) isFull() bool {
 	return s.pending >= PendingMax || s.c.pending >= shardPendingMax && s.pending >= pendingMin
 }
 
-// awaitsGap reports whether entries of unknown keys are missing, which later ones must not overtake.
-func (s *subscription) awaitsGap() bool { return s.config.Order == api.OrderByKey && s.gaps > 0 }
-
 // isHeldUp reports whether reading on could give no worker an entry.
 func (s *subscription) isHeldUp() bool {
-	if s.closed || s.isFull() || s.awaitsGap() {
+	if s.closed || s.isFull() {
 		return true
 	}
 	only := s.units[rowID{log: s.log, kind: kindLog}]
@@ -94,8 +93,12 @@ func (s *subscription) wantsEntries(t fragment.Micros) bool {
 	case s.pending == 0 && (s.watched || len(s.checks) > 0):
 		return true
 	}
-	return s.hasWorkers(t) && s.ready.len < 2*s.appetite && s.mayFetch()
+	loadsOlder := isUntried(s.cold.first) || isUntried(s.loading.first)
+	return s.hasWorkers(t) && s.ready.len < 2*s.appetite && s.mayFetch() && !loadsOlder
 }
+
+// isUntried reports whether u is an entry without an order that has had no attempt. Newer ones should not overtake it.
+func isUntried(u *unit) bool { return u != nil && u.id.kind == kindEntry && u.failure == failure{} }
 
 func (s *subscription) steerReader(t fragment.Micros) {
 	wants := s.wantsEntries(t)
@@ -166,7 +169,7 @@ func (s *subscription) read(ctx context.Context, r *reader) {
 			failures = 1
 		}
 		s.asReader(r, func() { s.readFailed(err, failures) })
-		if retry.Sleep(ctx, readPause.Jittered(failures)) != nil {
+		if retry.Sleep(ctx, readPause.Jittered(failures-1)) != nil {
 			return
 		}
 	}

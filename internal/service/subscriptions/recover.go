@@ -47,7 +47,8 @@ func (s *stored) setBack(limit shardlog.Limit) (c change, err error) {
 // Stored is the positions.Lister of the subscriptions of single logs.
 func Stored(ctx context.Context, logs positions.Offline) (all []positions.Position, _ error) {
 	err := eachOfLog(ctx, logs, func(s *stored) {
-		all = append(all, positions.Position{Kind: noun, Name: s.name, Log: s.log, LSN: s.next})
+		// The time of its last answer is not stored, so that may be any.
+		all = append(all, positions.Position{Kind: noun, Name: s.name, Log: s.log, LSN: s.next, Committed: now()})
 	})
 	return all, err
 }

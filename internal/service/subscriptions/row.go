@@ -134,6 +134,8 @@ func (r *row) end() fragment.LSN {
 	return r.spans[len(r.spans)-1].to
 }
 
+func (r *row) isPendingBelow(lsn fragment.LSN) bool { return len(r.spans) > 0 && r.head() < lsn }
+
 // search returns the index of the first span that ends after an LSN.
 func (r *row) search(lsn fragment.LSN) int {
 	i, _ := slices.BinarySearchFunc(r.spans, lsn+1, func(s span, to fragment.LSN) int { return cmp.Compare(s.to, to) })
@@ -167,6 +169,9 @@ func (r *row) clipped(end fragment.LSN) row {
 		if s.from < end {
 			c.spans = append(c.spans, span{s.from, min(s.to, end), s.time})
 		}
+	}
+	if len(c.spans) == 0 {
+		c.failure = failure{}
 	}
 	return c
 }

@@ -233,4 +233,9 @@ func (s *Service) highestLog() (id fragment.LogID) {
 	return id
 }
 
+func (s *Service) usesTransactions() (uses bool) {
+	s.cfg.Meta.View(func(m *fsm.State) { uses = m.UsesTransactions() })
+	return uses
+}
+
 func isEncrypted(l *fsm.Log) bool { return l.Config.Key != fragment.KeyID{} }

@@ -39,13 +39,14 @@ type subscription struct {
 	unread  int // units with unreadTo
 	pending int // spans of all units
 	notes   map[rowID]fragment.LSN
-	gaps    int // units of kindGap
+	gaps    map[fragment.LogID][]*unit // of kindGap, in order
 
-	ready   queue // its first entry is cached
-	cold    queue // to be read again
-	loading queue
-	dead    queue
-	timers  timers
+	ready     queue // its first entry is cached
+	cold      queue // to be read again
+	loading   queue
+	dead      queue
+	behindGap queue
+	timers    timers
 
 	changeAction action // for the next round
 	isChanged    bool   // it is in coordinator.changed
@@ -71,7 +72,7 @@ type subscription struct {
 func (c *coordinator) add(x *stored) *subscription {
 	s := &subscription{
 		header: x.header, c: c, changeAction: actionUpdate, storedAt: now(),
-		units: map[rowID]*unit{}, unitsIn: map[fragment.LogID]int{}, notes: map[rowID]fragment.LSN{},
+		units: map[rowID]*unit{}, unitsIn: map[fragment.LogID]int{}, notes: map[rowID]fragment.LSN{}, gaps: map[fragment.LogID][]*unit{},
 	}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	c.subscriptions[s.key()] = s
@@ -202,7 +203,7 @@ func (s *subscription) newUnit(id rowID) *unit {
 	s.units[id] = u
 	s.unitsIn[id.log]++
 	if id.kind == kindGap {
-		s.gaps++
+		s.gaps[id.log] = append(s.gaps[id.log], u)
 	}
 	return u
 }
@@ -213,7 +214,7 @@ func (s *subscription) addPending(n int) {
 }
 
 func (s *subscription) setUnread(u *unit, to fragment.LSN) {
-	s.unread += int(flag(to != 0, 1)) - int(flag(u.unreadTo != 0, 1))
+	s.unread += int(bit(to != 0, 1)) - int(bit(u.unreadTo != 0, 1))
 	u.unreadTo = to
 }
 
@@ -231,6 +232,9 @@ func (s *subscription) schedule(u *unit) {
 	case u.settling > 0: // the round's end schedules it
 	case len(u.spans) == 0:
 		s.forget(u)
+	case s.isBehindGap(u, u.head()):
+		s.uncache(u, 0)
+		s.behindGap.push(u)
 	case u.failure.retryAt != 0 && u.failure.retryAt > now():
 		u.due = u.failure.retryAt
 		heap.Push(&s.timers, u)
@@ -253,8 +257,25 @@ func (s *subscription) forget(u *unit) {
 		delete(s.unitsIn, u.id.log)
 	}
 	if u.id.kind == kindGap {
-		s.gaps--
+		s.forgetGap(u)
 	}
+}
+
+func (s *subscription) forgetGap(gap *unit) {
+	log := gap.id.log
+	s.gaps[log] = slices.DeleteFunc(s.gaps[log], func(u *unit) bool { return u == gap })
+	if len(s.gaps[log]) == 0 {
+		delete(s.gaps, log)
+	}
+	for range s.behindGap.len {
+		s.schedule(s.behindGap.first)
+	}
+}
+
+// isBehindGap reports whether an entry of a unit must wait for missing entries, any of which may have had its key.
+func (s *subscription) isBehindGap(u *unit, lsn fragment.LSN) bool {
+	gaps := s.gaps[u.id.log]
+	return u.id.kind == kindKey && len(gaps) > 0 && lsn >= fragment.LSN(gaps[0].id.n)
 }
 
 func (s *subscription) onDue(u *unit) {
@@ -300,7 +321,7 @@ func (s *subscription) fail(u *unit, text string, delay time.Duration, mayDie bo
 	f := failure{attempts: min(u.failure.attempts, math.MaxUint32-2) + 1, text: text}
 	f.dead = mayDie && s.config.MaxAttempts != 0 && f.attempts >= s.config.MaxAttempts
 	if delay == 0 {
-		delay = retryDelay.Jittered(int(min(f.attempts, 32)))
+		delay = retryDelay.Jittered(int(min(f.attempts-1, 32)))
 	}
 	if !f.dead {
 		f.retryAt = now() + micros(delay)
@@ -317,6 +338,7 @@ func (s *subscription) stall(u *unit, text string, gapTo fragment.LSN) {
 	text = clipError(text)
 	if u.failure.text != text || u.failure.gapTo != gapTo {
 		s.touchUnit(u)
+		s.c.storeSoon()
 	}
 	u.failure.text = text
 	u.failure.gapTo = gapTo

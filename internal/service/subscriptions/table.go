@@ -36,7 +36,7 @@ func (t *table) Term() uint64 {
 func (t *table) SetTerm(term uint64) { t.stagedTerm = &term }
 
 // Changes implements shardlog.Table.
-func (t *table) Changes() int { return len(t.staged) + int(flag(t.stagedTerm != nil, 1)) }
+func (t *table) Changes() int { return len(t.staged) + int(bit(t.stagedTerm != nil, 1)) }
 
 // Pending implements shardlog.Table. A snapshot has the subscriptions as they were, and then the round's changes.
 func (t *table) Pending() (_ []byte, base fragment.LSN) {
