@@ -25,7 +25,7 @@ func (s *SubscriptionFlags) Add(cmd *cobra.Command, when string) {
 	f := cmd.Flags()
 	f.StringVar(&s.order, "order", "", when+"which entries wait for each other: log, key or none (default for a new one: key for a log, log for a prefix)")
 	f.Uint32Var(&s.maxAttempts, "max-attempts", 0, when+"move an entry to --dead-letters after this many failed attempts")
-	f.StringVar(&s.deadLetters, "dead-letters", "", when+"the log for entries that have used up --max-attempts")
+	f.StringVar(&s.deadLetters, "dead-letters", "", when+"the log for entries that have used up --max-attempts; it is created if it is missing")
 	CompleteValues(cmd, "order", "log", "key", "none")
 }
 

@@ -1,13 +1,18 @@
 package readcmd
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 func TestLastLine(t *testing.T) {
@@ -36,4 +41,26 @@ func TestCheckCommandAcceptsWhatOnlyTheShellCanJudge(t *testing.T) {
 	} {
 		require.NoError(t, checkCommand(command), command)
 	}
+}
+
+// noLogs is a service that finds no log.
+type noLogs struct{ logservice.Service }
+
+func (noLogs) Embedded() logservice.Embedded { return nil }
+
+func (noLogs) Lookup(context.Context, string) (logservice.Found, error) {
+	return logservice.Found{}, api.ErrNotFound
+}
+
+func TestCommandNeverSeesTheEndOfAValueThatFails(t *testing.T) {
+	var stdout strings.Builder
+	w := &worker{
+		exec:    "cat; echo whole",
+		client:  wpd.NewClient(noLogs{}),
+		options: RunOptions{Format: "raw", Streams: output.Streams{Out: &stdout, Err: io.Discard}},
+	}
+	value := largevalue.Value{First: 1, Sum: largevalue.Sum{Chunks: 1, Bytes: 10}}
+	job := wpd.Job{Log: "films", Entry: wpd.Entry{LSN: 2, Headers: []wpd.Header{value.Header()}}}
+	require.ErrorIs(t, w.runCommand(t.Context(), job), api.ErrNotFound)
+	require.Empty(t, stdout.String())
 }

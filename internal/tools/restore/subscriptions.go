@@ -88,6 +88,7 @@ func (r *restore) checkSubscription(ctx context.Context, s subscription) error {
 	if err := r.checkAllowed(ctx, dead, auth.Append); err != nil {
 		return err
 	}
+	// The node would create that log, and so take its name from a restore of the dead letters.
 	_, err := r.Client.Log(ctx, dead)
 	if errors.Is(err, api.ErrNotFound) {
 		return leftOut(fmt.Sprintf("the log %s for its dead letters is missing; restore or create it", dead))
