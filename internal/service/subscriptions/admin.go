@@ -50,6 +50,9 @@ func checkSame(ref api.SubscriptionRef, have, given api.SubscriptionConfig) erro
 
 // create makes a subscription, unless another call has.
 func (c *coordinator) create(ctx context.Context, ref api.SubscriptionRef, config api.SubscriptionConfig, start, owner string) error {
+	if err := c.term.Confirm(ctx); err != nil {
+		return err
+	}
 	k, err := c.keyOf(ctx, ref)
 	if err != nil {
 		return err

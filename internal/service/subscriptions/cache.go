@@ -15,6 +15,8 @@ const (
 	// starvedAfter is how long a worker waits for busy units to free the cache. Then their entries are dropped, so
 	// that the read can reach other units.
 	starvedAfter = 100 * time.Millisecond
+	// unusedAfter is how long after the last pull a subscription keeps its entries while the node's cache is half full.
+	unusedAfter = time.Second
 )
 
 // cache is what a subscription knows of the entries that its units keep.
@@ -90,6 +92,11 @@ func (s *subscription) starvedAt() fragment.Micros {
 func (s *subscription) steerCache(t fragment.Micros) {
 	starvedAt := s.starvedAt()
 	starves := starvedAt != 0 && starvedAt <= t
+	unused := len(s.waiters) == 0 && t >= s.pulledAt+micros(unusedAfter)
+	isNeededElsewhere := unused && s.c.cachedBytes.Load() > s.c.cfg.CacheBytes/2
+	if isNeededElsewhere {
+		s.pulledAt = 0 // or it would fetch them again at once
+	}
 	if !starves && s.hasWorkers(t) {
 		return
 	}

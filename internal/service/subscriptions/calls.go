@@ -162,7 +162,7 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (pulled api.Pulle
 		return again
 	}
 	o := operation[api.Pulled]{
-		repeatable: true,
+		repeatable: true, byWorker: true,
 		remote: func(ctx context.Context, at logservice.Subscriptions) (api.Pulled, error) {
 			return at.Pull(ctx, rest())
 		},
@@ -199,7 +199,7 @@ func (s *Service) Answer(ctx context.Context, ref api.SubscriptionRef, answers [
 		return nil, &api.LimitError{What: "answers of one call", Limit: api.AnswersMax, Value: uint64(len(answers))}
 	}
 	late, err := on(ctx, s, ref, operation[[]int]{
-		repeatable: true,
+		repeatable: true, byWorker: true,
 		remote: func(ctx context.Context, at logservice.Subscriptions) ([]int, error) {
 			return at.Answer(ctx, ref, answers)
 		},

@@ -225,13 +225,8 @@ func notFound(ref api.SubscriptionRef) error {
 	return fmt.Errorf("%v: %w", ref, errMissing)
 }
 
-// keyOf finds the log of a reference. Without an id, it knows all logs that were created or deleted before the call.
+// keyOf finds the log of a reference. Without a confirmation, that may be one that was just deleted.
 func (c *coordinator) keyOf(ctx context.Context, ref api.SubscriptionRef) (key, error) {
-	if ref.ID == 0 {
-		if err := c.term.Confirm(ctx); err != nil {
-			return key{}, err
-		}
-	}
 	if ref.Prefix != "" {
 		return key{prefix: ref.Prefix, name: ref.Name}, nil
 	}

@@ -44,9 +44,6 @@ func sortKey(ref api.SubscriptionRef) string {
 
 // list returns the shard's first subscriptions after a sort key.
 func (c *coordinator) list(ctx context.Context, r api.SubscriptionListing) (page api.SubscriptionPage, _ error) {
-	if err := c.term.Confirm(ctx); err != nil {
-		return page, err
-	}
 	byKey := map[string]*subscription{}
 	c.locked(func() {
 		for _, s := range c.subscriptions {

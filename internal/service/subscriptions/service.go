@@ -111,6 +111,7 @@ type operation[T any] struct {
 	shard      int
 	creates    *api.SubscriptionRef // that the call may create, and so perhaps the shard
 	repeatable bool
+	byWorker   bool // it confirms the term itself where it must, because an idle worker should cost no request
 	remote     func(context.Context, logservice.Subscriptions) (T, error)
 	local      func(context.Context, *coordinator) (T, error)
 }
@@ -168,10 +169,16 @@ func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error)
 		if err != nil {
 			return err
 		}
-		result, err = o.local(ctx, c)
-		if errors.Is(err, errMissing) { // a successor may have created it
-			return cmp.Or(c.term.Confirm(ctx), err)
+		if o.byWorker {
+			if result, err = o.local(ctx, c); !errors.Is(err, api.ErrNotFound) {
+				return err
+			}
 		}
+		// A successor may have created the subscription, and another log may have its log's name.
+		if err := c.term.Confirm(ctx); err != nil {
+			return err
+		}
+		result, err = o.local(ctx, c)
 		return err
 	})
 	return result, err

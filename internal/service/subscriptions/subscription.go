@@ -185,6 +185,9 @@ func (s *subscription) setTimer(t fragment.Micros) {
 		consider(s.starvedAt())
 	} else {
 		consider(s.pulledAt + micros(workersGoneAfter))
+		if s.cachedBytes > 0 {
+			consider(t + micros(unusedAfter))
+		}
 	}
 	if next == math.MaxInt64 || s.timerAt != 0 && s.timerAt <= next {
 		return
