@@ -48,7 +48,7 @@ import (
 )
 
 `+strings.Join(slices.Concat(goBlocks(t, "docs/use/go.md"), goBlocks(t, "docs/use/snapshots.md"), goBlocks(t, "docs/operations/stateless.md"),
-		goBlocks(t, "docs/use/event-sourcing.md")), "\n"))
+		goBlocks(t, "docs/use/event-sourcing.md"), goBlocks(t, "docs/use/subscriptions.md")), "\n"))
 }
 
 // goBlocks returns the Go code blocks of a Markdown file. Its path is relative to the top of the repository.
