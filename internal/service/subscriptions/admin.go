@@ -141,7 +141,7 @@ func (c *coordinator) position(h *header, start string) error {
 		h.since = c.highestLog()
 		return stream.Close()
 	}
-	if l := c.logOf(h.log); l != nil && l.Partitions() > 1 && !strings.Contains(h.source, "~") {
+	if l := c.logOf(h.log); l != nil && l.Partitions() > 1 && !namesPartition(h.source) {
 		return fmt.Errorf("%w: %s is a topic with %d partitions; subscribe to each, as %[2]s~0, or to a prefix", api.ErrInvalid, h.source, l.Partitions())
 	}
 	r := api.ReadRequest{Log: h.log, Level: api.Level{Linearizable: true}}

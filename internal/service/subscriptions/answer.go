@@ -89,9 +89,9 @@ func (s *subscription) answer(r receipt, a api.Answer) (accepted bool) {
 	if u.lease != r.lease && !s.mayStandIn(u, r, done, below) {
 		return done && u.head() >= r.lease.to
 	}
-	before := u.count(below)
-	if below > r.from && s.completeDurably(u, below) {
-		s.c.counts.done.Add(float64(before))
+	entries := u.count(below) - u.count(r.from)
+	if s.completeDurably(u, below) {
+		s.c.counts.done.Add(float64(entries))
 	}
 	if a.Outcome == api.OutcomeWorking {
 		s.renew(u, r.lease)

@@ -114,8 +114,11 @@ func (s *subscription) sendLetters(ctx context.Context) error {
 	if _, err := logcall.Send(ctx, logs, logcall.Request{Log: target.ID, Entries: entries, Codec: producer.Codec}, meta, limits); err != nil {
 		return err
 	}
-	s.locked(func() { s.endLetters(true) })
-	return nil
+	s.locked(func() {
+		s.endLetters(true)
+		stored = s.c.last
+	})
+	return s.c.await(ctx, stored)
 }
 
 // endLetters forgets the batch that was on its way.

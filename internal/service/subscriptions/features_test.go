@@ -66,6 +66,25 @@ func TestTransactionsAndTheirTrimmedMarkers(t *testing.T) {
 	})
 }
 
+func TestFailureAfterAMarkerNamesItsEntry(t *testing.T) {
+	onNode(t, func(r *rig) {
+		for _, text := range []string{"1", "bad", "3"} {
+			parts := []wpd.Part{{Log: r.log("jobs"), Entries: []wpd.Entry{{Data: []byte(text)}}}, {Log: r.log("other"), Entries: []wpd.Entry{{}}}}
+			_, err := r.client().AppendAtomic(r.Context(), wpd.Atomic{Parts: parts})
+			require.NoError(r, err)
+		}
+		w := r.subscribe("jobs", api.SubscriptionConfig{Order: api.OrderByLog, MaxAttempts: 2, DeadLetters: "dead"})
+		w.request.Run = 1
+		require.Equal(r, []string{"1"}, w.drain())
+		require.EqualValues(r, 3, w.info().StuckEntries[0].LSN)
+		time.Sleep(time.Second)
+		require.Equal(r, []string{"3"}, w.drain())
+		letters := r.read("dead")
+		require.Len(r, letters, 1)
+		require.Equal(r, "3", headersOf(letters[0])["wpd.dead.lsn"])
+	})
+}
+
 func TestCompactionBringsNothingBack(t *testing.T) {
 	for _, byKey := range []bool{false, true} {
 		t.Run(fmt.Sprint("by key ", byKey), func(t *testing.T) {

@@ -33,6 +33,7 @@ func (c *coordinator) pull(ctx context.Context, r api.PullRequest) (api.Pulled, 
 		if err := checkSame(r.Ref, s.config, r.Config); err != nil {
 			return err
 		}
+		s.notePartition(r.Ref.Log)
 		s.waiters = append(s.waiters, w)
 		s.appetite = r.Entries
 		if r.Wait == 0 {
@@ -111,7 +112,8 @@ func (s *subscription) serveWaiters(t fragment.Micros) {
 			s.reply(w, api.Pulled{Deliveries: deliveries}, nil)
 		}
 	}
-	busy := s.cold.len+s.loading.len > 0 || s.dead.len > 0 && s.lettersErr == nil
+	sendsLetters := (s.dead.len > 0 || s.sendingLetters) && s.lettersErr == nil
+	busy := s.cold.len+s.loading.len > 0 || sendsLetters
 	finished := s.closed && len(s.units) == 0
 	for i := len(s.waiters) - 1; i >= 0; i-- {
 		switch w := s.waiters[i]; {
@@ -167,6 +169,7 @@ func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries
 
 func (s *subscription) leaseRun(u *unit, n int, logName string, duration time.Duration, t fragment.Micros) api.Delivery {
 	run := u.cached[:n:n]
+	s.complete(u, run[0].LSN) // markers may lie before it, and a failure must be about the first entry
 	s.c.serial++
 	u.lease = lease{term: s.c.nonce, serial: s.c.serial, to: run[n-1].LSN + 1, duration: duration}
 	u.due = t + micros(duration)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -69,6 +70,18 @@ func (s *subscription) addCheck() check {
 	s.checks = append(s.checks, c)
 	return c
 }
+
+// notePartition lets the read go on in a topic that has grown, once a worker names the log as a partition.
+func (s *subscription) notePartition(log string) {
+	if namesPartition(log) && !namesPartition(s.source) {
+		s.source = log
+		s.readErr = nil
+		s.stopReading()
+		s.touch()
+	}
+}
+
+func namesPartition(log string) bool { return strings.Contains(log, "~") }
 
 func (s *subscription) isFull() bool {
 	return s.pending >= PendingMax || s.c.pending >= shardPendingMax && s.pending >= pendingMin

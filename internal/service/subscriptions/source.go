@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -104,7 +103,7 @@ func (l *logSource) read(ctx context.Context) (_ api.FilterPage, err error) {
 		return api.FilterPage{}, io.EOF
 	}
 	if l.scan == nil {
-		r := api.ReadRequest{Log: l.log, From: api.FromLSN, Value: uint64(l.at), Follow: l.follows, WholeTopic: !strings.Contains(l.name, "~")}
+		r := api.ReadRequest{Log: l.log, From: api.FromLSN, Value: uint64(l.at), Follow: l.follows, WholeTopic: !namesPartition(l.name)}
 		r.Level.AtLeast = l.tail - 1
 		if !l.follows {
 			r.To = l.tail
