@@ -109,6 +109,13 @@ func (n *Node) httpHandler() *auth.Mux {
 				return
 			}
 		}
+		post := r.Clone(r.Context())
+		post.Method = http.MethodPost
+		if _, pattern := mux.Handler(post); strings.HasPrefix(pattern, "POST /v1/") {
+			w.Header().Set("Allow", http.MethodPost)
+			answer(w, http.StatusMethodNotAllowed, fmt.Sprintf("%.20q is not what %.200q takes: POST", r.Method, r.URL.Path))
+			return
+		}
 		answer(w, http.StatusNotFound, fmt.Sprintf("there is nothing at %.200q; there is\n\n%s", r.URL.Path, strings.TrimSpace(httpPaths)))
 	})
 	return mux

@@ -157,7 +157,7 @@ func TestSubscriptionRefusesLinksPagesAndWeakTokens(t *testing.T) {
 		}
 	}
 	// A page can make a GET without an origin.
-	a.asRoot(404, "GET", "subscription/s/pull?log=chat/a", "")
+	a.asRoot(405, "GET", "subscription/s/pull?log=chat/a", "")
 	line, _ := a.want(200, "POST", "subscription/s/pull?log=chat/a", "", "Authorization", "Bearer "+worker)
 	require.Equal(t, "1", values(t, line, "attempt"))
 }
