@@ -26,7 +26,7 @@ export function ConsumersPage({ params }: { params: Params }) {
   return (
     <>
       <PageHeader title="Consumers">
-        The cursors and subscriptions of all logs that you may read, and your Kafka groups, the furthest behind first
+        The cursors of all logs that you may read, and your subscriptions and Kafka groups, the furthest behind first
       </PageHeader>
       <div class="card">
         <div class="toolbar" role="search">
