@@ -19,6 +19,8 @@
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A client deletes, trims and misconfigures a log, and restores it from the trash. Each backup gives a log back to the running cluster.
 // A consumer commits a cursor that holds back retention.
+// Workers share the entries of two subscriptions. They die, stall, answer late and repeat answers. Each entry must be done or
+// become one dead letter, in the order of its unit, and must stay done: see subscriptions_check.go.
 // Two clients follow a prefix through changing nodes. They stall, and resume from old positions with the state that they had
 // there. No entry may repeat, except in the log that is compacted by key and from a position of an earlier feature level.
 // Ordinary reads must confirm each entry that they get, and each gap. They must be told of each entry that a trim or a
@@ -40,6 +42,9 @@
 //
 // A run with moves has only followers of a prefix, and logs that move all the time while one link is slow. A node then
 // knows a log's later chain further than its earlier one, which storms bring about too rarely: see prefix_moves.go.
+//
+// A run with handovers has only the workers of six subscriptions, whose coordinators move every few seconds beside one fault
+// at a time: see subscriptions_handovers.go.
 //
 // A run with contention has a quiet tenant beside busy neighbours, on links with a rate and a queue, and then adds one
 // fault. The tenant's calls must be answered within a bound, and every slot must come back: see contention.go.

@@ -83,7 +83,8 @@ func (r *recoveredCluster) collectNoEntry(ctx context.Context) error {
 			return err
 		}
 		shrinks := info.Config.RetentionBytes > 0 || info.Config.Compaction.Enabled
-		if !shrinks || r.Report.RetentionPaused > 0 {
+		grows := info.Name == failedJobs // a coordinator appends the dead letters that the copy owes
+		if !grows && (!shrinks || r.Report.RetentionPaused > 0) {
 			kept[info.Name] = entries
 		}
 	}

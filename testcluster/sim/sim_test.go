@@ -139,6 +139,9 @@ func TestSimulation(t *testing.T) {
 		for _, what := range []string{prefixMidRound, prefixTailStarts, prefixStalls, prefixGaps, prefixTrims, prefixTrimErrors, prefixDeletions} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds, what)
 		}
+		for _, what := range subscriptionCounts {
+			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
+		}
 		// Half of the calls go back to an old position, and chains are retired within minutes.
 		require.Less(t, all.space[prefixMayHaveMissed], all.space[prefixCalls]/3, prefixMayHaveMissed)
 	}

@@ -89,6 +89,7 @@ type world struct {
 	forks      *forks
 	purges     purges
 	consumer   *consumer
+	queues     *jobQueues
 	table      *table
 	prefixes   *prefixClients
 	relay      *relay
@@ -163,7 +164,7 @@ func (w *world) runCluster() {
 	w.logf("audited: %d entries of %d logs", report.Entries, report.Logs)
 	w.tally()
 	result.Time = time.Since(w.start)
-	w.copier.recoverAll(w.table.checkCopy, w.checkTransactions, w.caller.deleteErased)
+	w.copier.recoverAll(w.table.checkCopy, w.queues.checkCopy, w.checkTransactions, w.caller.deleteErased)
 }
 
 // tally checks that the run has compacted, deleted and used journals, and that no reader was told of a loss.
@@ -358,6 +359,9 @@ func (w *world) finishClients() {
 	if err := w.consumer.end(last); err != nil {
 		w.Errorf("cursor %s: %v", cursorName, err)
 	}
+	if err := w.queues.end(last); err != nil {
+		w.Errorf("the subscriptions, at the end: %v", err)
+	}
 	if err := w.table.end(last); err != nil {
 		w.Errorf("log %s: %v", w.table.Name, err)
 	}
@@ -420,6 +424,10 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 			w.Errorf("create log %s: %v", name, err)
 		}
 	}
+	if w.queues, err = newJobQueues(ctx, w, subscriptionsInStorms); err != nil {
+		w.Fatalf("create the logs of jobs: %v", err)
+	}
+	w.queues.start(ctx, all)
 	load := testcluster.Load{
 		Ledger: w.ledger, Logs: logs, Anonymous: 1, Named: 1,
 		Exclusive: true, Conditional: true, Follow: true, Trim: true, Pause: 12 * time.Second, Seed: w.seed,
