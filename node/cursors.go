@@ -36,7 +36,7 @@ func (n *Node) openCursors() {
 		Settings:   n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.subscriptions = subscriptions.New(n.draining, subscriptions.Config{
-		Meta: n.member, History: n.router.History, Logs: n.router, Sources: n.router.Sources(), Watchers: n.router.Topics(), AtWriter: n.atSubscriptions,
+		Meta: n.member, History: n.router.History, Logs: n.router, Sources: n.router.Sources(), Watchers: n.router.Topics(), AtWriter: n.router.SubscriptionsAtWriter,
 		CacheBytes: n.cfg.MemoryLimit / subscriptionsShare, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.positions.Subscriptions = n.subscriptions
@@ -66,14 +66,6 @@ func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable
 			return f(ctx, other.Groups())
 		}
 		return f(ctx, nil)
-	})
-}
-
-// atSubscriptions implements subscriptions.Config.AtWriter.
-func (n *Node) atSubscriptions(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, logservice.Subscriptions) error) error {
-	return n.router.CursorsAtWriter(ctx, log, repeatable, func(ctx context.Context, writer logservice.Cursors) error {
-		other, _ := writer.(logservice.Subscriptions)
-		return f(ctx, other)
 	})
 }
 

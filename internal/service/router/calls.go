@@ -186,6 +186,14 @@ func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeat
 	})
 }
 
+// SubscriptionsAtWriter is CursorsAtWriter for subscriptions.
+func (s *Router) SubscriptionsAtWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, logservice.Subscriptions) error) error {
+	return s.atWriter(ctx, log, repeatable, func(ctx context.Context, l writer) error {
+		remote, _ := l.(logservice.Subscriptions) // nil if this node writes the log
+		return f(ctx, remote)
+	})
+}
+
 // Fork implements logservice.Catalog.
 func (s *Router) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
 	return locally(ctx, s, func(l *wal.Service) (api.LogInfo, error) {
