@@ -86,14 +86,14 @@ type StuckEntry = api.StuckEntry
 
 // Subscription lets any number of workers share the entries of a source. It is safe for concurrent use.
 //
-// Each method may return ErrInvalid, ErrNotFound (the subscription or its log), ErrNotAllowed (a token needs read and
-// cursor on the source), ErrReadOnly, ErrUnavailable and ErrClosed.
+// Each method may return ErrInvalid, ErrNotFound (the subscription or its log), ErrNotAllowed (a token needs read on
+// the source, and except for Info also cursor), ErrReadOnly, ErrUnavailable and ErrClosed.
 type Subscription struct {
 	client *Client
 	ref    api.SubscriptionRef
 }
 
-// Subscription returns the handle of a subscription, and makes no call. The first Work or Reset creates the subscription.
+// Subscription returns the handle of a subscription, and makes no call. The first Work creates the subscription.
 // Its name is unique within its source, has 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot.
 func (c *Client) Subscription(name string, of Source) *Subscription {
 	return &Subscription{client: c, ref: api.SubscriptionRef{Name: name, Log: of.log, Prefix: of.prefix}}
@@ -146,7 +146,8 @@ type ResetOptions struct {
 	NoDeadLetters bool // removes MaxAttempts and DeadLetters
 }
 
-// Reset moves, changes or creates the subscription. Without a Start, its failed entries are tried again at once.
+// Reset moves or changes the subscription. With a Start, it creates one that does not exist. Without one, the failed
+// entries are tried again at once.
 // Further errors: *TrimmedError and *BeyondTailError (Start), *LimitError, ErrUncertain.
 func (s *Subscription) Reset(ctx context.Context, o ResetOptions) (SubscriptionInfo, error) {
 	if err := s.client.check(); err != nil {

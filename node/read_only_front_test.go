@@ -42,6 +42,7 @@ func errOf[T any](_ T, err error) error { return err }
 // writesOf makes every call of package wpd that changes something, and returns the outcomes.
 func writesOf(ctx context.Context, c *wpd.Client, log *wpd.Log) map[string]error {
 	entries := []wpd.Entry{{Data: []byte("x")}}
+	subscription := c.Subscription("s", wpd.OfLog(log.Name()))
 	return map[string]error{
 		"create":           errOf(c.Create(ctx, "new", wpd.LogConfig{})),
 		"create or open":   errOf(c.CreateOrOpen(ctx, "new", wpd.LogConfig{})),
@@ -62,6 +63,10 @@ func writesOf(ctx context.Context, c *wpd.Client, log *wpd.Log) map[string]error
 		"cursor reader":    errOf(log.CursorReader(ctx, "c", wpd.Earliest)),
 		"set cursor":       errOf(log.SetCursor(ctx, "c", wpd.Earliest)),
 		"delete cursor":    log.DeleteCursor(ctx, "c"),
+		"work":             subscription.Work(ctx, wpd.WorkOptions{}, doNothing),
+		"reset":            errOf(subscription.Reset(ctx, wpd.ResetOptions{})),
+		"skip":             subscription.Skip(ctx, 0, 1),
+		"unsubscribe":      subscription.Delete(ctx),
 		"create token": func() error {
 			_, _, err := c.CreateToken(ctx, "t", wpd.TokenConfig{Allow: []string{"admin"}})
 			return err

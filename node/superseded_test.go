@@ -65,6 +65,8 @@ func newProgram(t *testing.T, in *instance) *program {
 	require.NoError(t, err)
 	p.follower, err = p.log.Reader(ctx, wpd.Tail, wpd.Follow())
 	require.NoError(t, err)
+	_, err = p.client.Subscription("s", wpd.OfLog("a")).Reset(ctx, wpd.ResetOptions{Start: "tail"})
+	require.NoError(t, err)
 	in.put(t, "doomed", "1")
 	in.put(t, "trashed", "1")
 	require.NoError(t, p.client.Delete(ctx, "trashed"))
@@ -79,6 +81,8 @@ func (p *program) close(t *testing.T) {
 	require.NoError(t, p.cursor.Close())
 	require.NoError(t, p.follower.Close())
 }
+
+func doNothing(context.Context, wpd.Job) error { return nil }
 
 func firstError[T any](all iter.Seq2[T, error]) error {
 	for _, err := range all {
@@ -128,6 +132,7 @@ func (p *program) calls(ctx context.Context) map[string]func() error {
 			return errOf(c.AppendAtomic(ctx, wpd.Atomic{ID: id, Parts: []wpd.Part{{Log: l, Entries: oneEntry}}}))
 		}
 	}
+	subscription := c.Subscription("s", wpd.OfLog("a"))
 	grants := wpd.TokenConfig{Allow: []string{"metrics"}}
 	calls := map[string]func() error{
 		"Create":       func() error { return errOf(c.Create(ctx, "new", wpd.LogConfig{})) },
@@ -178,6 +183,13 @@ func (p *program) calls(ctx context.Context) map[string]func() error {
 		"DeleteCursor": func() error { return l.DeleteCursor(ctx, "c") },
 		"Cursor":       func() error { return errOf(l.Cursor(ctx, "c")) },
 		"Cursors":      func() error { return firstError(l.Cursors(ctx)) },
+
+		"Work":                func() error { return subscription.Work(ctx, wpd.WorkOptions{Start: "tail"}, doNothing) },
+		"Subscription.Info":   func() error { return errOf(subscription.Info(ctx)) },
+		"Subscription.Reset":  func() error { return errOf(subscription.Reset(ctx, wpd.ResetOptions{})) },
+		"Subscription.Skip":   func() error { return subscription.Skip(ctx, 0, 1) },
+		"Subscription.Delete": func() error { return c.Subscription("other", wpd.OfLog("a")).Delete(ctx) },
+		"Subscriptions":       func() error { return firstError(c.Subscriptions(ctx, "")) },
 
 		"SaveSnapshot": func() error {
 			return errOf(l.SaveSnapshot(ctx, wpd.Through(2), strings.NewReader("state"), wpd.SnapshotOptions{}))
@@ -306,7 +318,7 @@ func TestSupersededNodeEndsWaitingCalls(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				failures := interrupt(t, b, old, p.calls(ctx), stays)
-				for _, name := range []string{"AppendAtomic", "Writer: AppendAtomic", "Writer: Append", "Commit", "Cursor", "Fork", "follow", "RunGC", "Tokens"} {
+				for _, name := range []string{"AppendAtomic", "Writer: AppendAtomic", "Writer: Append", "Commit", "Cursor", "Fork", "follow", "RunGC", "Tokens", "Work"} {
 					assert.Contains(t, failures, name, "it was waiting")
 				}
 				for name, err := range failures {

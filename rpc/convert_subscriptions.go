@@ -121,8 +121,8 @@ func SubscriptionFrom(m *logv1.Subscription) api.Subscription {
 	return s
 }
 
-// validText replaces what is not UTF-8, which protobuf would refuse to encode. The result is never longer.
-func validText(s string) string { return strings.ToValidUTF8(s, "?") }
+// validText drops what is not UTF-8, which protobuf would refuse to encode.
+func validText(s string) string { return strings.ToValidUTF8(s, "") }
 
 func countTo(n int) uint32 { return uint32(min(max(n, 0), math.MaxInt32)) }
 

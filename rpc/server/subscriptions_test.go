@@ -145,7 +145,7 @@ func TestAnswersWithLongErrorsGetThrough(t *testing.T) {
 		require.Equal(t, []int{1, 4000}, late)
 		last := service.request.([]api.Answer)
 		require.Less(t, len(last), len(answers))
-		require.Equal(t, "x"+strings.Repeat("é", 127)+"?", last[0].Error)
+		require.Equal(t, "x"+strings.Repeat("é", 127), last[0].Error)
 	})
 }
 

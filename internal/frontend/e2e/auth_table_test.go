@@ -128,6 +128,18 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		data := b.Finish(fragment.BatchMeta{Producer: 1, ProducerEpoch: 1, FirstSeq: 1}).Bytes()
 		return []proto.Message{&logv1.AppendRequest{Parts: []*logv1.AppendPart{{Request: 1, LogId: uint64(log.ID()), BatchBytes: uint32(len(data)), Data: data}}}}
 	}
+	if f := m.Input().Fields().ByName("subscription"); f != nil {
+		var all []proto.Message
+		for _, ref := range []*logv1.SubscriptionRef{{Name: "s", Log: log.Name()}, {Name: "s", Prefix: log.Name()}} {
+			r := newMessage(t, m.Input())
+			r.ProtoReflect().Set(f, protoreflect.ValueOfMessage(ref.ProtoReflect()))
+			all = append(all, r)
+		}
+		if m.Name() == "GetSubscription" { // a token that may read only the log may call it, but not for the prefix
+			return all[:1]
+		}
+		return all
+	}
 	r := newMessage(t, m.Input())
 	if f := m.Input().Fields().ByName("log_id"); f != nil {
 		r.ProtoReflect().Set(f, protoreflect.ValueOfUint64(uint64(log.ID())))
@@ -203,6 +215,7 @@ func TestEveryRPC(t *testing.T) {
 			{w.token("read", never, "read:orders/a"), "valid|any|read$"},
 			{w.token("follow", never, "read:orders/*"), "valid|any|read$|^read on the whole prefix"},
 			{w.token("cursor", never, "cursor:orders/a"), "valid|any|^cursor"},
+			{w.token("worker", never, "read,cursor:orders/*"), "valid|any|read$|^read on the whole prefix|^cursor|^both"},
 			{w.token("trim", never, "trim:orders/a*"), "valid|any|trim"},
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},
 			{w.token("owner", never, "admin:orders/*"), "valid|any|create|append|read|cursor|trim|delete|admin on the log"},
@@ -266,6 +279,7 @@ func TestOpenCallsEnd(t *testing.T) {
 			"ReadEntries":   &logv1.ReadEntriesRequest{Log: log.Name(), Follow: true},
 			"FilterEntries": &logv1.FilterEntriesRequest{Log: log.Name(), Follow: true, Where: "false"},
 			"ReadPrefix":    &logv1.ReadPrefixRequest{Prefix: "orders/", Follow: true},
+			"Pull":          &logv1.PullRequest{Subscription: &logv1.SubscriptionRef{Name: "s", Log: log.Name()}, WaitMicros: 60e6},
 			"Append":        nil,
 			"AppendStream":  nil,
 			"WatchStats":    nil,

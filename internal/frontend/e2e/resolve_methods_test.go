@@ -13,7 +13,7 @@ import (
 // methodsWithoutLog has the methods that ask the service about no log, by the reason.
 var methodsWithoutLog = map[string][]string{
 	"it calls no service": {"Client.Close", "Client.Service", "Client.Shutdown", "Client.SetTracerProvider", "Log.ID", "Log.Name"},
-	"it takes a prefix":   {"Client.Logs", "Client.KnownLogs", "Client.ReadPrefix", "Client.Trash", "Client.KnownTrash", "Client.Usage"},
+	"it takes a prefix":   {"Client.Logs", "Client.KnownLogs", "Client.ReadPrefix", "Client.Trash", "Client.KnownTrash", "Client.Usage", "Client.Subscriptions"},
 	"it names a token":    {"Client.CreateToken", "Client.Tokens", "Client.RevokeToken", "Client.ResumeToken", "Client.SetToken"},
 	"it signs a name":     {"Client.Link", "Client.PrefixLink"},
 	"it is about the cluster": {
@@ -165,6 +165,9 @@ var methodCalls = []logCall{
 	}},
 	{name: "Log.Cursors", by: byID, method: func(c goCall) error {
 		return errOfAll(c.log.Cursors(c.ctx))
+	}},
+	{name: "Client.Subscription", by: byName, method: func(c goCall) error {
+		return c.client.Subscription("worked", wpd.OfLog(c.name)).Work(c.ctx, wpd.WorkOptions{UntilIdle: true}, doNothing)
 	}},
 	{name: "Log.Snapshots", by: byID, method: func(c goCall) error {
 		return errOf(c.log.Snapshots(c.ctx))

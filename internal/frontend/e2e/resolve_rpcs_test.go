@@ -12,7 +12,9 @@ import (
 
 // rpcsWithoutLog has the RPCs that name no log, by the reason. A service stands for those of its RPCs that have no row.
 var rpcsWithoutLog = map[string][]string{
-	"it takes a prefix":      {"LogService/ListLogs", "PrefixService/ReadPrefix", "TopicService/ListTopics", "TrashService/ListTrash"},
+	"it takes a prefix": {
+		"LogService/ListLogs", "PrefixService/ReadPrefix", "SubscriptionService/ListSubscriptions", "TopicService/ListTopics", "TrashService/ListTrash",
+	},
 	"it names a token":       {"TokenService"},
 	"it names a group":       {"GroupService"},
 	"it names a transaction": {"TransactionService/GetTransaction", "TransactionService/AbortTransaction"},
@@ -23,6 +25,10 @@ var rpcsWithoutLog = map[string][]string{
 }
 
 func oneEntry() []*logv1.Entry { return []*logv1.Entry{{Data: []byte("x")}} }
+
+func subscriptionOf(l namedLog, name string) *logv1.SubscriptionRef {
+	return &logv1.SubscriptionRef{Name: name, Log: l.name}
+}
 
 func streamOpen(open *logv1.StreamOpen) proto.Message {
 	return &logv1.AppendStreamRequest{Kind: &logv1.AppendStreamRequest_Open{Open: open}}
@@ -156,6 +162,26 @@ var rpcCalls = []logCall{
 	}},
 	{name: "CursorService/ListCursors", by: byAny, request: func(l namedLog) proto.Message {
 		return &logv1.ListCursorsRequest{Log: l.name, LogId: l.id}
+	}},
+
+	{name: "SubscriptionService/Pull", by: byName, request: func(l namedLog) proto.Message {
+		return &logv1.PullRequest{Subscription: subscriptionOf(l, "s"), Start: "tail"}
+	}},
+	{name: "SubscriptionService/ResetSubscription", by: byName, request: func(l namedLog) proto.Message {
+		return &logv1.ResetSubscriptionRequest{Subscription: subscriptionOf(l, "s")}
+	}},
+	// The two rows above have created the subscription of each live log.
+	{name: "SubscriptionService/Answer", by: byName, request: func(l namedLog) proto.Message {
+		return &logv1.AnswerRequest{Subscription: subscriptionOf(l, "s")}
+	}},
+	{name: "SubscriptionService/GetSubscription", by: byName, request: func(l namedLog) proto.Message {
+		return &logv1.GetSubscriptionRequest{Subscription: subscriptionOf(l, "s")}
+	}},
+	{name: "SubscriptionService/SkipEntry", by: byName, live: isNotFound, request: func(l namedLog) proto.Message {
+		return &logv1.SkipEntryRequest{Subscription: subscriptionOf(l, "s"), Lsn: 1}
+	}},
+	{name: "SubscriptionService/DeleteSubscription", by: byName, live: isNotFound, request: func(l namedLog) proto.Message {
+		return &logv1.DeleteSubscriptionRequest{Subscription: subscriptionOf(l, "none")}
 	}},
 
 	{name: "RetentionService/TrimLogByTime", by: byID, request: func(l namedLog) proto.Message {

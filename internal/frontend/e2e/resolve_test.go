@@ -235,7 +235,7 @@ func TestEveryRPCResolvesItsLog(t *testing.T) {
 			assert.False(t, hasName || hasID, "%s names a log, so it needs a row in rpcCalls", name)
 			continue
 		}
-		if hasName && hasID {
+		if hasName && hasID && service != "SubscriptionService" { // SkipEntry's id is that of an entry's log under the source
 			assert.True(t, hasRow(rpcCalls, name, func(c logCall) bool { return c.by&byBoth != 0 }), "%s needs a row by name and id", name)
 		}
 		if hasField(m.Input(), "incarnation") {

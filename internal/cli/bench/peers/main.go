@@ -48,6 +48,8 @@ var rows = []row{
 	{"puts", "requests to the bucket at 200 appends a second over 100 logs", putsRow},
 	{"follower", "how much later than the writer a following reader has an entry", followerRow},
 	{"failover", "the pause after kill -9 of the writing node", failoverRow},
+	{"work-one", "one daemon, 16 workers of a subscription", func(ctx context.Context, t *trial) error { return workRow(ctx, t, 1) }},
+	{"work-three", "three daemons, 16 workers of a subscription", func(ctx context.Context, t *trial) error { return workRow(ctx, t, 3) }},
 }
 
 func main() {

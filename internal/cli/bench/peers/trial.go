@@ -20,7 +20,7 @@ type trial struct {
 }
 
 func runRow(ctx context.Context, o options, r row) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+10*time.Duration(o.rounds)*o.round)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+10*time.Duration(o.rounds)*o.round)
 	defer cancel()
 	t := &trial{options: o, name: r.name}
 	defer func() {
