@@ -18,8 +18,8 @@ type WorkOptions struct {
 	// Order, MaxAttempts and DeadLetters define a new subscription. If one is not zero and differs from that of an
 	// existing subscription, Work fails with ErrInvalid.
 	Order Order
-	// After MaxAttempts failed attempts, an entry is appended to the log DeadLetters, and counts as done. Set both or
-	// neither. Without them, an entry is tried until it is done or an operator skips it.
+	// After MaxAttempts failed attempts, an entry is appended to the log DeadLetters, and counts as done. That log is
+	// created if it is missing. Set both or neither. Without them, an entry is tried until it is done or skipped.
 	MaxAttempts int
 	DeadLetters string
 	// Start is where a new subscription begins: "earliest" or "", "tail", an LSN of its log in decimal, or a position of
@@ -32,6 +32,8 @@ type WorkOptions struct {
 	// UntilIdle ends Work once nothing can be delivered, and its own entries are answered. Entries that wait for a retry,
 	// or that other workers have, may be left.
 	UntilIdle bool
+	// Logger gets the warnings: a panic, a long outage, and why the subscription waits. nil: the client's.
+	Logger *slog.Logger
 }
 
 // Job is an entry for a handler, which may keep and change it. A large value has no Data: see Entry.LargeValue.
@@ -51,8 +53,9 @@ func RetryAfter(d time.Duration, err error) error { return &worker.RetryError{De
 // It may also come again if the worker dies before its answer is durable, so a handler should be idempotent.
 //
 // When ctx ends, Work lets the running handlers finish, gives the other entries back, waits until its answers are
-// durable, and returns nil. The handlers' context has the values of ctx, but ends only if their lease is lost. Work also
-// returns nil once the subscription's log is closed and all its entries are done. It waits out outages of any length.
+// durable, and returns nil. The handlers' context has the values of ctx, but ends only if their lease is lost. A handler
+// that gives up with the error or the cause of ctx costs its entry no attempt. Work also returns nil once the
+// subscription's log is closed and all its entries are done. It waits out outages of any length.
 //
 // Further errors: ErrNotFound if the subscription is deleted meanwhile; *TrimmedError and *BeyondTailError (Start);
 // *LimitError; ErrUncertain if the last answers were not confirmed within ten seconds, so that their entries may come again.
@@ -74,7 +77,7 @@ func (s *Subscription) Work(ctx context.Context, o WorkOptions, handle func(cont
 	return worker.Run(ctx, worker.Config{
 		Service: workerCalls{c}, Ref: s.ref, Definition: config, Start: o.Start,
 		Concurrency: cmp.Or(o.Concurrency, 1), Lease: cmp.Or(o.Lease, api.DefaultLease), UntilIdle: o.UntilIdle,
-		Logger: cmp.Or(c.logger, slog.New(slog.DiscardHandler)),
+		Logger: cmp.Or(o.Logger, c.logger, slog.New(slog.DiscardHandler)),
 		Handle: func(ctx context.Context, d *api.Delivery, m api.Match) error {
 			own := c.ownEntry(m.Entry)
 			entry := Entry{LSN: m.LSN, Time: timeOf(m.Time), Headers: own.Headers, Data: own.Data}

@@ -103,17 +103,29 @@ func (w *worker) handle(ctx context.Context, t *task) {
 		w.finished <- t
 	}()
 	for i, entry := range t.Entries {
-		if i > 0 && t.interrupted.Load() {
-			t.answer = api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeRelease, Next: entry.LSN}
+		release := api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeRelease, Next: entry.LSN}
+		if i > 0 && (t.interrupted.Load() || w.caller.Err() != nil) {
+			t.answer = release
 			return
 		}
 		t.current.Store(int64(i))
-		if err := w.Handle(ctx, &t.Delivery, entry); err != nil {
+		switch err := w.Handle(ctx, &t.Delivery, entry); {
+		case err == nil:
+		case w.isShutdown(err):
+			t.answer = release
+			return
+		default:
 			t.answer = t.failure(err)
 			return
 		}
 	}
 	t.answer = api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeDone}
+}
+
+// isShutdown reports whether a handler's error says only that the worker is being shut down.
+func (w *worker) isShutdown(err error) bool {
+	ended := w.caller.Err()
+	return ended != nil && (errors.Is(err, ended) || errors.Is(err, context.Cause(w.caller)))
 }
 
 // panicked logs a handler's panic, and returns it as an error. cause is nil after runtime.Goexit.

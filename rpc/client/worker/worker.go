@@ -51,7 +51,8 @@ const (
 
 type worker struct {
 	Config
-	base context.Context // has the caller's values, and outlasts a shutdown
+	caller context.Context // its end begins the shutdown
+	base   context.Context // has the caller's values, and outlasts a shutdown
 
 	queue         []*task // fetched and not begun, the oldest first
 	queuedEntries int
@@ -73,16 +74,18 @@ func Run(ctx context.Context, c Config) error {
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	w := &worker{
-		Config: c, base: base, running: map[*task]struct{}{}, finished: make(chan *task, min(c.Concurrency, api.PullEntriesMax)), run: 1,
+		Config: c, caller: ctx, base: base,
+		running: map[*task]struct{}{}, finished: make(chan *task, min(c.Concurrency, api.PullEntriesMax)), run: 1,
 		pulls:   pulls{results: make(chan pullResult, 1)},
 		answers: answers{results: make(chan answerResult, answerCallsMax)},
 	}
-	w.loop(ctx.Done(), cancel)
+	w.loop(cancel)
 	return w.err
 }
 
 // loop handles events until the worker has stopped. abort cancels the calls in flight.
-func (w *worker) loop(shutdown <-chan struct{}, abort func()) {
+func (w *worker) loop(abort func()) {
+	shutdown := w.caller.Done()
 	var check, giveUp <-chan time.Time
 	for {
 		select {

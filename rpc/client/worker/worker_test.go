@@ -256,6 +256,23 @@ func TestShutdownFinishesRunningHandlers(t *testing.T) {
 	})
 }
 
+func TestHandlerThatGivesUpAtAShutdownCostsNoAttempt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := start(t, 0, Config{Concurrency: 3}, func(_ context.Context, lsn fragment.LSN) error {
+			time.Sleep(time.Duration(lsn) * time.Second)
+			if lsn == 3 {
+				return errors.New("no")
+			}
+			return fmt.Errorf("call: %w", context.Canceled)
+		})
+		w.deliver(delivery(1, 1), delivery(2, 1), delivery(3, 1))
+		time.Sleep(1500 * time.Millisecond)
+		require.NoError(t, w.stop())
+		require.Equal(t, []api.Answer{{Receipt: "2", Outcome: api.OutcomeRelease, Next: 2}}, w.answered(api.OutcomeRelease))
+		require.Len(t, w.answered(api.OutcomeRetry), 2)
+	})
+}
+
 func TestShutdownReleasesAnArrivingResponse(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := start(t, 0, Config{}, func(context.Context, fragment.LSN) error { return errors.New("it must not begin") })
