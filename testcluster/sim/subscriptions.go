@@ -20,6 +20,9 @@ const (
 	failedJobs = "failed-jobs" // has the dead letters of all subscriptions
 )
 
+// poison ends the data of a job that fails at every attempt, if its subscription has dead letters.
+const poison = " with poison"
+
 var jobLogs = []string{jobsPrefix + "0", jobsPrefix + "1"}
 
 // subscriptionPlan is the size of the workload.
@@ -28,6 +31,7 @@ type subscriptionPlan struct {
 	workers       int           // of each subscription
 	feedPause     time.Duration // at most, between two appends to a log
 	pullPause     time.Duration // at most, between two pulls of a worker
+	markers       bool          // some appends are atomic, which leaves LSNs without an entry
 }
 
 var subscriptionsInStorms = subscriptionPlan{subscriptions: 2, workers: 2, feedPause: time.Minute, pullPause: 24 * time.Second}
@@ -120,19 +124,17 @@ func (q *jobQueues) feed(ctx context.Context, rnd *rand.Rand, log int) {
 }
 
 func (q *jobQueues) appendJobs(ctx context.Context, rnd *rand.Rand, log int) error {
-	out, err := q.logs[log].Writer(ctx)
-	if err != nil {
-		return err
-	}
-	defer q.w.closeLater(out)
 	entries := make([]wpd.Entry, 1+rnd.IntN(5))
 	for i := range entries {
 		entries[i].Data = fmt.Appendf(nil, "job %x", rnd.Uint64())
+		if rnd.IntN(4<<i) == 0 { // mostly the first, which may follow a marker
+			entries[i].Data = append(entries[i].Data, poison...)
+		}
 		if key := oneOf(rnd, "a", "a", "b", "c", ""); key != "" {
 			entries[i] = wpd.Keyed([]byte(key), entries[i].Data)
 		}
 	}
-	ack, err := out.AppendBatch(ctx, entries)
+	ack, err := q.append(ctx, q.logs[log], entries, q.markers && rnd.IntN(2) == 0)
 	if err != nil {
 		return err
 	}
@@ -144,8 +146,27 @@ func (q *jobQueues) appendJobs(ctx context.Context, rnd *rand.Rand, log int) err
 	return nil
 }
 
+func (q *jobQueues) append(ctx context.Context, log *wpd.Log, entries []wpd.Entry, atomic bool) (wpd.Ack, error) {
+	if atomic {
+		acks, err := q.client.AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: entries}}})
+		if err != nil {
+			return wpd.Ack{}, err
+		}
+		return acks[0], nil
+	}
+	out, err := log.Writer(ctx)
+	if err != nil {
+		return wpd.Ack{}, err
+	}
+	defer q.w.closeLater(out)
+	return out.AppendBatch(ctx, entries)
+}
+
 // end finishes the jobs and checks all that the workers have seen, once all faults and the workers have ended.
 func (q *jobQueues) end(ctx context.Context) error {
+	if err := q.awaitTransactions(ctx); err != nil {
+		return err
+	}
 	failures := make([]error, len(q.subscribers))
 	var draining sync.WaitGroup
 	for i, s := range q.subscribers {
@@ -178,6 +199,16 @@ func (q *jobQueues) end(ctx context.Context) error {
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// awaitTransactions returns when no abandoned atomic append holds back an acknowledged entry.
+func (q *jobQueues) awaitTransactions(ctx context.Context) error {
+	for {
+		_, err := q.readLogs(ctx, jobLogs...)
+		if !excused(err) || retry.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
 }
 
 // readLogs returns the entries of those of the logs that exist.

@@ -24,7 +24,7 @@ const (
 
 // subscriptionsAtHandovers has every order for both kinds of source, and workers that keep up with the feeders. A
 // coordinator then often ends with deliveries that it has not stored.
-var subscriptionsAtHandovers = subscriptionPlan{subscriptions: 6, workers: 2, feedPause: 8 * time.Second, pullPause: time.Second}
+var subscriptionsAtHandovers = subscriptionPlan{subscriptions: 6, workers: 2, feedPause: 8 * time.Second, pullPause: time.Second, markers: true}
 
 // runHandovers is like run, for a run with handovers.
 func runHandovers(t testcluster.TB, seed uint64, result *Result) {

@@ -1,9 +1,9 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -160,9 +160,8 @@ func (s *subscriber) handle(ctx context.Context, rnd *rand.Rand, d *delivery) {
 	s.answer(ctx, rnd, last)
 }
 
-// isPoison reports whether an entry fails at every attempt.
 func (s *subscriber) isPoison(e api.Match) bool {
-	return s.config.DeadLetters != "" && crc32.ChecksumIEEE(e.Data)%10 == 0
+	return s.config.DeadLetters != "" && bytes.HasSuffix(e.Data, []byte(poison))
 }
 
 // answer sends an answer, often together with repeats of earlier ones.
