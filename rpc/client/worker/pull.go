@@ -52,7 +52,7 @@ func (w *worker) resize(entries int, took time.Duration) {
 // wanted returns how many entries to ask for: a run for each free handler, and half a run for each busy one. With runs of
 // one entry nothing is fetched ahead, so that slow jobs spread over all workers.
 func (w *worker) wanted() int {
-	if w.answers.unconfirmed >= unconfirmedMax || w.queuedBytes >= queuedBytesMax {
+	if w.stopping || w.answers.unconfirmed >= unconfirmedMax || w.queuedBytes >= queuedBytesMax {
 		return 0
 	}
 	busy := len(w.running)
@@ -68,7 +68,7 @@ func (w *worker) wanted() int {
 func (w *worker) pull() {
 	p := &w.pulls
 	entries := w.wanted()
-	if w.stopping || p.cancel != nil || entries == 0 {
+	if p.cancel != nil || entries == 0 {
 		return
 	}
 	settled := len(w.running) == 0 && w.answers.unconfirmed == 0

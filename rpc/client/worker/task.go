@@ -38,18 +38,14 @@ type task struct {
 	bytes   int
 	fetched time.Time
 
-	extended  time.Time // when the lease began, or its last extension was queued
-	extending bool      // an extension is not confirmed yet
-	lost      bool      // the lease has ended, so the task gets no answer
-	cancel    context.CancelCauseFunc
+	extended  time.Time               // when the lease began, or its last extension was queued
+	extending bool                    // an extension is not confirmed yet
+	lost      bool                    // the lease has ended, so the task gets no answer
+	cancel    context.CancelCauseFunc // of its handler, while it runs
 
-	// These two are shared with the task's goroutine.
+	// The handler's goroutine uses these two without the lock.
 	current     atomic.Int64 // the index of the entry that the handler has
 	interrupted atomic.Bool  // no further entry may begin
-
-	// The task's goroutine sets these before it ends.
-	answer api.Answer
-	took   time.Duration
 }
 
 func newTask(d api.Delivery, now time.Time) *task {
@@ -80,46 +76,60 @@ func (w *worker) dequeue() *task {
 
 // dispatch gives the free handlers a task each.
 func (w *worker) dispatch() {
-	for len(w.queue) > 0 && len(w.running) < w.Concurrency {
-		t := w.dequeue()
-		if t.lost {
-			continue
-		}
+	for len(w.running) < w.Concurrency && len(w.queue) > 0 {
 		ctx, cancel := context.WithCancelCause(w.base)
-		t.cancel = cancel
-		w.running[t] = struct{}{}
-		go w.handle(ctx, t)
+		t := w.begin(cancel)
+		if t == nil {
+			cancel(nil)
+			return
+		}
+		go w.work(ctx, t)
+	}
+}
+
+// begin takes the next task for a handler, or returns nil. cancel ends that handler's context.
+func (w *worker) begin(cancel context.CancelCauseFunc) *task {
+	for len(w.queue) > 0 {
+		if t := w.dequeue(); !t.lost {
+			t.cancel = cancel
+			w.running[t] = struct{}{}
+			return t
+		}
+	}
+	return nil
+}
+
+// work handles t, and then further tasks for as long as there are any. A panic or a lost lease ends it early.
+func (w *worker) work(ctx context.Context, t *task) {
+	var began time.Time
+	defer func() {
+		if t != nil { // the handler has not returned
+			w.finish(t, t.failure(w.panicked(t, recover())), time.Since(began), false)
+		}
+	}()
+	for t != nil {
+		began = time.Now()
+		answer := w.handle(ctx, t)
+		t = w.finish(t, answer, time.Since(began), true)
 	}
 }
 
 // handle runs the handler for a task's entries in order, until one fails or the task is interrupted.
-func (w *worker) handle(ctx context.Context, t *task) {
-	began := time.Now()
-	defer func() {
-		if t.answer.Outcome == 0 { // the handler has not returned
-			t.answer = t.failure(w.panicked(t, recover()))
-		}
-		t.took = time.Since(began)
-		w.finished <- t
-	}()
+func (w *worker) handle(ctx context.Context, t *task) api.Answer {
 	for i, entry := range t.Entries {
 		release := api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeRelease, Next: entry.LSN}
 		if i > 0 && (t.interrupted.Load() || w.caller.Err() != nil) {
-			t.answer = release
-			return
+			return release
 		}
 		t.current.Store(int64(i))
-		switch err := w.Handle(ctx, &t.Delivery, entry); {
-		case err == nil:
-		case w.isShutdown(err):
-			t.answer = release
-			return
-		default:
-			t.answer = t.failure(err)
-			return
+		if err := w.Handle(ctx, &t.Delivery, entry); err != nil {
+			if w.isShutdown(err) {
+				return release
+			}
+			return t.failure(err)
 		}
 	}
-	t.answer = api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeDone}
+	return api.Answer{Receipt: t.Receipt, Outcome: api.OutcomeDone}
 }
 
 // isShutdown reports whether a handler's error says only that the worker is being shut down.
@@ -147,14 +157,32 @@ func (t *task) failure(err error) api.Answer {
 	return answer
 }
 
-// finish takes a task whose goroutine has ended.
-func (w *worker) finish(t *task) {
+// finish queues the answer of a task. If its goroutine goesOn, it returns that goroutine's next task, or nil.
+func (w *worker) finish(t *task, answer api.Answer, took time.Duration, goesOn bool) (next *task) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	delete(w.running, t)
-	t.cancel(nil)
-	w.resize(int(t.current.Load())+1, t.took)
+	w.resize(int(t.current.Load())+1, took)
+	cancel := t.cancel
+	t.cancel = nil // an extension that turns out late must not cancel the next task
 	if !t.lost {
-		w.answers.add(t.answer, nil)
+		w.answers.add(answer, nil)
 	}
+	if goesOn && !t.lost && w.caller.Err() == nil {
+		next = w.begin(cancel)
+	}
+	if next == nil {
+		cancel(nil)
+	}
+	firstAnswer := len(w.answers.unsent) == 1
+	mayPull := w.pulls.cancel == nil && w.wanted() > 0
+	if next == nil || firstAnswer || mayPull {
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+	}
+	return next
 }
 
 // release gives back a task that has not begun.

@@ -1,8 +1,8 @@
 // Package worker is the client's side of a subscription. It pulls deliveries, runs a handler for their entries, extends
 // their leases and sends the answers.
 //
-// The goroutine that calls Run owns all state. Each call and each running delivery has a goroutine of its own, which
-// reports its end on a channel.
+// The goroutine that calls Run starts all calls, and takes their results from channels. Each busy handler has a
+// goroutine, which goes from one delivery to the next by itself, because many deliveries have a single entry.
 package worker
 
 import (
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
@@ -54,11 +55,13 @@ type worker struct {
 	caller context.Context // its end begins the shutdown
 	base   context.Context // has the caller's values, and outlasts a shutdown
 
-	queue         []*task // fetched and not begun, the oldest first
+	wake chan struct{} // a handler has left something for the loop to do
+
+	mu            sync.Mutex // guards what follows
+	queue         []*task    // fetched and not begun, the oldest first
 	queuedEntries int
 	queuedBytes   int
 	running       map[*task]struct{}
-	finished      chan *task
 	run           int // see resize
 
 	pulls   pulls
@@ -75,7 +78,7 @@ func Run(ctx context.Context, c Config) error {
 	defer cancel()
 	w := &worker{
 		Config: c, caller: ctx, base: base,
-		running: map[*task]struct{}{}, finished: make(chan *task, min(c.Concurrency, api.PullEntriesMax)), run: 1,
+		running: map[*task]struct{}{}, wake: make(chan struct{}, 1), run: 1,
 		pulls:   pulls{results: make(chan pullResult, 1)},
 		answers: answers{results: make(chan answerResult, answerCallsMax)},
 	}
@@ -85,14 +88,14 @@ func Run(ctx context.Context, c Config) error {
 
 // loop handles events until the worker has stopped. abort cancels the calls in flight.
 func (w *worker) loop(abort func()) {
-	shutdown := w.caller.Done()
 	var check, giveUp <-chan time.Time
+	shutdown := w.caller.Done()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for {
-		select {
-		case <-shutdown: // first, so that no handler begins after it
+		if w.caller.Err() != nil { // first, so that no handler begins after it
 			shutdown = nil
 			w.stop(nil)
-		default:
 		}
 		w.dispatch()
 		w.sendAnswers()
@@ -110,22 +113,30 @@ func (w *worker) loop(abort func()) {
 			giveUp = time.After(answerWait)
 		}
 
+		linger := w.answers.linger
+		w.mu.Unlock()
 		select {
 		case <-shutdown:
+			w.mu.Lock()
+		case <-w.wake:
+			w.mu.Lock()
 		case r := <-w.pulls.results:
+			w.mu.Lock()
 			w.pulled(r)
-		case t := <-w.finished:
-			w.finish(t)
 		case r := <-w.answers.results:
+			w.mu.Lock()
 			w.answered(r)
-		case <-w.answers.linger:
+		case <-linger:
+			w.mu.Lock()
 			w.answers.linger = nil
 			w.answers.due = true
 		case now := <-check:
+			w.mu.Lock()
 			check = nil
 			w.releaseStale(now)
 			w.extendLeases(now)
 		case <-giveUp:
+			w.mu.Lock()
 			w.stop(fmt.Errorf("%w: %v: %d answers were not confirmed within %v, so their entries may come again",
 				api.ErrUncertain, w.Ref, w.answers.unconfirmed, answerWait))
 			abort()

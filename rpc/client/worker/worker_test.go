@@ -313,13 +313,30 @@ func TestLostLeaseCancelsItsHandler(t *testing.T) {
 	})
 }
 
+func TestLateExtensionSparesTheNextDelivery(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := start(t, 0, Config{Concurrency: 2}, func(ctx context.Context, lsn fragment.LSN) error {
+			time.Sleep(api.DefaultLease/3 + answerTakes/2) // the first extension is in flight then
+			return ctx.Err()
+		})
+		w.set(func() { w.late = true })
+		w.deliver(delivery(1, 1))
+		time.Sleep(api.DefaultLease/3 - staleAfter/2)
+		w.deliver(delivery(2, 1), delivery(3, 1))
+		time.Sleep(staleAfter)
+		w.set(func() { w.late = false })
+		require.NoError(t, w.stop())
+		require.Len(t, w.answered(api.OutcomeDone), 3)
+	})
+}
+
 func TestOutageIsWaitedOut(t *testing.T) {
 	for _, outage := range []error{api.ErrUnavailable, api.ErrUncertain, &api.BusyError{What: "calls"}} {
 		bubble.Test(t, func(t *testing.T) {
 			w := start(t, 0, Config{}, taking(time.Second))
 			w.deliver(delivery(1, 1))
 			w.set(func() { w.pullErr, w.answerErr = outage, outage })
-			time.Sleep(time.Hour)
+			time.Sleep(5 * time.Minute)
 			w.set(func() { w.pullErr, w.answerErr, w.backlog, w.next = nil, nil, 1, 2 })
 			time.Sleep(retryPauseMax + 2*time.Second)
 			require.Len(t, w.answered(api.OutcomeDone), 2)

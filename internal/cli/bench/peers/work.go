@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -16,11 +17,11 @@ import (
 
 const (
 	workers = 16 // each has a connection of its own, and handles one entry at a time
-	backlog = 128 << 20 / entryBytes
+	backlog = 64 << 20 / entryBytes
 )
 
 // natsBatches are the batch sizes of which NATS gets its best.
-var natsBatches = []int{16, 64, 256, 1024, 4096}
+var natsBatches = []int{64, 256, 1024, 4096}
 
 // pass lets the workers do the whole backlog in a new subscription or consumer. It returns the time from their start
 // until the server says that all entries are done.
@@ -91,6 +92,7 @@ func bestBatch(ctx context.Context, conns []*stream) (best int, _ error) {
 		if err != nil {
 			return 0, err
 		}
+		fmt.Fprintf(os.Stderr, "NATS with batches of %d: %.0f entries/s\n", batch, backlog/took.Seconds())
 		if best == 0 || took < shortest {
 			best = batch
 			shortest = took
