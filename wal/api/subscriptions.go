@@ -167,7 +167,7 @@ type Subscription struct {
 
 	// These count since the subscription was created or moved.
 	DeadLettered uint64 // entries
-	Skipped      uint64 // entries, or ranges of trimmed or lost ones
+	Skipped      uint64 // entries
 	DeletedLogs  uint64 // logs that were deleted with entries that were not done
 
 	// StuckEntries has the oldest 1,000 at most. A listing leaves it out.
@@ -185,7 +185,7 @@ type StuckEntry struct {
 	RetryAt  time.Time // zero while a worker has it
 }
 
-// SubscriptionReset changes a subscription, or creates it.
+// SubscriptionReset changes a subscription. With a Start, it creates one that is missing.
 type SubscriptionReset struct {
 	Ref SubscriptionRef
 	// Start, as in PullRequest, moves the subscription: it forgets what is done, and ends all leases. If Start is empty, an

@@ -155,6 +155,8 @@ func TestTrimAndDeleteNameSubscriptionsThatAreBehind(t *testing.T) {
 		require.Contains(t, trim, `Subscription "s" has not done up to 1 entry that would go`)
 		require.NotContains(t, trim, `"late"`)
 		require.Contains(t, w.OK("log", "delete", "a", "--dry-run", "-o", "json"), `"unread":[{"kind":"subscription","name":"late","entries":1,`)
+		w.OK("subscription", "reset", "--prefix", "a", "all", "earliest")
+		require.Contains(t, w.OK("log", "delete", "a", "--dry-run"), `Subscription "all" of a prefix is behind`)
 		require.NotContains(t, w.Said("log", "delete", "a", "--yes"), `"done"`)
 	})
 }

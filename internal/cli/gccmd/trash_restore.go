@@ -151,7 +151,7 @@ func tellRestored(cmd *cobra.Command, r wpd.TrashRestored) error {
 	if len(r.Tails) == 1 {
 		size = fmt.Sprintf("next LSN %d", r.Tails[0])
 	}
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "restored %s, from before %s at %s: %s, the positions of %s and %s; limits: %s\n",
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "restored %s, from before %s at %s: %s, the positions of %s and %s, and any subscriptions; limits: %s\n",
 		what, cmp.Or(changes[r.Item.Reason], "the change"), output.Moment(r.Item.Time), size,
 		output.Plural(r.Groups, "group"), output.Plural(r.Cursors, "cursor"), limitsText(r.Item.Config))
 	return err

@@ -24,6 +24,7 @@ type worker struct {
 	exec    string // a shell command that gets the entries; empty: they go to stdout
 	options RunOptions
 	client  *wpd.Client
+	working context.Context // ends at a signal, or with stop
 
 	// stop ends the work as a signal does, and returns the error with which a handler gives its entry back.
 	stop     func(cause error) error
@@ -45,9 +46,10 @@ type entryID struct {
 func (w *worker) run(ctx context.Context, source wpd.Source) error {
 	working, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	w.working = working
 	w.stop = func(cause error) error {
 		stop(cause)
-		return errGiveBack
+		return context.Cause(working)
 	}
 	streams := &w.options.Streams
 	streams.Err = shareWriter(streams.Err)
@@ -63,9 +65,8 @@ func (w *worker) run(ctx context.Context, source wpd.Source) error {
 		w.stdout.pipe = newCursorPipe(w.stdout.w, streams.Out)
 		defer watchReaderOf(streams.Out, stop)()
 	}
-	client := wpd.NewClient(&workerService{Service: w.client.Service(), stderr: streams.Err})
-	defer client.Close() //nolint:errcheck // it only frees
-	switch err := client.Subscription(w.ref.Name, source).Work(working, w.work, w.handle); {
+	w.work.Logger = output.Warnings(streams.Err)
+	switch err := w.client.Subscription(w.ref.Name, source).Work(working, w.work, w.handle); {
 	case err != nil:
 		code, _ := exit.Classify(err) // without a code of its own, it would be reported as a mere interrupt if there was one
 		return w.advise(exit.WithCode(code, err))
@@ -97,7 +98,7 @@ func (w *worker) handle(ctx context.Context, job wpd.Job) (err error) {
 		return w.stop(syscall.EPIPE)
 	}
 	w.record(job, err)
-	if err != nil && !errors.Is(err, errGiveBack) {
+	if err != nil && !errors.Is(err, context.Cause(w.working)) {
 		fmt.Fprintf(w.options.Streams.Err, "warning: attempt %d at LSN %d of log %s has failed: %s\n", job.Attempt, job.LSN, job.Log, output.OneLine(err.Error()))
 	}
 	return err
@@ -184,6 +185,9 @@ func (w *worker) checkNothingFailed(ctx context.Context) error {
 		return fmt.Errorf("look for stuck entries: %w", err)
 	}
 	if len(w.failed) == 0 && s.Stuck == 0 {
+		if s.Waiting != "" {
+			return fmt.Errorf("%s done here, and %v waits: %s", output.Entries(w.done), w.ref, output.OneLine(s.Waiting))
+		}
 		return nil
 	}
 	why := fmt.Sprintf("%s done and %s failed here; %v has %s stuck",

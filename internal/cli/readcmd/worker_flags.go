@@ -31,8 +31,8 @@ and the last line of its stderr are kept as the error, which wpd subscription sh
 command whose large value breaks off is killed before its input ends.
 
 Without --follow, a worker ends when nothing can be delivered. The exit code is 1 if entries have
-failed and are not done. An interrupt or SIGTERM lets running commands finish; a second one
-kills them.
+failed and are not done, or if the subscription waits, as for an open transaction. An interrupt
+or SIGTERM lets running commands finish; a second one kills them.
 
 `
 

@@ -84,8 +84,16 @@ func (s *skipCommand) run(ctx context.Context, t target) error {
 	if s.all {
 		skip = s.skipAll
 	}
-	err := skip(ctx, t)
+	before, err := t.client.Service().Subscription(ctx, t.ref)
+	if err != nil {
+		return err
+	}
+	err = skip(ctx, t)
 	skipped := s.skipped.Load()
+	// A call may skip a whole range of trimmed entries. If that cannot be counted, the calls are the best figure.
+	if after, unknown := t.client.Service().Subscription(ctx, before.Ref); unknown == nil && after.Skipped > before.Skipped+skipped {
+		skipped = after.Skipped - before.Skipped
+	}
 	switch {
 	case err != nil && skipped > 0:
 		return exit.WithCode(exit.Unknown, fmt.Errorf("skipped %s, then: %w", output.Entries(skipped), err))

@@ -27,6 +27,19 @@ func (s Sources) ReadPrefix(ctx context.Context, r api.PrefixRequest) (api.Prefi
 	return locally(ctx, s.router, func(l *wal.Service) (api.PrefixStream, error) { return s.router.openPrefix(ctx, l, r) })
 }
 
+func (s Sources) scope(prefix string, incarnation uint64) api.PrefixScope {
+	scope := api.PrefixScope{Incarnation: incarnation, Prefix: prefix, Level: api.LevelExactPositions}
+	s.router.meta.View(func(m *fsm.State) { scope.Cluster = m.Cluster().ID })
+	return scope
+}
+
+// Listed returns the next LSNs that a position of a prefix lists, mostly for logs that open transactions hold back.
+// Errors: api.ErrInvalid.
+func (s Sources) Listed(prefix, position string, incarnation uint64) (map[fragment.LogID]fragment.LSN, error) {
+	p, err := s.scope(prefix, incarnation).Decode(position)
+	return p.Next, err
+}
+
 // AfterRecovery returns a position of a prefix that is from an incarnation, as it stands in the present one. What
 // the recoveries since then have kept stays on its side of the position, and all that is newer lies after it.
 // It is for a position that was recovered together with the logs. Errors: api.ErrInvalid, api.ErrUnavailable.
@@ -39,8 +52,7 @@ func (s Sources) AfterRecovery(ctx context.Context, prefix, position string, inc
 	if err != nil {
 		return "", err
 	}
-	scope := api.PrefixScope{Incarnation: incarnation, Prefix: prefix, Level: api.LevelExactPositions}
-	router.meta.View(func(m *fsm.State) { scope.Cluster = m.Cluster().ID })
+	scope := s.scope(prefix, incarnation)
 	p, err := scope.Decode(position)
 	if err != nil {
 		return "", err

@@ -111,19 +111,25 @@ func (c *coordinator) checkRoom(owner string) error {
 	return nil
 }
 
-// wantsJournals reports whether the log, or the first one under the prefix, has journal durability. The shard then
-// gets it too, so that an answer takes no longer than an append.
-func (s *Service) wantsJournals(ref api.SubscriptionRef) (wants bool) {
-	if ref.Log != "" {
-		return s.cfg.Logs.WantsJournalsByName(ref.Log)
-	}
+// wantsJournals reports whether a source has journal durability. The shard then gets it too, so that an answer takes no
+// longer than an append.
+func (s *Service) wantsJournals(ref api.SubscriptionRef) bool {
+	l := s.sampleOf(ref)
+	return l != nil && l.Config.Journal
+}
+
+// sampleOf returns the log of a reference, or the first one under its prefix; nil if there is none.
+func (s *Service) sampleOf(ref api.SubscriptionRef) (sample *fsm.Log) {
 	s.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.Logs(ref.Prefix) {
-			wants = l.Config.Journal
+		if ref.Log != "" {
+			sample, _ = m.FindLog(ref.Log)
+			return
+		}
+		for sample = range m.Logs(ref.Prefix) {
 			break
 		}
 	})
-	return wants
+	return sample
 }
 
 // position puts a header at a start.
@@ -278,8 +284,6 @@ func (s *subscription) skip(log fragment.LogID, lsn fragment.LSN) error {
 	case found.head() != lsn:
 		return fmt.Errorf("%w: %v: entry %d waits for entry %d, and only that one can be skipped", api.ErrInvalid, s.ref(), lsn, found.head())
 	}
-	s.skipped++
-	s.c.counts.skipped.Inc()
 	gapTo := found.failure.gapTo
 	l := s.c.logOf(log)
 	trimmed := l != nil && gapTo <= l.Start()
@@ -287,7 +291,10 @@ func (s *subscription) skip(log fragment.LogID, lsn fragment.LSN) error {
 		inGap := gapTo != 0 && !u.lease.held() && (u.failure.gapTo == gapTo || trimmed && len(u.cached) == 0)
 		if u == found || inGap {
 			u.lease = lease{}
-			s.completeDurably(u, min(max(gapTo, lsn+1), u.end()))
+			below := min(max(gapTo, lsn+1), u.end())
+			s.skipped += uint64(u.count(below))
+			s.c.counts.skipped.Add(float64(u.count(below)))
+			s.completeDurably(u, below)
 			s.schedule(u)
 		}
 	}

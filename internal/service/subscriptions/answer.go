@@ -160,22 +160,6 @@ func (s *subscription) renew(u *unit, l lease) {
 	s.schedule(u)
 }
 
-// expire ends a lease that has got no answer. That counts as an attempt of its first entry. But any entry of a run may
-// have stopped the worker, so none of them becomes a dead letter before it has failed alone.
-func (s *subscription) expire(u *unit) {
-	l := u.lease
-	u.lease = lease{}
-	s.touchUnit(u)
-	if !u.isPendingBelow(l.to) {
-		return
-	}
-	alone := u.count(l.to) == 1
-	if !alone {
-		u.singleBelow = l.to
-	}
-	s.fail(u, fmt.Sprintf("the worker has not answered within its lease of %v", l.duration), 0, alone)
-}
-
 // clipError returns valid UTF-8, which gRPC requires.
 func clipError(text string) string {
 	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), api.AnswerErrorBytesMax)], ""))

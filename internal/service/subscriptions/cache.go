@@ -107,8 +107,10 @@ func (s *subscription) steerCache(t fragment.Micros) {
 	for _, u := range s.units {
 		s.uncache(u, 0)
 	}
-	for s.ready.len > 0 {
-		s.schedule(s.ready.first)
+	for _, q := range []*queue{&s.ready, &s.suspects.queue} {
+		for q.len > 0 {
+			s.schedule(q.first)
+		}
 	}
 }
 

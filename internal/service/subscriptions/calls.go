@@ -72,11 +72,12 @@ func admitConfig(ctx context.Context, ref api.SubscriptionRef, c api.Subscriptio
 	case c.DeadLetters == "":
 		return nil
 	}
-	if err := fsm.CheckName(c.DeadLetters); err != nil {
+	if err := fsm.CheckLogName(c.DeadLetters); err != nil {
 		return fmt.Errorf("%w: the log for dead letters: %v", api.ErrInvalid, err)
 	}
-	isSource := c.DeadLetters == strings.TrimSuffix(ref.Log, "~0") || ref.Prefix != "" && strings.HasPrefix(c.DeadLetters, ref.Prefix)
-	if isSource {
+	isLog := strings.TrimSuffix(c.DeadLetters, "~0") == strings.TrimSuffix(ref.Log, "~0")
+	isUnderPrefix := ref.Prefix != "" && strings.HasPrefix(c.DeadLetters, ref.Prefix)
+	if isLog || isUnderPrefix {
 		return fmt.Errorf("%w: %v would deliver its own dead letters in %q; choose a log outside its source", api.ErrInvalid, ref, c.DeadLetters)
 	}
 	return auth.From(ctx).Allow(auth.Append, c.DeadLetters)
@@ -96,12 +97,12 @@ func (s *Service) createDeadLetters(ctx context.Context, ref api.SubscriptionRef
 	}
 	config := api.LogConfig{EntryBytesMax: fragment.EntryBytesMax}
 	if ref.Log != "" {
-		source, err := s.cfg.Logs.Lookup(ctx, ref.Log)
-		if err != nil {
+		if _, err := s.cfg.Logs.Lookup(ctx, ref.Log); err != nil {
 			return err
 		}
-		l := s.logOf(source.ID)
-		config.Encrypt = l != nil && isEncrypted(l)
+	}
+	if l := s.sampleOf(ref); l != nil {
+		config.Encrypt = isEncrypted(l)
 	}
 	_, err := logservice.CreateOrOpen(ctx, s.cfg.Logs, name, config, func() (api.LogInfo, error) { return s.cfg.Logs.Create(ctx, name, config) })
 	return err
@@ -164,7 +165,13 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (pulled api.Pulle
 	o := operation[api.Pulled]{
 		repeatable: true, byWorker: true,
 		remote: func(ctx context.Context, at logservice.Subscriptions) (api.Pulled, error) {
-			return at.Pull(ctx, rest())
+			for {
+				pulled, err := at.Pull(ctx, rest())
+				if err != nil || len(pulled.Deliveries) > 0 || pulled.Finished || !time.Now().Before(until) {
+					return pulled, err
+				}
+				r.Ref.ID = pulled.ID // the coordinator has asked for a repeat: see forwardedFreshFor
+			}
 		},
 		local: func(ctx context.Context, c *coordinator) (api.Pulled, error) { return c.pull(ctx, rest()) },
 	}

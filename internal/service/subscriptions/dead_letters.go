@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -22,6 +23,7 @@ const (
 	lettersMax     = 256
 	letterBytesMax = 512 << 10 // of a batch with more than one
 
+	headerPrefix       = "wpd.dead."
 	headerSubscription = "wpd.dead.subscription"
 	headerLog          = "wpd.dead.log"
 	headerLSN          = "wpd.dead.lsn"
@@ -223,7 +225,11 @@ func (s *subscription) letterOf(d deadEntry, to fragment.LogID, limits fragment.
 	if at > 0 && own[at-1].Key == fragment.TombstoneHeader().Key {
 		at--
 	}
-	whole := fragment.Entry{Headers: slices.Concat(own[:at], origin, own[at:]), Data: d.entry.Data}
+	kept := at
+	for kept > 0 && strings.HasPrefix(own[kept-1].Key, headerPrefix) { // it was a dead letter already
+		kept--
+	}
+	whole := fragment.Entry{Headers: slices.Concat(own[:kept], origin, own[at:]), Data: d.entry.Data}
 	_, isLarge := largevalue.Of(own)
 	var omitted string
 	switch {

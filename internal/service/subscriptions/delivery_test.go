@@ -128,13 +128,53 @@ func TestRunOfADeadWorkerComesEntryByEntry(t *testing.T) {
 		d := w.pullOne()
 		require.Equal(r, []string{"2"}, textsOf(d))
 		w.answer(d, done)
-		require.Equal(r, []string{"3"}, textsOf(w.pullOne()))
-		afterLeases()
+		for range 2 { // the first time, its worker may have had other entries
+			require.Equal(r, []string{"3"}, textsOf(w.pullOne()))
+			afterLeases()
+		}
 		require.Equal(r, []string{"4"}, w.drain())
 		letters := r.read("dead")
 		require.Len(r, letters, 1)
 		require.Equal(r, "3", string(letters[0].Data))
 	})
+}
+
+// The worker takes all that it can get, and dies without any answer if that includes the entry.
+func TestEntryThatKillsItsWorkerIsTheOnlyDeadLetter(t *testing.T) {
+	for attempts := range uint32(5) {
+		onNode(t, func(r *rig) {
+			r.put("jobs", numbered("%d", 100)...)
+			config := api.SubscriptionConfig{}
+			if attempts > 0 {
+				config = api.SubscriptionConfig{MaxAttempts: attempts, DeadLetters: "dead"}
+			}
+			w := r.subscribe("jobs", config)
+			handled, deaths := 0, 0
+			for range 5 {
+				for deliveries := w.pull(); len(deliveries) > 0; deliveries = w.pull() {
+					if slices.Contains(textsOf(deliveries...), "50") {
+						deaths++
+						break
+					}
+					for _, d := range deliveries {
+						require.True(r, w.answer(d, done))
+						handled++
+					}
+				}
+				time.Sleep(api.DefaultLease + 10*time.Second)
+				if deaths == 2 {
+					r.restart()
+				}
+			}
+			require.GreaterOrEqual(r, deaths, 2)
+			require.Equal(r, 99, handled+len(slices.DeleteFunc(w.drain(), func(text string) bool { return text == "50" })))
+			if attempts > 0 {
+				letters := r.read("dead")
+				require.Len(r, letters, 1)
+				require.Equal(r, "50", string(letters[0].Data))
+			}
+		})
+	}
 }
 
 func headersOf(e wpd.Entry) map[string]string {

@@ -3,6 +3,7 @@ package subscriptions
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logcall"
 )
 
 const (
@@ -105,7 +107,41 @@ func (c *coordinator) refresh(caller context.Context, chosen []*subscription, le
 		case <-ctx.Done():
 		}
 	}
+	if c.usesTransactions() {
+		for _, s := range chosen {
+			s.findOpenTransaction(ctx)
+		}
+	}
 	return tails
+}
+
+// findOpenTransaction notes a log in which the read stands at an open transaction.
+func (s *subscription) findOpenTransaction(ctx context.Context) {
+	var h header
+	s.locked(func() { h = s.header })
+	next := map[fragment.LogID]fragment.LSN{h.log: h.next}
+	if h.log == 0 {
+		next, _ = s.c.cfg.Sources.Listed(h.source, h.position, h.incarnation) // the read reports a bad position
+	}
+	logs := slices.Sorted(maps.Keys(next))
+	stable := logcall.KnownTail()
+	stable.Stable = true
+	tails, _ := s.c.shards.TailAt(logcall.KnownTail()).Each(ctx, logs) // a missing one is 0
+	stables, _ := s.c.shards.TailAt(stable).Each(ctx, logs)
+	var found openTransaction
+	for i, log := range logs {
+		if next[log] == stables[i] && stables[i] < tails[i] {
+			found = openTransaction{log, stables[i]}
+			break
+		}
+	}
+	s.locked(func() { s.openTransaction = found })
+}
+
+// openTransaction is where one begins. The zero value is none.
+type openTransaction struct {
+	log fragment.LogID
+	lsn fragment.LSN
 }
 
 func (s *subscription) describe(tails map[fragment.LogID]fragment.LSN) api.Subscription {
@@ -126,13 +162,16 @@ func (s *subscription) describe(tails map[fragment.LogID]fragment.LSN) api.Subsc
 		info.Stuck += bit(u.failure.text != "", 1)
 	}
 	info.Oldest = timeOf(oldest)
+	if x := s.openTransaction; x.log != 0 && info.Waiting == "" {
+		info.Waiting = fmt.Sprintf("an open transaction holds back log %q from LSN %d on; wpd transaction list shows it", s.c.nameOf(x.log), x.lsn)
+	}
 	if tail, known := tails[s.log]; known {
 		info.Backlog += uint64(tail - min(tail, s.next))
 		return info
 	}
 	follows := s.reader != nil && s.reader.caughtUp && s.wantsEntries(now())
 	justChecked := s.checked == s.opened && s.checked != 0 && s.pending == 0 && len(s.checks) == 0
-	info.Unread = s.log != 0 || s.readErr != nil || !follows && !justChecked
+	info.Unread = s.log != 0 || s.readErr != nil || s.openTransaction.log != 0 || !follows && !justChecked
 	return info
 }
 
@@ -162,11 +201,12 @@ func (s *subscription) waitingFor() string {
 	switch {
 	case s.readErr != nil:
 		return strings.ToValidUTF8(s.readErr.Error(), "")
+	case errors.Is(s.lettersErr, api.ErrNotFound) && s.hasLetters():
+		return fmt.Sprintf("the log %q for dead letters is missing; create it, and they follow within ten seconds", s.config.DeadLetters)
 	case s.lettersErr != nil && s.hasLetters():
 		return fmt.Sprintf("dead letters cannot be appended to log %q: %v", s.config.DeadLetters, s.lettersErr)
-	case s.behindGap.len > 0:
-		return fmt.Sprintf("the keys of log %q wait for entries that were trimmed or lost before they were read; skip those with wpd subscription skip",
-			s.c.nameOf(s.behindGap.first.id.log))
+	case s.lastGap != nil && s.lastGap.failure.gapTo != 0:
+		return fmt.Sprintf("in log %q, %s; wpd subscription skip gives them up", s.c.nameOf(s.lastGap.id.log), s.lastGap.failure.text)
 	case !s.isFull():
 		return ""
 	}

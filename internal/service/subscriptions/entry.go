@@ -46,6 +46,7 @@ const (
 	flagFailure
 	flagDead
 	flagLease
+	flagExpired
 	flagsEnd
 )
 
@@ -109,7 +110,8 @@ func (b *encoder) row(r *rowChange) {
 	}
 	f := r.failure
 	failed := f != failure{}
-	flags := bit(r.singleBelow != 0, flagSingle) | bit(failed, flagFailure) | bit(f.dead, flagDead) | bit(r.lease.held(), flagLease)
+	flags := bit(r.singleBelow != 0, flagSingle) | bit(failed, flagFailure) | bit(r.lease.held(), flagLease)
+	flags |= bit(f.dead, flagDead) | bit(f.expired, flagExpired)
 	b.numbers(flags, uint64(r.floor), uint64(len(r.spans)))
 	previous := span{to: r.floor}
 	for _, s := range r.spans {
@@ -263,7 +265,9 @@ func (d *decoder) row() rowChange {
 		r.singleBelow = d.lsn()
 	}
 	if flags&flagFailure != 0 {
-		r.failure = failure{attempts: uint32(d.number()), retryAt: fragment.Micros(d.number()), gapTo: d.lsn(), text: d.text(), dead: flags&flagDead != 0}
+		r.failure = failure{attempts: uint32(d.number()), retryAt: fragment.Micros(d.number()), gapTo: d.lsn(), text: d.text()}
+		r.failure.dead = flags&flagDead != 0
+		r.failure.expired = flags&flagExpired != 0
 	}
 	if flags&flagLease != 0 {
 		r.lease = lease{term: d.number(), serial: d.number(), to: d.lsn(), duration: time.Duration(d.number()) * time.Millisecond}

@@ -28,7 +28,7 @@ var goldenEntry = entry{base: 5, term: 9, changes: []change{
 		rows: []rowChange{
 			{actionUpdate, row{
 				id: rowID{3, kindKey, 1 << 63}, floor: 290, spans: []span{{300, 301, 1000}, {305, 306, 990}}, singleBelow: 306,
-				failure: failure{attempts: 3, text: "no", retryAt: 2000, gapTo: 301, dead: true},
+				failure: failure{attempts: 3, text: "no", retryAt: 2000, gapTo: 301, dead: true, expired: true},
 				lease:   lease{term: 77, serial: 12, to: 301, duration: 30 * time.Second},
 			}},
 			{actionRemove, row{id: rowID{3, kindEntry, 17}}},

@@ -1,7 +1,10 @@
 package subscriptions_test
 
 import (
+	"context"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -36,7 +40,9 @@ func TestTrimmedEntriesWaitForAnOperator(t *testing.T) {
 				require.NotEmpty(w, stuck)
 				require.Equal(w, wpd.LSN(2), stuck[0].LSN)
 				require.Contains(w, stuck[0].Error, "before LSN 4 were trimmed")
+				require.Contains(w, w.info().Waiting, "were trimmed")
 				w.skip(stuck[0])
+				require.Equal(w, []any{uint64(2), ""}, []any{w.info().Skipped, w.info().Waiting})
 				require.Equal(w, []string{"k=4"}, append(got, w.drain()...))
 				require.Zero(w, w.info().Pending)
 			})
@@ -82,6 +88,58 @@ func TestFailureAfterAMarkerNamesItsEntry(t *testing.T) {
 		letters := r.read("dead")
 		require.Len(r, letters, 1)
 		require.Equal(r, "3", headersOf(letters[0])["wpd.dead.lsn"])
+	})
+}
+
+func TestOpenTransactionIsNamed(t *testing.T) {
+	inSources(t, func(w *worker, log string) {
+		w.put(log, "1")
+		w.drain()
+		// A part of 2 MiB keeps the transaction open while its upload is held.
+		slow, err := w.client().Create(w.Context(), "slow", wpd.LogConfig{Dedicated: true, EntryBytesMax: 4 << 20})
+		require.NoError(w, err)
+		held := make(chan struct{})
+		w.proc.Faults.Hook(func(_ context.Context, op blobtest.Op) error {
+			if op.Kind == blobtest.Create && len(slices.Concat(op.Parts...)) > 1<<20 {
+				<-held
+			}
+			return nil
+		})
+		noise := make([]byte, 2<<20)
+		rand.NewChaCha8([32]byte{}).Read(noise) //nolint:errcheck // it never fails
+		parts := []wpd.Part{{Log: w.log(log), Entries: []wpd.Entry{{Data: []byte("2")}}}, {Log: slow, Entries: []wpd.Entry{{Data: noise}}}}
+		committed := make(chan error)
+		go func() {
+			_, err := w.client().AppendAtomic(w.Context(), wpd.Atomic{Parts: parts})
+			committed <- err
+		}()
+		time.Sleep(time.Second)
+		got, info := w.drain(), w.info()
+		close(held)
+		require.NoError(w, <-committed)
+		require.Empty(w, got)
+		require.Contains(w, info.Waiting, `holds back log "job/a" from LSN 2`)
+		require.Equal(w, []string{"2"}, w.drain())
+		require.Empty(w, w.info().Waiting)
+	})
+}
+
+func TestDeadLettersWaitForTheirLogAndCanFailAgain(t *testing.T) {
+	onNode(t, func(r *rig) {
+		r.put("jobs", "bad")
+		w := r.subscribe("jobs", api.SubscriptionConfig{MaxAttempts: 1, DeadLetters: "dead"})
+		d := w.pullOne()
+		require.NoError(r, r.client().Delete(r.Context(), "dead"))
+		w.answer(d, failed)
+		time.Sleep(time.Minute)
+		require.Contains(r, w.info().Waiting, "for dead letters is missing")
+		w.drain()
+		time.Sleep(10 * time.Second)
+		r.subscribe("dead", api.SubscriptionConfig{MaxAttempts: 1, DeadLetters: "deader"}).drain()
+		first, second := r.read("dead"), r.read("deader")
+		require.Equal(r, []int{1, 1}, []int{len(first), len(second)})
+		require.Len(r, second[0].Headers, len(first[0].Headers))
+		require.Equal(r, "dead", headersOf(second[0])["wpd.dead.log"])
 	})
 }
 

@@ -172,7 +172,7 @@ func (s *subscription) offer(u *unit, e *api.Match, began fragment.LSN) {
 	s.complete(u, e.LSN) // compaction by key has removed the earlier ones
 	u.spans[0].time = e.Time
 	if u.failure.attempts == 0 && u.failure.text != "" || u.failure.gapTo != 0 { // it can be read again
-		u.failure = failure{attempts: u.failure.attempts}
+		u.failure = failure{attempts: u.failure.attempts, expired: u.failure.expired}
 		s.touchUnit(u)
 	}
 	if u.queue == &s.cold {

@@ -8,25 +8,38 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // pullBytes is the size from which a response is full.
 const pullBytes = 1 << 20
 
+// A node that has forwarded a pull may fall silent while that waits, and its deliveries would be lost until their leases
+// end. So such a call gets no entries once it has waited. It gets an empty reply, and the node repeats it at once.
+const (
+	forwardedFreshFor = 5 * time.Millisecond
+	// repeatPatience is how long entries wait for those repeats, before further calls are ended.
+	repeatPatience = 20 * time.Millisecond
+)
+
 // waiter is a call that waits for deliveries.
 type waiter struct {
-	request api.PullRequest
-	since   fragment.Micros
-	check   uint64 // for a call that does not wait for new entries: the read that must have caught up
-	done    chan struct{}
-	pulled  api.Pulled
-	err     error
+	request      api.PullRequest
+	since        fragment.Micros
+	mustRepeatAt fragment.Micros // 0: never
+	check        uint64          // for a call that does not wait for new entries: the read that must have caught up
+	done         chan struct{}
+	pulled       api.Pulled
+	err          error
 }
 
 // pull takes a request that has no defaults left.
 func (c *coordinator) pull(ctx context.Context, r api.PullRequest) (api.Pulled, error) {
 	w := &waiter{request: r, since: now(), done: make(chan struct{})}
+	if rpc.Forwarded(ctx) && r.Wait != 0 {
+		w.mustRepeatAt = w.since + micros(forwardedFreshFor)
+	}
 	var s *subscription
 	join := func(found *subscription) error {
 		s = found
@@ -106,14 +119,20 @@ func (s *subscription) serveWaiters(t fragment.Micros) {
 	if t < s.resumeAt {
 		return
 	}
-	for len(s.waiters) > 0 && s.ready.len > 0 {
-		w := s.waiters[0]
+	for s.ready.len > 0 || s.hasSuspectDue(t) {
+		i := slices.IndexFunc(s.waiters, func(w *waiter) bool { return w.mustRepeatAt == 0 || t < w.mustRepeatAt })
+		if i < 0 {
+			s.askToRepeat(t)
+			break
+		}
+		w := s.waiters[i]
 		if deliveries := s.deliver(w.request, t); len(deliveries) > 0 {
+			s.repeatsDue = 0
 			s.reply(w, api.Pulled{Deliveries: deliveries}, nil)
 		}
 	}
 	sendsLetters := (s.dead.len > 0 || s.sendingLetters) && s.lettersErr == nil
-	busy := s.cold.len+s.loading.len > 0 || sendsLetters
+	busy := s.cold.len+s.loading.len+s.suspects.queue.len > 0 || sendsLetters
 	finished := s.closed && len(s.units) == 0
 	for i := len(s.waiters) - 1; i >= 0; i-- {
 		switch w := s.waiters[i]; {
@@ -130,8 +149,22 @@ func (s *subscription) serveWaiters(t fragment.Micros) {
 	}
 }
 
-// deliver leases runs of the ready units.
+// askToRepeat ends as many calls as there are units for.
+func (s *subscription) askToRepeat(t fragment.Micros) {
+	if t < s.repeatsDue || len(s.waiters) == 0 {
+		return
+	}
+	s.repeatsDue = t + micros(repeatPatience)
+	for units := max(s.ready.len, 1); units > 0 && len(s.waiters) > 0; units-- {
+		s.reply(s.waiters[0], api.Pulled{}, nil)
+	}
+}
+
+// deliver leases a suspect, or runs of the ready units.
 func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries []api.Delivery) {
+	if s.hasSuspectDue(t) {
+		return []api.Delivery{s.leaseSuspect(r.Lease, t)}
+	}
 	entries, bytes := 0, 0
 	var log fragment.LogID
 	var name string
@@ -162,8 +195,6 @@ func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries
 		entries += n
 		deliveries = append(deliveries, s.leaseRun(u, n, name, r.Lease, t))
 	}
-	s.c.storeSoon()
-	s.c.counts.delivered.Add(float64(entries))
 	return deliveries
 }
 
@@ -175,6 +206,8 @@ func (s *subscription) leaseRun(u *unit, n int, logName string, duration time.Du
 	u.due = t + micros(duration)
 	s.touchUnit(u)
 	s.schedule(u)
+	s.c.storeSoon()
+	s.c.counts.delivered.Add(float64(n))
 	r := receipt{subscription: s.id, epoch: s.epoch, unit: u.id, from: run[0].LSN, attempt: u.failure.attempts + 1, lease: u.lease}
 	return api.Delivery{Receipt: r.encode(), Log: logName, LogID: u.id.log, Attempt: r.attempt, Entries: run}
 }

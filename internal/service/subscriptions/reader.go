@@ -44,7 +44,8 @@ type reading struct {
 	closed  bool // the log is closed, and read to its end
 	readErr error
 
-	hadEntries bool // the last page that moved the position
+	openTransaction openTransaction // as of the last description
+	hadEntries      bool            // the last page that moved the position
 }
 
 type reader struct {

@@ -105,6 +105,7 @@ type failure struct {
 	text     string
 	retryAt  fragment.Micros
 	gapTo    fragment.LSN // unless 0, the LSNs up to it are trimmed or lost
+	expired  bool         // the last attempt got no answer
 	dead     bool         // the entry is to become a dead letter
 }
 

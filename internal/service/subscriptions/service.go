@@ -32,6 +32,8 @@ const (
 type Sources interface {
 	filter.Logs
 	api.PrefixReader
+	// Listed returns the next LSNs that a position of a prefix lists.
+	Listed(prefix, position string, incarnation uint64) (map[fragment.LogID]fragment.LSN, error)
 	// AfterRecovery returns a position of a prefix that is from an incarnation, as it stands in the present one.
 	AfterRecovery(ctx context.Context, prefix, position string, incarnation uint64) (string, error)
 }

@@ -40,12 +40,14 @@ type subscription struct {
 	pending int // spans of all units
 	notes   map[rowID]fragment.LSN
 	gaps    map[fragment.LogID][]*unit // of kindGap, in order
+	lastGap *unit                      // the last that was found stuck at trimmed or lost entries
 
 	ready     queue // its first entry is cached
 	cold      queue // to be read again
 	loading   queue
 	dead      queue
 	behindGap queue
+	suspects  suspects
 	timers    timers
 
 	changeAction action // for the next round
@@ -54,12 +56,13 @@ type subscription struct {
 	changedNotes map[rowID]bool
 	storedAt     fragment.Micros
 
-	waiters  []*waiter
-	pulledAt fragment.Micros
-	appetite int             // the entries that the last pull asked for
-	resumeAt fragment.Micros // no delivery comes before
-	timer    *time.Timer
-	timerAt  fragment.Micros // 0: it is not running
+	waiters    []*waiter
+	pulledAt   fragment.Micros
+	appetite   int             // the entries that the last pull asked for
+	resumeAt   fragment.Micros // no delivery comes before
+	repeatsDue fragment.Micros // see askToRepeat
+	timer      *time.Timer
+	timerAt    fragment.Micros // 0: it is not running
 
 	reading
 	cache
@@ -88,6 +91,9 @@ func (c *coordinator) add(x *stored) *subscription {
 		s.addPending(len(r.spans))
 		if len(r.spans) == 0 {
 			s.setUnread(u, max(r.floor, r.lease.to, 1))
+		}
+		if r.failure.gapTo != 0 {
+			s.lastGap = u
 		}
 		u.due = now() + micros(r.lease.duration) // its extensions were not stored
 		s.schedule(u)
@@ -183,6 +189,8 @@ func (s *subscription) setTimer(t fragment.Micros) {
 	if len(s.waiters) > 0 {
 		consider(s.resumeAt)
 		consider(s.starvedAt())
+		consider(s.suspects.until)
+		consider(s.repeatsDue)
 	} else {
 		consider(s.pulledAt + micros(workersGoneAfter))
 		if s.cachedBytes > 0 {
@@ -243,6 +251,8 @@ func (s *subscription) schedule(u *unit) {
 		heap.Push(&s.timers, u)
 	case u.failure.dead:
 		s.dead.push(u)
+	case len(u.cached) > 0 && s.isSuspect(u):
+		s.suspects.queue.push(u)
 	case len(u.cached) > 0:
 		s.ready.push(u)
 	default:
@@ -347,6 +357,7 @@ func (s *subscription) stall(u *unit, text string, gapTo fragment.LSN) {
 	u.failure.gapTo = gapTo
 	u.failure.retryAt = now() + micros(retryDelay.Min)
 	if gapTo != 0 { // only a repair can help
+		s.lastGap = u
 		u.failure.retryAt = now() + micros(retryDelay.Max)
 	}
 	s.schedule(u)

@@ -1,0 +1,54 @@
+package subscriptions_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
+)
+
+func TestPullAtASilentNodeSwallowsNoDelivery(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		request := api.PullRequest{Ref: api.SubscriptionRef{Name: "s", Prefix: "job/"}}
+		_, err := c.Client().Service().Pull(t.Context(), request)
+		require.NoError(t, err)
+		coordinator := c.Writer(fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s")))
+		silent, healthy := (coordinator+1)%3, (coordinator+2)%3
+		request.Wait = time.Minute
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		abandoned := c.Dial(testcluster.ClientHost, silent)
+		go abandoned.Service().Pull(ctx, request) //nolint:errcheck // its node never answers
+		time.Sleep(time.Second)
+		c.Pause(silent)
+		defer c.Resume(silent)
+
+		client := c.Dial(testcluster.ClientHost, healthy)
+		appended := make(chan error, 1)
+		time.AfterFunc(time.Second, func() {
+			_, _, err := client.Service().AppendIf(ctx, logservice.Conditional{
+				Name: "job/a", Entries: []fragment.Entry{{}}, IfTail: 1, ID: "1", Create: &wpd.LogConfig{},
+			})
+			appended <- err
+		})
+		began := time.Now()
+		pulled, err := client.Service().Pull(ctx, request)
+		require.NoError(t, err)
+		require.NoError(t, <-appended)
+		require.Len(t, pulled.Deliveries, 1)
+		require.EqualValues(t, 1, pulled.Deliveries[0].Attempt)
+		require.Less(t, time.Since(began), api.DefaultLease)
+	})
+}
