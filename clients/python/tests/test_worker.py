@@ -100,6 +100,7 @@ class BlockingWorkerTest(unittest.TestCase):
                 self.assertRaises(ValueError, client.work, "s", print, **{"log": "log"} | options)
             for options in {"lease": 30}, {"stop": True}, {"start": None}:
                 self.assertRaises(TypeError, client.work, "s", print, log="log", **options)
+            self.assertRaisesRegex(TypeError, "yield", client.work, "s", lambda job: (yield), log="log")
         self.assertEqual(node.paths, [])
 
     def test_a_job_and_a_delay_can_pass_through_a_process_pool(self):

@@ -1,5 +1,5 @@
 import timers from "node:timers";
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { ignore, onAbort } from "./abort.js";
 import { Answers } from "./answers.js";
 import { checkInteger, wrongType } from "./arguments.js";
@@ -82,6 +82,8 @@ export class Worker {
     this.#nodes = nodes;
     this.#subscription = new Subscription(nodes, name, options);
     if (typeof handler !== "function") throw wrongType("handler", "a function", handler);
+    // Calling a generator would not run it, and its entries would count as done.
+    if (types.isGeneratorFunction(handler)) throw wrongType("handler", "a function without yield", handler);
     this.#handler = handler;
     this.#concurrency = checkInteger("concurrency", options.concurrency ?? 1, 1, pullEntriesMax);
     this.#maxValueBytes = checkMaxValueBytes(options.maxValueBytes);

@@ -67,6 +67,15 @@ func TestWorkerPassesLargeValuesToItsCommand(t *testing.T) {
 	require.Zero(t, subscriptionOf(w, "films", "cut").Backlog, "the chunks are done with their value")
 }
 
+// Only a file is whole however the worker ends.
+func TestWorkersCommandReadsAFile(t *testing.T) {
+	t.Parallel()
+	w := clitest.ServerWorld(t)
+	w.OK("log", "create", "jobs")
+	w.OK("append", "jobs", clitest.InputFile(t, "job\n"))
+	require.Equal(t, "job\n", w.OK("read", "jobs", "--subscription", "s", "--exec", "test -f /dev/stdin && cat"))
+}
+
 func TestWorkerCountsOnlyWhatHasLeftThePipe(t *testing.T) {
 	t.Parallel()
 	w := clitest.ServerWorld(t)

@@ -188,7 +188,10 @@ func (w *worker) checkNothingFailed(ctx context.Context) error {
 		if s.Waiting != "" {
 			return fmt.Errorf("%s done here, and %v waits: %s", output.Entries(w.done), w.ref, output.OneLine(s.Waiting))
 		}
-		return nil
+		if s.Leased > 0 {
+			_, err = fmt.Fprintf(w.options.Streams.Err, "%s: entries that other workers have are left; they come again if a lease ends\n", w.options.Streams.Command)
+		}
+		return err
 	}
 	why := fmt.Sprintf("%s done and %s failed here; %v has %s stuck",
 		output.Entries(w.done), output.Count(len(w.failed)), w.ref, output.Entries(s.Stuck))

@@ -3,6 +3,7 @@ package readcmd
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -53,8 +53,14 @@ func checkCommand(command string) error {
 
 // runCommand runs the command of --exec for one entry. ctx ends if the entry's lease does, and not at an interrupt.
 func (w *worker) runCommand(ctx context.Context, job wpd.Job) error {
+	input, err := w.inputOf(ctx, job)
+	if err != nil {
+		return err
+	}
+	defer input.Close() //nolint:errcheck // it only frees
 	var said lastLine
 	command := exec.CommandContext(ctx, "sh", "-c", w.exec)
+	command.Stdin = input
 	command.Stdout = w.options.Streams.Out
 	command.Stderr = io.MultiWriter(&said, w.options.Streams.Err)
 	command.WaitDelay = commandGrace
@@ -64,39 +70,55 @@ func (w *worker) runCommand(ctx context.Context, job wpd.Job) error {
 		fmt.Sprintf("SUBSCRIPTION_LSN=%d", job.LSN),
 		fmt.Sprintf("SUBSCRIPTION_ATTEMPT=%d", job.Attempt),
 	)
-	stdin, err := command.StdinPipe()
-	if err != nil {
-		return err
-	}
 	if err := w.commands.start(command); err != nil {
 		return fmt.Errorf("start the command: %w", err)
 	}
-	feeding, stopFeeding := context.WithCancel(ctx)
-	var feeder sync.WaitGroup
-	var inputErr error
-	feeder.Go(func() {
-		err := w.write(feeding, w.newOutput(stdin), job)
-		unwanted := exit.IsBrokenPipe(err) || errors.Is(err, os.ErrClosed) || feeding.Err() != nil
-		switch {
-		case err == nil:
-			_ = stdin.Close() // Wait may have closed it
-		case !unwanted: // at the end of its input, the command would take a part of a value for the whole
-			inputErr = err
-			killCommand(command)
-		}
-	})
 	err = w.commands.wait(command)
-	stopFeeding()
-	feeder.Wait()
 	switch {
-	case inputErr != nil:
-		return inputErr
 	case command.ProcessState != nil && command.ProcessState.Success(): // err is then only about its output
 		return nil
 	case said.String() != "":
 		return fmt.Errorf("%w: %s", err, said.String())
 	}
 	return err
+}
+
+// inputOf returns a file with the whole entry. If the worker were killed while it writes to a pipe, the command would take
+// a part of the entry for the whole.
+func (w *worker) inputOf(ctx context.Context, job wpd.Job) (*os.File, error) {
+	create := memoryFile
+	if _, large := job.LargeValue(); large {
+		create = temporaryFile
+	}
+	f, err := create()
+	if err != nil {
+		return nil, fmt.Errorf("create the command's input: %w", err)
+	}
+	if err = w.write(ctx, w.newOutput(f), job); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// temporaryFile returns an empty file whose space is freed when the last process closes it.
+func temporaryFile() (*os.File, error) {
+	root, err := os.OpenRoot(os.TempDir()) // on Windows, only a file that was opened through a root can be removed while it is open
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close() //nolint:errcheck // it only frees
+	name := "wpd-entry-" + rand.Text()
+	f, err := root.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := root.Remove(name); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // runningCommands are the child processes of a worker. Safe for concurrent use.

@@ -27,8 +27,8 @@ A worker with --exec runs the command once for each entry, up to --concurrency a
 stdin has the entry in --format; a line does not begin with the log's name. Its environment has
 SUBSCRIPTION_NAME, SUBSCRIPTION_LOG, SUBSCRIPTION_LSN and SUBSCRIPTION_ATTEMPT (from 1). If it
 fails, the worker goes on, and the entry is tried again after a growing delay. The exit status
-and the last line of its stderr are kept as the error, which wpd subscription show prints. A
-command whose large value breaks off is killed before its input ends.
+and the last line of its stderr are kept as the error, which wpd subscription show prints. The
+command starts once its input is whole, so a large value needs room in $TMPDIR.
 
 Without --follow, a worker ends when nothing can be delivered. The exit code is 1 if entries have
 failed and are not done, or if the subscription waits, as for an open transaction. An interrupt

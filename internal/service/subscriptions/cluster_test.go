@@ -23,8 +23,11 @@ func TestPullAtASilentNodeSwallowsNoDelivery(t *testing.T) {
 		request := api.PullRequest{Ref: api.SubscriptionRef{Name: "s", Prefix: "job/"}}
 		_, err := c.Client().Service().Pull(t.Context(), request)
 		require.NoError(t, err)
-		coordinator := c.Writer(fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s")))
-		silent, healthy := (coordinator+1)%3, (coordinator+2)%3
+		const coordinator, silent, healthy = 0, 1, 2
+		c.Await("the move of the shard", func() bool {
+			_, err := c.Node(coordinator).Node().MoveLog(t.Context(), fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s")), c.Node(coordinator).Name)
+			return err == nil
+		})
 		request.Wait = time.Minute
 
 		ctx, cancel := context.WithCancel(t.Context())

@@ -46,6 +46,8 @@ class Worker:
         self._blocks = isinstance(nodes.runtime, Blocking)
         if not callable(handler):
             raise TypeError(f"handler must be a function, not {type(handler).__name__}")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("handler has a yield, so calling it would not run it")
         if self._blocks:
             refuse_async("handler", handler)
         if stop is not None and not hasattr(stop, "is_set"):
