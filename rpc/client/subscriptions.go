@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
@@ -28,7 +29,7 @@ func askSubscriptions[Q, A any](ctx context.Context, s *Service, k kind, q Q, f 
 
 // checkSendable refuses the texts that gRPC could not send. The node checks the rest.
 func checkSendable(ref api.SubscriptionRef, more ...string) error {
-	for _, text := range append(more, ref.Name, ref.Log, ref.Prefix) {
+	for _, text := range append(append(make([]string, 0, 8), ref.Name, ref.Log, ref.Prefix), more...) {
 		if !utf8.ValidString(text) || len(text) > rpc.MessageBytesMax/8 {
 			return fmt.Errorf("%w: %.40q is too long or is not UTF-8", api.ErrInvalid, text)
 		}
@@ -47,6 +48,7 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (api.Pulled, erro
 		return api.Pulled{}, err
 	}
 	pulled := api.Pulled{ID: a.GetId(), Pending: a.GetPending(), Waiting: a.GetWaiting(), Finished: a.GetFinished()}
+	pulled.Deliveries = slices.Grow(pulled.Deliveries, len(a.GetDeliveries()))
 	for _, m := range a.GetDeliveries() {
 		if len(m.GetEntries()) == 0 {
 			return api.Pulled{}, protocolErrorf("a delivery has no entries")

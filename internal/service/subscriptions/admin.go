@@ -169,7 +169,7 @@ func (c *coordinator) position(h *header, start string) error {
 	return errors.Join(stream.Close(), c.shards.Attach(ctx, h.log))
 }
 
-func (c *coordinator) reset(ctx context.Context, r api.SubscriptionReset) (api.Subscription, error) {
+func (c *coordinator) reset(ctx context.Context, r api.SubscriptionReset) error {
 	var h header
 	err := c.with(ctx, r.Ref, func(s *subscription) error {
 		h = s.header
@@ -177,18 +177,11 @@ func (c *coordinator) reset(ctx context.Context, r api.SubscriptionReset) (api.S
 	})
 	switch {
 	case errors.Is(err, errMissing) && r.Ref.ID == 0 && r.Start != "":
-		err = c.create(ctx, r.Ref, r.Config, r.Start, r.Owner)
-	case err == nil:
-		err = c.change(ctx, h, r)
+		return c.create(ctx, r.Ref, r.Config, r.Start, r.Owner)
+	case err != nil:
+		return err
 	}
-	if err != nil {
-		return api.Subscription{}, err
-	}
-	info, err := c.show(ctx, r.Ref)
-	if errors.Is(err, api.ErrUnavailable) { // a repeated move would undo what workers have done since
-		err = fmt.Errorf("%w: the subscription is changed, but cannot be shown: %v", api.ErrUncertain, err)
-	}
-	return info, err
+	return c.change(ctx, h, r)
 }
 
 func (c *coordinator) change(ctx context.Context, h header, r api.SubscriptionReset) error {

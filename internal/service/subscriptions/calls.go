@@ -253,16 +253,25 @@ func (s *Service) ResetSubscription(ctx context.Context, r api.SubscriptionReset
 	if err := s.createDeadLetters(ctx, r.Ref, r.Config.DeadLetters, exists); err != nil {
 		return api.Subscription{}, err
 	}
-	o := operation[api.Subscription]{
-		remote: func(ctx context.Context, at logservice.Subscriptions) (api.Subscription, error) {
-			return at.ResetSubscription(ctx, r)
+	o := operation[nothing]{
+		remote: func(ctx context.Context, at logservice.Subscriptions) (nothing, error) {
+			_, err := at.ResetSubscription(ctx, r)
+			return nothing{}, err
 		},
-		local: func(ctx context.Context, c *coordinator) (api.Subscription, error) { return c.reset(ctx, r) },
+		local: func(ctx context.Context, c *coordinator) (nothing, error) { return nothing{}, c.reset(ctx, r) },
 	}
 	if r.Ref.ID == 0 && r.Start != "" {
 		o.creates = &r.Ref
 	}
-	return on(ctx, s, r.Ref, o)
+	if _, err := on(ctx, s, r.Ref, o); err != nil || rpc.Forwarded(ctx) {
+		return api.Subscription{}, err
+	}
+	// A call of its own can be repeated, as it must be if the shard moves to journals now.
+	info, err := s.Subscription(ctx, r.Ref)
+	if errors.Is(err, api.ErrUnavailable) { // a repeated move would undo what workers have done since
+		err = fmt.Errorf("%w: the subscription is changed, but cannot be shown: %v", api.ErrUncertain, err)
+	}
+	return info, err
 }
 
 // SkipEntry implements logservice.Subscriptions.

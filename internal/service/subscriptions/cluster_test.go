@@ -10,12 +10,39 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/service/subscriptions"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/logservice"
 )
+
+var shardOfS = fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s"))
+
+func TestShardMovesToJournalsWithItsFirstJournalLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		client := c.Client()
+		for name, durability := range map[string]api.Durability{"slow": api.DurabilityBucket, "fast": api.DurabilityJournal} {
+			_, err := client.Create(t.Context(), name, wpd.LogConfig{Durability: durability})
+			require.NoError(t, err)
+		}
+		for _, name := range []string{"slow", "fast"} {
+			info, err := client.Subscription("s", wpd.OfLog(name)).Reset(t.Context(), wpd.ResetOptions{Start: "earliest"})
+			require.NoError(t, err)
+			require.Equal(t, name, info.Ref.Log)
+			c.Await("the shard's durability", func() (has bool) {
+				node.MemberOf(c.Node(0).Node()).View(func(m *fsm.State) {
+					l, ok := m.LogByName(shardOfS)
+					has = ok && l.Config.Journal == (name == "fast")
+				})
+				return has
+			})
+		}
+	})
+}
 
 func TestPullAtASilentNodeSwallowsNoDelivery(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -25,7 +52,7 @@ func TestPullAtASilentNodeSwallowsNoDelivery(t *testing.T) {
 		require.NoError(t, err)
 		const coordinator, silent, healthy = 0, 1, 2
 		c.Await("the move of the shard", func() bool {
-			_, err := c.Node(coordinator).Node().MoveLog(t.Context(), fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s")), c.Node(coordinator).Name)
+			_, err := c.Node(coordinator).Node().MoveLog(t.Context(), shardOfS, c.Node(coordinator).Name)
 			return err == nil
 		})
 		request.Wait = time.Minute

@@ -161,6 +161,9 @@ func (s *subscription) extend(u *unit, more span) {
 		u.spans[0].to = more.to
 		return
 	}
+	if u.spans == nil {
+		u.spans = u.firstSpan[:0]
+	}
 	u.spans = append(u.spans, more)
 	s.addPending(1)
 	if len(u.spans) == 1 {

@@ -35,6 +35,9 @@ func (c *coordinator) maintain(ctx context.Context) error {
 		}
 		journal = journal || s.journal && s.stopped == nil
 	}
+	if len(c.subscriptions) == 0 { // the next one is probably like the last
+		journal = c.cfg.Logs.WantsJournals(c.term.Shard().Log)
+	}
 	base, last := c.base, c.last
 	c.mu.Unlock()
 	if err := c.await(ctx, last); err != nil {

@@ -165,6 +165,7 @@ func (s *subscription) deliver(r api.PullRequest, t fragment.Micros) (deliveries
 	if s.hasSuspectDue(t) {
 		return []api.Delivery{s.leaseSuspect(r.Lease, t)}
 	}
+	deliveries = make([]api.Delivery, 0, min(s.ready.len, r.Entries))
 	entries, bytes := 0, 0
 	var log fragment.LogID
 	var name string

@@ -13,6 +13,7 @@ import (
 // unit is entries that are delivered in order, with at most one delivery out.
 type unit struct {
 	row
+	firstSpan [1]span // saves most units an allocation
 	// unreadTo, unless 0, is the end of an earlier coordinator's delivery that this one's read has not passed. The unit
 	// stays until then, so that its floor and its lease apply to those entries.
 	unreadTo fragment.LSN
