@@ -155,8 +155,8 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (pulled api.Pulle
 		return pulled, err
 	}
 	until := time.Now().Add(r.Wait)
+	again := r
 	rest := func() api.PullRequest { // a repeat does not wait anew
-		again := r
 		if r.Wait != 0 {
 			again.Wait = max(time.Until(until), time.Millisecond)
 		}
@@ -170,7 +170,7 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (pulled api.Pulle
 				if err != nil || len(pulled.Deliveries) > 0 || pulled.Finished || !time.Now().Before(until) {
 					return pulled, err
 				}
-				r.Ref.ID = pulled.ID // the coordinator has asked for a repeat: see forwardedFreshFor
+				again.Ref.ID = pulled.ID // the coordinator has asked for a repeat: see forwardedFreshFor
 			}
 		},
 		local: func(ctx context.Context, c *coordinator) (api.Pulled, error) { return c.pull(ctx, rest()) },
