@@ -61,7 +61,7 @@ const (
 //
 //		// These count since the subscription was created or moved.
 //		DeadLettered uint64 // entries
-//		Skipped      uint64 // entries, or ranges of trimmed or lost ones
+//		Skipped      uint64 // entries
 //		DeletedLogs  uint64 // logs that were deleted with entries that were not done
 //
 //		// StuckEntries has the oldest 1,000 at most. A listing leaves it out.

@@ -378,6 +378,7 @@ func TestReadPrefixNeedsAGrant(t *testing.T) {
 // A new flag of wpd read must be tested with --prefix, or be refused.
 func TestEveryReadFlagWorksWithAPrefixOrIsRefused(t *testing.T) {
 	tested := strings.Fields("prefix from follow limit where count format key-separator strict linearizable")
+	tested = append(tested, strings.Fields("subscription concurrency lease order max-attempts dead-letters")...) // with the workers
 	ofTheConnection := regexp.MustCompile(`^(addr|bucket|data-dir|journal-dir|context|timeout|key-store|master-key-.*|tls.*|token-file|unsafe-.*)$`)
 	values := map[string]string{"bool": "true", "duration": "1s"}
 	cmd, _, err := cli.New(nil, io.Discard, io.Discard).Find([]string{"read"})

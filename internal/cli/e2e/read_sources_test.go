@@ -82,6 +82,7 @@ var otherRows = []string{
 	"--cursor fails --exec false --batch 2",
 	"--cursor fails --exec cat --batch 3",
 	"--cursor follows --follow --timeout 5s",
+	"--subscription s --order log --lease 5s --concurrency 1 --max-attempts 2 --dead-letters dead",
 	"--at now",
 	"--prefix t",
 	"--addr $ADDR --limit 1",
