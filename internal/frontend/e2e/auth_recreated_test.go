@@ -65,7 +65,8 @@ func topicCalls(topic string, id uint64) map[protoreflect.Name]proto.Message {
 // otherCalls have a name and an id that do not select a live log or topic.
 var otherCalls = []protoreflect.Name{
 	"RestoreTrash", "PurgeTrash", // of an item of the trash
-	"ResetGroup", // of a dry run's result, which is refused unless the call would do exactly the same
+	"ResetGroup",                                                                                // of a dry run's result, which is refused unless the call would do exactly the same
+	"Pull", "Answer", "GetSubscription", "ResetSubscription", "SkipEntry", "DeleteSubscription", // of a subscription, within the log that the name selects
 }
 
 // hasNameAndID reports whether a message, or one within it, can name a thing in both ways at once.

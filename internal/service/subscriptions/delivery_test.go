@@ -177,6 +177,42 @@ func TestEntryThatKillsItsWorkerIsTheOnlyDeadLetter(t *testing.T) {
 	}
 }
 
+// Jobs take five seconds, and one kills the worker after three.
+func TestLongJobsBesideOneThatKillsTheirWorkerAreDone(t *testing.T) {
+	for _, attempts := range []uint32{1, 3} {
+		onNode(t, func(r *rig) {
+			r.put("jobs", numbered("%d", 8)...)
+			w := r.subscribe("jobs", api.SubscriptionConfig{MaxAttempts: attempts, DeadLetters: "dead"})
+			w.request.Wait = 100 * time.Millisecond
+			w.request.Lease = 6 * time.Second
+			type job struct {
+				api.Delivery
+				began time.Time
+			}
+			var running []job
+			handled := 0
+			for end := time.Now().Add(3 * time.Minute); handled < 7 || w.info().Backlog > 0; {
+				require.True(r, time.Now().Before(end), "it takes too long")
+				for _, d := range w.pull() {
+					running = append(running, job{d, time.Now()})
+				}
+				if slices.ContainsFunc(running, func(j job) bool { return textsOf(j.Delivery)[0] == "3" && time.Since(j.began) > 3*time.Second }) {
+					running = nil
+				}
+				for len(running) > 0 && time.Since(running[0].began) > 5*time.Second {
+					require.True(r, w.answer(running[0].Delivery, done))
+					running = running[1:]
+					handled++
+				}
+			}
+			require.Equal(r, 7, handled)
+			letters := r.read("dead")
+			require.Len(r, letters, 1)
+			require.Equal(r, "3", string(letters[0].Data))
+		})
+	}
+}
+
 func headersOf(e wpd.Entry) map[string]string {
 	all := map[string]string{}
 	for _, h := range e.Headers {

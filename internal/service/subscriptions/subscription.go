@@ -92,6 +92,9 @@ func (c *coordinator) add(x *stored) *subscription {
 		if len(r.spans) == 0 {
 			s.setUnread(u, max(r.floor, r.lease.to, 1))
 		}
+		if r.lease.held() && s.isSuspect(u) {
+			s.suspects.noteLease(u, now())
+		}
 		if r.failure.gapTo != 0 {
 			s.lastGap = u
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/service/cursors"
 	"github.com/wpd-io/wpd/internal/service/groups"
 	"github.com/wpd-io/wpd/internal/service/shardlog"
+	"github.com/wpd-io/wpd/internal/service/subscriptions"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -40,9 +41,11 @@ func newWorld(t *testing.T) *world {
 	w.service = &Service{
 		Context: t.Context(), Meta: w, Router: w,
 		Groups: groups.New(t.Context(), groups.Config{Meta: w}), Cursors: cursors.New(t.Context(), cursors.Config{Meta: w}),
+		Subscriptions: subscriptions.New(t.Context(), subscriptions.Config{Meta: w}),
 	}
 	t.Cleanup(w.service.Groups.Close)
 	t.Cleanup(w.service.Cursors.Close)
+	t.Cleanup(w.service.Subscriptions.Close)
 	return w
 }
 
