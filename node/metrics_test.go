@@ -70,7 +70,7 @@ func TestMetrics(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, problems)
 		for _, f := range families {
-			require.Regexp(t, `^wpd_(wal|segment|blobstore|cluster|node|rpc|gc|cursor|group|journal|keys|clean|transaction|limit|trash)_[a-z_]+$`, f.GetName())
+			require.Regexp(t, `^wpd_(wal|segment|blobstore|cluster|node|rpc|gc|cursor|subscription|group|journal|keys|clean|transaction|limit|trash)_[a-z_]+$`, f.GetName())
 			require.Regexp(t, `\.$`, f.GetHelp(), f.GetName())
 			require.Greater(t, len(f.GetHelp()), 10, f.GetName())
 		}

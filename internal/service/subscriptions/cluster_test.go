@@ -21,6 +21,19 @@ import (
 
 var shardOfS = fmt.Sprintf("$subscriptions/%02d", subscriptions.ShardOf("s"))
 
+func TestSubscriptionsWaitForTheirFeatureLevel(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithConfig(func(_ int, c *node.Config) { c.FoundingLevel = api.LevelSubscriptions - 1 }))
+		request := api.PullRequest{Ref: api.SubscriptionRef{Name: "s", Prefix: "job/"}}
+		_, err := c.Client().Service().Pull(t.Context(), request)
+		require.ErrorContains(t, err, "needs feature level 9")
+		_, _, err = c.Node(0).Node().UpgradeCluster(t.Context())
+		require.NoError(t, err)
+		_, err = c.Client().Service().Pull(t.Context(), request)
+		require.NoError(t, err)
+	})
+}
+
 func TestShardMovesToJournalsWithItsFirstJournalLog(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3)
