@@ -281,6 +281,11 @@ func (q *jobQueues) checkCopy(ctx context.Context, r *recoveredCluster) error {
 		if s.awaitsUpgrade(err) {
 			return nil
 		}
+		// A copy that has not adopted the key store cannot create the log for dead letters, if it is older than that.
+		_, missing := r.Client().Log(ctx, failedJobs)
+		if errors.Is(err, api.ErrKey) && errors.Is(missing, api.ErrNotFound) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("drain %v: %w", s.ref, err)
 		}
