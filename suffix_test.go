@@ -23,7 +23,7 @@ import (
 // The tests in this file check the code of example_suffix_test.go, which another package cannot import.
 
 func TestGuideShowsTheTestedRecipesForASuffix(t *testing.T) {
-	page, err := os.ReadFile("docs/use/drop-a-suffix.md")
+	page, err := os.ReadFile("docs/use/forks.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("example_suffix_test.go")
 	require.NoError(t, err)

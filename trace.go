@@ -13,7 +13,7 @@ import (
 // SetTracerProvider makes the Writers that are opened afterwards record OpenTelemetry spans, and
 // pass the trace on to the nodes. An append's span is a child of the span in its context. nil, the
 // default, turns tracing off. The provider's span processors must not block, so use a batch span
-// processor to export. docs/operations/tracing.md describes the spans.
+// processor to export. docs/operations/monitor.md#tracing describes the spans.
 func (c *Client) SetTracerProvider(p trace.TracerProvider) { c.tracer.Store(tracing.New(p, "")) }
 
 // tracedCall is a call that appends, on a Writer that traces.

@@ -28,7 +28,7 @@ import (
 // traced makes a command export the spans of its appends if the environment asks for that.
 func traced(cmd *cobra.Command) *cobra.Command {
 	run := cmd.RunE
-	cmd.Long += "\n\nOTEL_EXPORTER_OTLP_ENDPOINT turns on OpenTelemetry traces; see docs/operations/tracing.md."
+	cmd.Long += "\n\nOTEL_EXPORTER_OTLP_ENDPOINT turns on OpenTelemetry traces; see docs/operations/monitor.md."
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		provider, err := startTraceExport(cmd.Context(), cmd.ErrOrStderr())
 		if err != nil {

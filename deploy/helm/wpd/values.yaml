@@ -68,7 +68,7 @@ config:
   # Without a budget, a steady trickle of appends costs each node hundreds of dollars a month.
   # "wpd doctor --bucket URL" ends with the latency and the cost of 0 (no limit), 200 and 50.
   # request_budget: 50
-  # Accept the JWTs of your identity provider; see docs/operations/oidc.md.
+  # Accept the JWTs of your identity provider; see docs/operations/tokens.md#oidc.
   # oidc_issuer: https://login.example.com/realms/shop
   # oidc_audience: wpd
 

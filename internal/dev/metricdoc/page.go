@@ -37,7 +37,7 @@ var sections = []section{
 	{"Garbage collection and the trash", []string{"wpd_gc_", "wpd_trash_"}, "See [Retention](../use/retention.md) and [the trash](../use/trash.md)."},
 	{"Compaction by key", []string{"wpd_clean_"}, "See [Compaction by key](../use/compaction.md)."},
 	{"Encryption", []string{"wpd_keys_"}, "See [Encryption at rest](../operations/encryption.md)."},
-	{"OIDC", []string{"wpd_oidc_"}, "Only a node with an [OIDC issuer](../operations/oidc.md) has these."},
+	{"OIDC", []string{"wpd_oidc_"}, "Only a node with an [OIDC issuer](../operations/tokens.md#oidc) has these."},
 	{"gRPC", []string{"wpd_rpc_"}, ""},
 	{"The HTTP API", []string{"wpd_http_"}, "See [the HTTP API](../use/http.md)."},
 	{"Kafka clients", []string{"wpd_kafka_"}, "These need a [Kafka listener](../kafka/README.md)."},

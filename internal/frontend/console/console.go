@@ -1,5 +1,5 @@
 // Package console serves the web console at /ui/: the files that are built from web/ into dist/,
-// and the calls that the page makes. docs/use/console.md describes it for users.
+// and the calls that the page makes. docs/operations/monitor.md#the-web-console describes it for users.
 //
 // A call is POST /ui/api/NAME with a JSON body. NAME is a gRPC method, which runs through the gRPC
 // server's own handlers and rules, or one of the few "console/" calls for what those methods lack.

@@ -173,10 +173,10 @@ func begin(ctx context.Context, t *testing.T, cc *grpc.ClientConn, m method, req
 	}
 }
 
-// documented returns the first column of the table in docs/reference/details/permissions.md, by RPC. So the test's
+// documented returns the first column of the table in docs/operations/tokens.md, by RPC. So the test's
 // expectations do not come from the rules that it tests.
 func documented(t *testing.T) map[protoreflect.Name]string {
-	page, err := os.ReadFile("../../../docs/reference/details/permissions.md")
+	page, err := os.ReadFile("../../../docs/operations/tokens.md")
 	require.NoError(t, err)
 	_, table, _ := strings.Cut(string(page), "| needs |")
 	table, _, _ = strings.Cut(table, "\n\n")
@@ -255,7 +255,7 @@ func TestEveryRPC(t *testing.T) {
 							}
 							continue
 						}
-						require.NotErrorIs(t, err, api.ErrNotAllowed, "%s, token %d; is the call in docs/reference/details/permissions.md?", m, n)
+						require.NotErrorIs(t, err, api.ErrNotAllowed, "%s, token %d; is the call in docs/operations/tokens.md?", m, n)
 						require.NotErrorIs(t, err, api.ErrUnavailable, m)
 						if m.Name() == "DeleteLog" || m.Name() == "DeleteTopic" {
 							require.NoError(t, err)

@@ -1,4 +1,4 @@
-// Package tracing makes the OpenTelemetry spans of an append. docs/operations/tracing.md describes them.
+// Package tracing makes the OpenTelemetry spans of an append. docs/operations/monitor.md#tracing describes them.
 //
 // It uses only the OpenTelemetry API. A nil *Tracer means that tracing is off, and gives nil
 // spans. Every method of a nil *Span does nothing, and allocates nothing.

@@ -3392,7 +3392,7 @@ type AppendPart struct {
 	// The span that sends the batch, as in a W3C traceparent: the first and the last
 	// eight bytes of the trace id, the span id, all read as big-endian numbers, and the
 	// flags. All 0: none. Nodes of the first release ignore these fields if they are
-	// encoded before data, and end the stream otherwise; see docs/operations/tracing.md.
+	// encoded before data, and end the stream otherwise; see docs/operations/monitor.md#tracing.
 	TraceIdHigh   uint64 `protobuf:"varint,7,opt,name=trace_id_high,json=traceIdHigh,proto3" json:"trace_id_high,omitempty"`
 	TraceIdLow    uint64 `protobuf:"varint,8,opt,name=trace_id_low,json=traceIdLow,proto3" json:"trace_id_low,omitempty"`
 	SpanId        uint64 `protobuf:"varint,9,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`

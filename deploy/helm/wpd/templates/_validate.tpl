@@ -21,7 +21,7 @@
 {{- $need := add $buffer (min $buffer (mul 256 1048576)) $size.cache $size.prefetch_total (mul 160 1048576) -}}
 {{- with dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if lt (include "wpd.bytes" (list "resources.limits.memory" .) | int64) $need -}}
-{{- fail (printf "resources.limits.memory is %v; want at least %dMi, which is buffer + the buffer of journal logs + cache + prefetch_total + 160 MiB. docs/operations/sizing.md recommends more than this minimum for journal logs" . (div (add $need 1048575) 1048576)) -}}
+{{- fail (printf "resources.limits.memory is %v; want at least %dMi, which is buffer + the buffer of journal logs + cache + prefetch_total + 160 MiB. docs/operations/cost.md#sizing recommends more than this minimum for journal logs" . (div (add $need 1048575) 1048576)) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -15,7 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// A signed link carries a JWT, which docs/reference/details/permissions.md specifies.
+// A signed link carries a JWT, which docs/operations/tokens.md#permissions-and-logins specifies.
 const (
 	// LinkParameter is the query parameter that has the JWT.
 	LinkParameter = "link"

@@ -16,7 +16,7 @@ func TestTheManualHasThePermissionOfEachCloudCall(t *testing.T) {
 		require.NoError(t, err)
 		return string(text)
 	}
-	manual := read("docs/operations/providers.md") + read("docs/operations/encryption.md")
+	manual := read("docs/operations/stores.md") + read("docs/operations/encryption.md")
 	call := regexp.MustCompile(`\b[sk]\.(?:client|Client|service)\.([\w.]+)\([^)]`)
 	for file, permissions := range map[string]map[string]string{
 		"blobstore/drivers/s3.go": {

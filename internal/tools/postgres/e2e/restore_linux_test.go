@@ -272,7 +272,7 @@ func TestDebianLayout(t *testing.T) {
 	s.backup()
 	s.insert(1)
 
-	_, script, _ := strings.Cut(w.readFile("../../../../docs/postgres/restore.md"), "## Debian")
+	_, script, _ := strings.Cut(w.readFile("../../../../docs/postgres/README.md"), "## Debian")
 	_, script, _ = strings.Cut(script, "```sh\n")
 	script, _, _ = strings.Cut(script, "```")
 	script = strings.NewReplacer("sudo -u postgres ", "", "sudo ", "", "/var/lib/postgresql", w.dir, "15", version, "shop", "db",
