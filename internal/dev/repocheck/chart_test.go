@@ -5,12 +5,9 @@ import (
 	"math"
 	"os"
 	"regexp"
-	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 )
 
 // chartPoint matches a point's position and the first line of its label.
@@ -22,12 +19,18 @@ func TestChartMatchesTables(t *testing.T) {
 	benchmarks := r.read("docs/reference/benchmarks.md")
 	want := make(map[string]string) // positions by label
 
-	for _, budget := range []string{"none", "200", "50"} {
+	commits := figuresOfRow(t, benchmarks, `| a commit: p50; p99, ms | #; # | #; # | #; # |`)
+	totals := figuresOfRow(t, benchmarks, totalsRow)
+	for _, column := range []int{toBucket, toJournalBuckets} {
+		ms, dollars := commits[2*column], totals[column]
+		want[fmt.Sprintf("%v ms, $%v", ms, dollars)] = chartPosition(ms, dollars)
+	}
+	for _, budget := range []string{"200", "50"} {
 		row := figuresOfRow(t, benchmarks, `| `+budget+` | # (#) | # (#) | # (#) |`)
 		ms, dollars := row[0], row[4]
 		want[fmt.Sprintf("%v ms, $%v", ms, dollars)] = chartPosition(ms, dollars)
 	}
-	for _, bucketsAndBudget := range []string{"3 | none", "3 | 300", "2 | none", "1 | none"} {
+	for _, bucketsAndBudget := range []string{"3 | 300", "2 | none", "1 | none"} {
 		row := figuresOfRow(t, benchmarks, `| `+bucketsAndBudget+` | 100 | # ms | # ms | $# |`)
 		ms, dollars := row[0], row[2]
 		want[fmt.Sprintf("%v ms, $%v", ms, dollars)] = chartPosition(ms, dollars)
@@ -47,18 +50,5 @@ func TestChartMatchesTables(t *testing.T) {
 
 // chartPosition returns the coordinates of a point on the chart's axes.
 func chartPosition(ms, dollars float64) string {
-	return fmt.Sprintf("%.0f %.0f", 80+0.85*dollars, 340-110*math.Log10(ms))
-}
-
-// figuresOfRow finds the only row of a page that starts like template, and returns the numbers that stand in place of each #.
-func figuresOfRow(t *testing.T, page, template string) (figures []float64) {
-	pattern := "(?m)^" + strings.ReplaceAll(regexp.QuoteMeta(template), "#", `([\d.]+)`)
-	rows := regexp.MustCompile(pattern).FindAllStringSubmatch(page, -1)
-	require.Len(t, rows, 1, "the chart takes a point from the row %s", template)
-	for _, text := range rows[0][1:] {
-		figure, err := strconv.ParseFloat(text, 64)
-		require.NoError(t, err)
-		figures = append(figures, figure)
-	}
-	return figures
+	return fmt.Sprintf("%.0f %.0f", 80+0.7*dollars, 340-110*math.Log10(ms))
 }
