@@ -130,7 +130,7 @@ const (
 	life       = "./internal/dev/life TestLife"
 )
 
-// All returns the figures of docs/internals/testing.md, in its order.
+// All returns the figures, in the order of the report.
 func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimSickness, SimWrongVerdicts, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,

@@ -1,7 +1,7 @@
 // Package figures counts what a run of the tests has tried, so that a run that
 // tried too little does not pass for a proof.
 //
-// A test that stands behind a figure of docs/internals/testing.md tries a few cases in an
+// A test that stands behind a figure tries a few cases in an
 // ordinary run, and all of them in one that is for the record, which is one with
 // WPD_FIGURES=FILE in its environment:
 //
@@ -11,7 +11,7 @@
 //
 // The records of all tests and packages go to that file, one JSON object a line.
 // go run ./testcluster/figures/report adds them up, holds them against what is
-// demanded ([All]), and writes the table of docs/internals/testing.md.
+// demanded ([All]), and prints them as a table.
 package figures
 
 import (

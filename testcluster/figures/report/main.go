@@ -1,9 +1,8 @@
 // Command report adds up the figures of a run of the tests, and fails if they miss
-// what is demanded. With -write it puts them into a document, between the lines
-// <!-- figures --> and <!-- end -->.
+// what is demanded.
 //
 //	WPD_FIGURES=/tmp/figures go test ./...
-//	go run ./testcluster/figures/report [-write docs/internals/testing.md] /tmp/figures
+//	go run ./testcluster/figures/report /tmp/figures
 //
 // With -tests it says which tests that takes: a package and their names on each line.
 package main
@@ -18,20 +17,19 @@ import (
 )
 
 func main() {
-	write := flag.String("write", "", "the document that the table is put into")
 	tests := flag.Bool("tests", false, "only print the tests that record figures")
 	flag.Parse()
 	if *tests {
 		fmt.Print(figures.Tests())
 		return
 	}
-	if err := run(flag.Args(), *write); err != nil {
+	if err := run(flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "report:", err)
 		os.Exit(1)
 	}
 }
 
-func run(args []string, document string) error {
+func run(args []string) error {
 	if len(args) != 1 {
 		return errors.New("want one argument: the file that WPD_FIGURES named")
 	}
@@ -45,8 +43,5 @@ func run(args []string, document string) error {
 		return fmt.Errorf("%s: %w", args[0], err)
 	}
 	fmt.Print(sums.Table())
-	if err := sums.Err(); err != nil || document == "" {
-		return err
-	}
-	return figures.Put(document, sums.Table())
+	return sums.Err()
 }
