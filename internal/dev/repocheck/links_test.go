@@ -28,6 +28,9 @@ var (
 	docsMention = regexp.MustCompile(`\b(docs/[\w./-]*\w)(?:#([\w-]+)|(?:,| under) "([^"]+)")?`)
 )
 
+// ownURL begins the address of a file of this repository, as a published package gives it.
+const ownURL = "https://github.com/wpd-io/wpd/blob/main/"
+
 // TestLinks checks that every relative link in the Markdown files leads to a file and an anchor.
 func TestLinks(t *testing.T) {
 	require.Empty(t, brokenLinks(t, os.DirFS(root)))
@@ -40,17 +43,17 @@ func TestLinks(t *testing.T) {
 }
 
 // TestMentionsOfDocs checks the pages, anchors and sections that any file names by their path from the
-// root: in help, errors, comments, alerts, the chart and the console's source.
+// root: in help, errors, comments, alerts, the chart, the packages' URLs and the console's source.
 func TestMentionsOfDocs(t *testing.T) {
 	require.Empty(t, brokenMentions(t, os.DirFS(root)), "these name no page of the manual, or no section of it")
 
-	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b"},
+	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b", "a.yaml: docs/b.md#two"},
 		brokenMentions(t, fstest.MapFS{
 			"docs/b.md":           {Data: []byte("# One step\n")},
 			"docs/old/001-why.md": {},
 			"a.go": {Data: []byte(`docs/b.md. ../docs/b.md#one-step docs/b.md, "One step" docs/old/001 docs/old/ https://example.com/docs/x
 				"see docs/gone.md" docs/b.md#two docs/b.md, "Two" docs/old/002`)},
-			"a.yaml": {Data: []byte("runbook: docs/b")},
+			"a.yaml": {Data: []byte("runbook: docs/b\nurl: " + ownURL + "docs/b.md#two")},
 		}))
 }
 
@@ -169,6 +172,7 @@ func brokenMentions(t *testing.T, root fs.FS) (broken []string) {
 			if !strings.Contains(line, "docs/") {
 				continue
 			}
+			line = strings.ReplaceAll(line, ownURL, "")
 			for _, m := range docsMention.FindAllStringSubmatch(absoluteURL.ReplaceAllString(line, ""), -1) {
 				file, anchor := m[1], cmp.Or(m[2], slug(m[3]))
 				byNumber := len(r.glob(file+"-*.md")) == 1 // as comments name a decision
