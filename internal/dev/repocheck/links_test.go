@@ -26,6 +26,8 @@ var (
 	absoluteURL     = regexp.MustCompile(`https?://\S+`)
 	// docsMention matches a path, and then an anchor or a section's title in quotes.
 	docsMention = regexp.MustCompile(`\b(docs/[\w./-]*\w)(?:#([\w-]+)|(?:,| under) "([^"]+)")?`)
+	// titleBeforePath matches a section's title in quotes, which may be escaped, and then its page.
+	titleBeforePath = regexp.MustCompile(`\\?"([^"\\]+)\\?" (?:in|of) (docs/[\w./-]*\w)`)
 )
 
 // ownURL begins the address of a file of this repository, as a published package gives it.
@@ -47,13 +49,15 @@ func TestLinks(t *testing.T) {
 func TestMentionsOfDocs(t *testing.T) {
 	require.Empty(t, brokenMentions(t, os.DirFS(root)), "these name no page of the manual, or no section of it")
 
-	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b", "a.yaml: docs/b.md#two"},
+	require.Equal(t, []string{"a.go: docs/gone.md", "a.go: docs/b.md#two", `a.go: docs/b.md, "Two"`, "a.go: docs/old/002", "a.yaml: docs/b", "a.yaml: docs/b.md#two",
+		`b.tpl: docs/b.md, "Three"`},
 		brokenMentions(t, fstest.MapFS{
 			"docs/b.md":           {Data: []byte("# One step\n")},
 			"docs/old/001-why.md": {},
 			"a.go": {Data: []byte(`docs/b.md. ../docs/b.md#one-step docs/b.md, "One step" docs/old/001 docs/old/ https://example.com/docs/x
 				"see docs/gone.md" docs/b.md#two docs/b.md, "Two" docs/old/002`)},
 			"a.yaml": {Data: []byte("runbook: docs/b\nurl: " + ownURL + "docs/b.md#two")},
+			"b.tpl":  {Data: []byte(`"see \"One step\" in docs/b.md, or \"Three\" in docs/b.md"`)},
 		}))
 }
 
@@ -173,6 +177,7 @@ func brokenMentions(t *testing.T, root fs.FS) (broken []string) {
 				continue
 			}
 			line = strings.ReplaceAll(line, ownURL, "")
+			line = titleBeforePath.ReplaceAllString(line, `$2, "$1"`)
 			for _, m := range docsMention.FindAllStringSubmatch(absoluteURL.ReplaceAllString(line, ""), -1) {
 				file, anchor := m[1], cmp.Or(m[2], slug(m[3]))
 				byNumber := len(r.glob(file+"-*.md")) == 1 // as comments name a decision

@@ -1,6 +1,7 @@
 package repocheck
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"strconv"
@@ -31,6 +32,12 @@ func TestTotalsOfATrickleAgree(t *testing.T) {
 			sum += figuresOfRow(t, benchmarks, `| `+item+` | # | # | # |`)[column]
 		}
 		assert.InDelta(t, sum, total, 5, "column %d", column)
+	}
+	for _, page := range []string{"README.md", "docs/operations/cost.md"} {
+		for _, column := range []int{toBucket, toJournalBuckets} {
+			total := fmt.Sprintf("$%v", totals[column])
+			assert.True(t, strings.Contains(r.read(page), total), "%s lacks the total of %s", page, total)
+		}
 	}
 }
 
