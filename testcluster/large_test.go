@@ -65,7 +65,7 @@ func TestZoneFallsSilentAndReturns(t *testing.T) {
 	require.LessOrEqual(t, comebacks[trials/2], 1500*time.Millisecond, "the median")
 }
 
-// TestLargeCluster measures the figures of docs/operations/deploy.md#a-hundred-nodes.
+// TestLargeCluster measures the figures of docs/internals/performance.md#a-hundred-nodes.
 func TestLargeCluster(t *testing.T) {
 	if *nodesFlag == 0 {
 		t.Skip("takes minutes: runs with -nodes 100")

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// BuildTag leaves a part out of a program that embeds a node. docs/use/clients.md#build-tags describes the
+// BuildTag leaves a part out of a program that embeds a node. docs/use/go.md#a-smaller-program describes the
 // tags for users.
 type BuildTag string
 

@@ -138,7 +138,7 @@ var kinds = []kind{
 	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store, or correct the bucket's settings; docs/operations/stores.md says which stores are known"},
 	{anyOf(blobstore.ErrUnsorted), Usage, ""},
-	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/stores.md#providers has the steps"},
+	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/stores.md#archived-objects has the steps"},
 	{anyOf(node.ErrNoDeployment), NotFound, "check the bucket's URL and prefix; for the first start of a new deployment, leave out --require-existing"},
 	{anyOf(node.ErrNoBucketDirectory), NotFound, ""},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},

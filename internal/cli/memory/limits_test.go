@@ -23,7 +23,7 @@ func TestGoStaysBelowTheNodesLimit(t *testing.T) {
 }
 
 func TestFullCacheIsNoShortage(t *testing.T) {
-	require.EqualValues(t, 348, inUseMax(wal.Settings{}, 512<<20-outsideHeap)>>20, "the figures of docs/operations/deploy.md")
+	require.EqualValues(t, 348, inUseMax(wal.Settings{}, 512<<20-outsideHeap)>>20, "the figures of docs/operations/cost.md")
 	require.EqualValues(t, 732, inUseMax(wal.Settings{}, 1<<30-outsideHeap)>>20)
 
 	const total = 16 << 30
@@ -39,7 +39,7 @@ func TestFullCacheIsNoShortage(t *testing.T) {
 func TestMemoryForLogs(t *testing.T) {
 	for total, want := range map[int64]int64{160: 12, 256: 36, 512: 84, 1024: 450, 1536: 834, 2048: 1126, 4096: 2252} {
 		ceiling := max(total<<20-outsideHeap, total<<19)
-		require.Equal(t, want, forLogs(wal.Settings{}, total<<20, ceiling)>>20, "the figure of docs/operations/deploy.md for %d MiB", total)
+		require.Equal(t, want, forLogs(wal.Settings{}, total<<20, ceiling)>>20, "the figure of docs/operations/cost.md for %d MiB", total)
 	}
 }
 

@@ -146,7 +146,7 @@ func explain(err error) error {
 	case errors.Is(err, mirror.ErrGroups):
 		return exit.Advise(err, tryGroups)
 	case source.Refused(err):
-		return with(exit.NotAllowed, "check the login in --from-config; docs/kafka/migration.md#mirroring-topics lists the permissions that it needs")
+		return with(exit.NotAllowed, "check the login in --from-config; docs/kafka/migration.md#permissions lists the permissions that it needs")
 	case source.CertificateAdvice(err) != "" && fromSource(err):
 		return with(exit.NotAllowed, source.CertificateAdvice(err))
 	case fromSource(err):

@@ -31,7 +31,7 @@ const (
 	cleared fate = "cleared" // it is zero
 )
 
-// table has the fields of fsm.Log, fsm.LogConfig and fragment.LogState. docs/operations/recover.md#backups-restores-and-recovery
+// table has the fields of fsm.Log, fsm.LogConfig and fragment.LogState. docs/operations/recover.md#metadata-in-the-bucket
 // and docs/use/forks.md tell users the same.
 var table = map[string][4]fate{
 	"Log.ID":            {own, own, own, kept},

@@ -3,7 +3,7 @@ package auth
 import "strings"
 
 // rules has the rule of every RPC, by its full name, and of every HTTP route, by its
-// pattern. docs/operations/tokens.md#permissions-and-logins lists the same for users.
+// pattern. docs/operations/tokens.md#the-permission-of-each-call lists the same for users.
 var rules = map[string]rule{
 	"grpc.health.v1.Health/Check": open,
 	"grpc.health.v1.Health/List":  open,

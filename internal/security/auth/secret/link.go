@@ -15,7 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// A signed link carries a JWT, which docs/operations/tokens.md#permissions-and-logins specifies.
+// A signed link carries a JWT, which docs/operations/tokens.md#signed-links specifies.
 const (
 	// LinkParameter is the query parameter that has the JWT.
 	LinkParameter = "link"
