@@ -12,12 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// window is how many appends a pipelined round has in flight.
-	window = 8192
-	// pipelinedMax bounds the entries of a pipelined round, and so the size of the bucket.
-	pipelinedMax = 256 << 20 / entryBytes
-)
+// window is how many appends a pipelined round has in flight.
+const window = 8192
 
 var payload = func() []byte {
 	b := make([]byte, entryBytes)
@@ -61,7 +57,7 @@ func pipelined(start pipeline) load {
 	return func(ctx context.Context, length time.Duration) (s sample, err error) {
 		began := time.Now()
 		waits := make([]appender, window)
-		for s.count < pipelinedMax && (s.count%64 != 0 || s.count == 0 || time.Since(began) < length) {
+		for !roundOver(s.count, began, length) {
 			slot := &waits[s.count%window]
 			if *slot != nil {
 				if err := (*slot)(ctx); err != nil {
@@ -79,6 +75,11 @@ func pipelined(start pipeline) load {
 		s.took = time.Since(began)
 		return s, nil
 	}
+}
+
+// roundOver reports whether a pipelined round ends after count appends. It reads the clock only for some of them.
+func roundOver(count int, began time.Time, length time.Duration) bool {
+	return count > 0 && count%64 == 0 && time.Since(began) >= length
 }
 
 // plainFile appends to a file, with an fdatasync for each entry.

@@ -5,9 +5,10 @@
 //	go run -C internal/cli/bench/peers . -profile /var/tmp three  # one row, with CPU profiles
 //
 // The servers are child processes on the loopback. They keep their state below -dir, which must
-// be on a real disk. NATS syncs every write (sync_interval: always). wpd's bucket is a directory
-// below -bucket-dir behind the profile of S3, or with a constant -delay. The systems take turns, and
-// a row's result is the median of its rounds' ratios.
+// be on a real disk. NATS syncs before it acknowledges (sync_interval: always), and where it can batch,
+// it gets the fastest of several ways. wpd's bucket is a directory on the same disk, behind the profile
+// of S3 or with a constant -delay. The systems take turns, and a row's result is the median of its
+// rounds' ratios.
 package main
 
 import (
@@ -28,9 +29,9 @@ const entryBytes = 1024
 
 // options are the flags.
 type options struct {
-	dir, bucketDir, profile string
-	rounds                  int
-	round, delay            time.Duration
+	dir, profile string
+	rounds       int
+	round, delay time.Duration
 }
 
 // row is one scenario, which gives one or more lines of the table.
@@ -43,7 +44,8 @@ var rows = []row{
 	{"embedded", "an embedded node, one append at a time, beside a file", embeddedRow},
 	{"one", "one daemon, one append at a time", func(ctx context.Context, t *trial) error { return latencyRow(ctx, t, 1) }},
 	{"three", "three daemons, one append at a time", func(ctx context.Context, t *trial) error { return latencyRow(ctx, t, 3) }},
-	{"pipelined", "three daemons at full speed, and their memory", pipelinedRow},
+	{"pipelined-one", "one daemon at full speed, and its memory", func(ctx context.Context, t *trial) error { return pipelinedRow(ctx, t, 1) }},
+	{"pipelined", "three daemons at full speed, and their memory", func(ctx context.Context, t *trial) error { return pipelinedRow(ctx, t, 3) }},
 	{"writers", "three daemons, 64 writers of one log", writersRow},
 	{"puts", "requests to the bucket at 200 appends a second over 100 logs", putsRow},
 	{"follower", "how much later than the writer a following reader has an entry", followerRow},
@@ -67,16 +69,15 @@ func main() {
 
 func measure(ctx context.Context) error {
 	var o options
-	flag.StringVar(&o.dir, "dir", "/var/tmp", "directory on the disk to measure")
-	flag.StringVar(&o.bucketDir, "bucket-dir", "/dev/shm", "directory for wpd's bucket, which should not share that disk; needs 256 MiB for each round")
+	flag.StringVar(&o.dir, "dir", "/var/tmp", "directory on the disk to measure; a row may need 20 GB")
 	flag.StringVar(&o.profile, "profile", "", "directory for CPU profiles of the wpd daemons and of this process")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds of each system")
-	flag.DurationVar(&o.round, "round", 500*time.Millisecond, "length of a round")
+	flag.DurationVar(&o.round, "round", 2*time.Second, "length of a round")
 	flag.DurationVar(&o.delay, "delay", 0, "constant delay of each request to the bucket, in place of the profile of S3")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: peers [flags] [row ...]\n\nrows:")
 		for _, r := range rows {
-			fmt.Fprintf(os.Stderr, "  %-10s %s\n", r.name, r.help)
+			fmt.Fprintf(os.Stderr, "  %-14s %s\n", r.name, r.help)
 		}
 		fmt.Fprintln(os.Stderr, "\nflags:")
 		flag.PrintDefaults()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,9 +15,23 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/wpd-io/wpd/internal/base/retry"
+	"github.com/wpd-io/wpd/rpc"
 )
 
 const subject = "bench"
+
+// natsConfig syncs before each acknowledgement, and lets a whole window be one batch, or many.
+const natsConfig = `server_name: %s
+listen: %q
+jetstream {
+	store_dir: %q
+	sync_interval: always
+	limits { batch { max_msgs: %[4]d, max_inflight_per_stream: %[4]d, max_inflight_total: %[4]d, timeout: "1m" } }
+}
+`
+
+// natsWriteBuffer is as large as that of wpd's client.
+const natsWriteBuffer = 128 << 10
 
 // serveNATS runs a NATS server with the configuration file args[0].
 func serveNATS(ctx context.Context, args []string, ready func()) error {
@@ -55,7 +70,7 @@ func (t *trial) startNATS(ctx context.Context, n int) (*stream, error) {
 	byName := make(map[string]string)
 	for i := range n {
 		name := fmt.Sprint("nats", i+1)
-		conf := fmt.Sprintf("server_name: %s\nlisten: %q\njetstream { store_dir: %q, sync_interval: always }\n", name, addrs[i], filepath.Join(t.dir, name))
+		conf := fmt.Sprintf(natsConfig, name, addrs[i], filepath.Join(t.dir, name), window)
 		if n > 1 {
 			conf += fmt.Sprintf("cluster { name: bench, listen: %q, routes: [\"nats://%s\"] }\n", addrs[n+i], strings.Join(addrs[n:], `", "nats://`))
 		}
@@ -72,27 +87,49 @@ func (t *trial) startNATS(ctx context.Context, n int) (*stream, error) {
 	if err := awaitReady(servers); err != nil {
 		return nil, err
 	}
-	s, err := t.dialNATS(addrs[0])
+	first, err := t.dialNATS(addrs[0])
 	if err != nil {
 		return nil, err
 	}
-	for { // until the servers have elected their leaders
+	leader, err := first.create(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range servers {
+		if _, err := p.ask(askUnpace); err != nil {
+			return nil, err
+		}
+	}
+	return t.dialNATS(byName[leader])
+}
+
+// create makes the stream, once the servers have elected their leaders. It returns the name of the stream's.
+func (s *stream) create(ctx context.Context, replicas int) (leader string, _ error) {
+	config := jetstream.StreamConfig{Name: subject, Storage: jetstream.FileStorage, Replicas: replicas, AllowAtomicPublish: true, AllowBatchPublish: true}
+	for {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
-		made, err := s.js.CreateStream(attempt, jetstream.StreamConfig{Name: subject, Storage: jetstream.FileStorage, Replicas: n})
+		made, err := s.js.CreateStream(attempt, config)
 		cancel()
 		switch {
-		case err == nil && n == 1:
-			return s, nil
+		case err == nil && replicas == 1:
+			return s.js.Conn().ConnectedServerName(), nil
 		case err == nil && made.CachedInfo().Cluster != nil && made.CachedInfo().Cluster.Leader != "":
-			return t.dialNATS(byName[made.CachedInfo().Cluster.Leader])
+			return made.CachedInfo().Cluster.Leader, nil
 		case retry.Sleep(ctx, 100*time.Millisecond) != nil:
-			return nil, fmt.Errorf("create a stream: %w", errors.Join(err, ctx.Err()))
+			return "", fmt.Errorf("create a stream: %w", errors.Join(err, ctx.Err()))
 		}
 	}
 }
 
+// unpacedDialer connects as wpd's client does.
+type unpacedDialer struct{}
+
+func (unpacedDialer) Dial(_, addr string) (net.Conn, error) {
+	return rpc.DialTCP(context.Background(), addr)
+}
+
 func (t *trial) dialNATS(addr string) (*stream, error) {
-	conn, err := nats.Connect(addr, nats.NoReconnect())
+	conn, err := nats.Connect(addr, nats.NoReconnect(), nats.WriteBufferSize(natsWriteBuffer), nats.SetCustomDialer(unpacedDialer{}))
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/wpd-io/wpd/internal/cli/config"
 )
 
@@ -24,6 +26,7 @@ const roleEnv = "PEERS_ROLE"
 const (
 	askReady   = "ready" // answered once it serves
 	askPuts    = "puts"
+	askUnpace  = "unpace"
 	askProfile = "profile " // and a path
 	askStop    = "stop"     // the profile
 )
@@ -115,6 +118,28 @@ func freeAddrs(n int) (addrs []string, err error) {
 	return addrs, nil
 }
 
+// unpaceSockets does for all TCP sockets of this process what rpc.Unpaced does for wpd's on the loopback. NATS has no
+// such setting, and would be slower on a machine that uses BBR. Later connections inherit it from their listener.
+func unpaceSockets() error {
+	open, err := os.ReadDir("/proc/self/fd")
+	if err != nil {
+		return err
+	}
+	for _, entry := range open {
+		fd, err := strconv.Atoi(entry.Name())
+		if err != nil {
+			return err
+		}
+		if _, err := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); err != nil {
+			continue // it is no TCP socket
+		}
+		if err := unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // serve is the main function of a server.
 func serve(ctx context.Context) error {
 	run := serveWPD
@@ -138,6 +163,8 @@ func answer(ready <-chan struct{}) (err error) {
 			stop, err = startProfile(path)
 		case lines.Text() == askStop && stop != nil:
 			err = stop()
+		case lines.Text() == askUnpace:
+			err = unpaceSockets()
 		case lines.Text() == askPuts:
 			reply = strconv.FormatInt(puts.Load(), 10)
 		}

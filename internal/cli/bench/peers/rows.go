@@ -66,17 +66,17 @@ func latencyRow(ctx context.Context, t *trial, n int) error {
 		return err
 	}
 	if n == 1 {
-		goal{"one daemon, one at a time, p50 ÷ NATS", 1, 0.8}.compare(sample.p50, "ms", r[0], "NATS", r[1])
+		goal{"one daemon, one at a time, p50 ÷ NATS", 1, 0.77}.compare(sample.p50, "ms", r[0], "NATS", r[1])
 		return nil
 	}
-	goal{"three daemons, one at a time, p50 ÷ NATS", 1.5, 0.7}.compare(sample.p50, "ms", r[0], "NATS", r[1])
+	goal{"three daemons, one at a time, p50 ÷ NATS", 1.5, 0.5}.compare(sample.p50, "ms", r[0], "NATS", r[1])
 	goal{"three daemons, one at a time, p99 ÷ NATS", 1.5, 0.7}.compare(sample.p99, "ms", r[0], "NATS", r[1])
 	goal{"three daemons, one at a time, p99 ÷ p50", 5, 3}.print(median(sample.spread, r[0]), fmt.Sprintf("NATS %.2f", median(sample.spread, r[1])))
 	return nil
 }
 
-func pipelinedRow(ctx context.Context, t *trial) error {
-	w, s, err := t.startBoth(ctx, 3)
+func pipelinedRow(ctx context.Context, t *trial, n int) error {
+	w, s, err := t.startBoth(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -94,11 +94,15 @@ func pipelinedRow(ctx context.Context, t *trial) error {
 		s.took = time.Since(began)
 		return s, err
 	}
-	r, err := t.alternate(ctx, uploaded, pipelined(s.start))
+	ours, theirs, best, err := t.againstBest(ctx, uploaded, s.publishers(n))
 	if err != nil {
 		return err
 	}
-	goal{"three daemons, pipelined, MB/s ÷ NATS", 2, 5}.compare(sample.megabytes, "MB/s", r[0], "NATS", r[1])
+	g := goal{"three daemons, pipelined, MB/s ÷ NATS with " + best, 1, 2}
+	if n == 1 {
+		g = goal{"one daemon, pipelined, MB/s ÷ NATS with " + best, 1, 1.3}
+	}
+	g.compare(sample.megabytes, "MB/s", ours, "NATS", theirs)
 	var peaks []float64
 	for _, d := range t.daemons {
 		peak, err := d.peakMiB()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,18 +10,20 @@ import (
 	"runtime/pprof"
 	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // trial is the run of one row, with fresh directories and servers.
 type trial struct {
-	options // dir and bucketDir are the trial's own
+	options // dir is the trial's own
 	name    string
 	daemons []*process
 	closers []func() error
 }
 
 func runRow(ctx context.Context, o options, r row) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+10*time.Duration(o.rounds)*o.round)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+10*time.Duration(o.rounds+2)*o.round)
 	defer cancel()
 	t := &trial{options: o, name: r.name}
 	defer func() {
@@ -28,17 +31,21 @@ func runRow(ctx context.Context, o options, r row) (err error) {
 			err = errors.Join(err, closer())
 		}
 	}()
-	for _, dir := range []*string{&t.dir, &t.bucketDir} {
-		if *dir, err = filepath.Abs(*dir); err != nil {
-			return err
-		}
-		if *dir, err = os.MkdirTemp(*dir, "wpd-peers-"); err != nil {
-			return err
-		}
-		t.atEnd(func() error { return os.RemoveAll(*dir) })
+	parent, err := filepath.Abs(o.dir)
+	if err != nil {
+		return err
+	}
+	if t.dir, err = os.MkdirTemp(parent, "wpd-peers-"); err != nil {
+		return err
+	}
+	t.atEnd(func() error { return os.RemoveAll(t.dir) })
+	if err := os.Mkdir(t.bucketDir(), 0o700); err != nil {
+		return err
 	}
 	return r.run(ctx, t)
 }
+
+func (t *trial) bucketDir() string { return filepath.Join(t.dir, "bucket") }
 
 func (t *trial) atEnd(f func() error) { t.closers = append(t.closers, f) }
 
@@ -100,10 +107,22 @@ func quantile[T float64 | time.Duration](values []T, q float64) T {
 // load runs one round.
 type load func(ctx context.Context, length time.Duration) (sample, error)
 
+// runRound first lets the disk write what the round before has left in the page cache.
+func (t *trial) runRound(ctx context.Context, l load) (sample, error) {
+	dir, err := os.Open(t.dir)
+	if err != nil {
+		return sample{}, err
+	}
+	if err := errors.Join(unix.Syncfs(int(dir.Fd())), dir.Close()); err != nil {
+		return sample{}, err
+	}
+	return l(ctx, t.round)
+}
+
 // alternate runs the loads in turns, after one round each that does not count. It returns the rounds of each.
 func (t *trial) alternate(ctx context.Context, loads ...load) ([][]sample, error) {
 	for _, l := range loads {
-		if _, err := l(ctx, t.round); err != nil {
+		if _, err := t.runRound(ctx, l); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +131,7 @@ func (t *trial) alternate(ctx context.Context, loads ...load) ([][]sample, error
 		for round := range t.rounds {
 			for k := range loads {
 				i := (k + round) % len(loads) // none always follows the same other
-				s, err := loads[i](ctx, t.round)
+				s, err := t.runRound(ctx, loads[i])
 				if err != nil {
 					return err
 				}
@@ -121,6 +140,35 @@ func (t *trial) alternate(ctx context.Context, loads ...load) ([][]sample, error
 		}
 		return nil
 	})
+}
+
+// way is one of the ways in which NATS can do a row's work.
+type way struct {
+	name string
+	load load
+}
+
+// againstBest gives each way one round. The fastest two then take turns with wpd, because one round may mislead.
+// It returns the rounds of wpd and of the faster of those two, and that one's name.
+func (t *trial) againstBest(ctx context.Context, wpd load, ways []way) (ours, theirs []sample, name string, _ error) {
+	speeds := make(map[string]float64)
+	for _, w := range ways {
+		s, err := t.runRound(ctx, w.load)
+		if err != nil {
+			return nil, nil, "", fmt.Errorf("NATS with %s: %w", w.name, err)
+		}
+		speeds[w.name] = s.perSecond()
+		fmt.Fprintf(os.Stderr, "NATS with %s: %.0f entries/s, %.1f MB/s\n", w.name, s.perSecond(), s.megabytes())
+	}
+	slices.SortFunc(ways, func(a, b way) int { return cmp.Compare(speeds[b.name], speeds[a.name]) })
+	r, err := t.alternate(ctx, wpd, ways[0].load, ways[1].load)
+	if err != nil {
+		return nil, nil, "", err
+	}
+	if median(sample.perSecond, r[2]) > median(sample.perSecond, r[1]) {
+		return r[0], r[2], ways[1].name, nil
+	}
+	return r[0], r[1], ways[0].name, nil
 }
 
 // goal is a line of the table. A result should be low if aim < must, and otherwise high.

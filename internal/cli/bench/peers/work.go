@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -56,16 +55,16 @@ func workRow(ctx context.Context, t *trial, n int) error {
 		}
 		theirs = append(theirs, conn)
 	}
-	batch, err := bestBatch(ctx, theirs)
+	var ways []way
+	for _, batch := range natsBatches {
+		ways = append(ways, way{fmt.Sprint("batches of ", batch), passes(natsPass(theirs, batch))})
+	}
+	ourRounds, theirRounds, best, err := t.againstBest(ctx, passes(wpdPass(ours, tail-backlog)), ways)
 	if err != nil {
 		return err
 	}
-	r, err := t.alternate(ctx, passes(wpdPass(ours, tail-backlog)), passes(natsPass(theirs, batch)))
-	if err != nil {
-		return err
-	}
-	title := fmt.Sprintf("%d workers, %d copies, entries done/s ÷ NATS with batches of %d", workers, n, batch)
-	goal{title, 1, 2}.compare(sample.perSecond, "entries/s", r[0], "NATS", r[1])
+	title := fmt.Sprintf("%d workers, %d copies, entries done/s ÷ NATS with %s", workers, n, best)
+	goal{title, 1, 2}.compare(sample.perSecond, "entries/s", ourRounds, "NATS", theirRounds)
 	return nil
 }
 
@@ -83,22 +82,6 @@ func fill(ctx context.Context, start pipeline) error {
 		}
 	}
 	return nil
-}
-
-func bestBatch(ctx context.Context, conns []*stream) (best int, _ error) {
-	var shortest time.Duration
-	for _, batch := range natsBatches {
-		took, err := natsPass(conns, batch)(ctx)
-		if err != nil {
-			return 0, err
-		}
-		fmt.Fprintf(os.Stderr, "NATS with batches of %d: %.0f entries/s\n", batch, backlog/took.Seconds())
-		if best == 0 || took < shortest {
-			best = batch
-			shortest = took
-		}
-	}
-	return best, nil
 }
 
 // passes repeats a pass until the round is over.

@@ -93,7 +93,7 @@ func (t *trial) startWPD(ctx context.Context, n int) (*wpd.Client, error) {
 	for i := range n {
 		name := fmt.Sprint("n", i+1)
 		args := []string{
-			"--node-id", name, "--data-dir", filepath.Join(t.dir, name), "--bucket-dir", t.bucketDir, "--bucket-delay", t.delay.String(),
+			"--node-id", name, "--data-dir", filepath.Join(t.dir, name), "--bucket-dir", t.bucketDir(), "--bucket-delay", t.delay.String(),
 			"--listen", addrs[i], "--http-listen", config.None, "--log-level", "warn",
 		}
 		if n == 1 {
@@ -128,7 +128,7 @@ func (t *trial) dialWPD(ctx context.Context) (*wpd.Client, error) {
 }
 
 func (t *trial) embedWPD(ctx context.Context) (*wpd.Client, error) {
-	bucket, err := openBucket(t.bucketDir, t.delay)
+	bucket, err := openBucket(t.bucketDir(), t.delay)
 	if err != nil {
 		return nil, err
 	}
