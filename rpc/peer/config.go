@@ -33,6 +33,9 @@ const (
 	// feedWindowBytes is the flow-control window of one feed, and connWindowBytes that of a connection.
 	feedWindowBytes = 2 << 20
 	connWindowBytes = 16 << 20
+	// writeBufferBytes is the largest single write. With gRPC's 32 KiB, a journal's records take four times the system
+	// calls. Only connections that are sending have such a buffer.
+	writeBufferBytes = 128 << 10
 	// messageHeadBytes is an upper bound of the encoding overhead of a feed's message.
 	messageHeadBytes = 64
 )
@@ -70,6 +73,7 @@ func (c *Config) connect(addr string, guard rpc.CalleeGuard) (*grpc.ClientConn, 
 		),
 		grpc.WithStaticStreamWindowSize(feedWindowBytes),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
+		grpc.WithWriteBufferSize(writeBufferBytes),
 	)
 	return rpc.Connect(addr, c.dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout}, opts...)
 }

@@ -25,7 +25,10 @@ const journalNode = "n2-00"
 
 // serveJournals serves a store, and returns how to reach the node with an identity at its address.
 func serveJournals(t *testing.T, store journal.Member) func(identity string) journal.Member {
-	n := &node{t: t, l: bufconn.Listen(256 << 10)}
+	return serveJournalsAt(t, &node{t: t, l: bufconn.Listen(256 << 10)}, store)
+}
+
+func serveJournalsAt(t *testing.T, n *node, store journal.Member) func(identity string) journal.Member {
 	var err error
 	n.server, err = server.New(server.Config{
 		Logs: noLogs{}, ClusterID: clusterID,
@@ -90,6 +93,27 @@ func TestJournalStream(t *testing.T) {
 			require.EqualValues(t, records, committed.Load())
 		})
 	}
+}
+
+// Each write is a system call, and wakes the other node.
+func TestJournalStreamWritesLargePieces(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const records, recordBytes, averageMin = 8, 1 << 20, 48 << 10
+		n := &node{t: t, l: bufconn.Listen(256 << 10)}
+		store := journaltest.Open(t, journaltest.Options(t))
+		remote := serveJournalsAt(t, n, store)(journalNode)
+		var committed atomic.Uint64
+		s := store.NewSender(journal.SenderConfig{Epoch: 1, Members: []journal.Member{remote}, Committed: committed.Store})
+		defer s.Close()
+		time.Sleep(time.Second)
+		before := n.writes()
+		for range records {
+			s.Send(1, nil, make([]byte, recordBytes))
+		}
+		time.Sleep(time.Second)
+		require.EqualValues(t, records, committed.Load())
+		require.Less(t, n.writes()-before, int64(records*recordBytes/averageMin))
+	})
 }
 
 func TestJournalNeverPassesForEmpty(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -140,6 +141,16 @@ func (n *node) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return w, nil
 }
 
+// writes counts the writes of all connections to the node.
+func (n *node) writes() (count int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, w := range n.wires {
+		count += w.writes.Load()
+	}
+	return count
+}
+
 func (n *node) dialled() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -172,6 +183,8 @@ type wire struct {
 	mute bool
 	once sync.Once
 	gone chan struct{}
+
+	writes atomic.Int64
 }
 
 func (w *wire) muted() bool {
@@ -181,6 +194,7 @@ func (w *wire) muted() bool {
 }
 
 func (w *wire) Write(b []byte) (int, error) {
+	w.writes.Add(1)
 	if w.muted() {
 		return len(b), nil
 	}
