@@ -46,6 +46,7 @@ func BenchmarkCloudRealTime(b *testing.B) {
 func BenchmarkCloudFakeTime(b *testing.B) {
 	for _, load := range []cloudLoad{
 		{name: "default", entryBytes: 512 << 10, bytes: 1 << 30},
+		{name: "8MiB-1KiB", entryBytes: 1 << 10, bytes: 256 << 20, inFlight: 8 << 20},
 		{name: "2GiB", entryBytes: 512 << 10, bytes: 2 << 30, memoryLimit: 2 << 30, inFlight: 256 << 20},
 		{name: "2GiB-4KiB", entryBytes: 4 << 10, bytes: 2 << 30, memoryLimit: 2 << 30, inFlight: 256 << 20},
 		{name: "2GiB-1KiB", entryBytes: 1 << 10, bytes: 1 << 30, memoryLimit: 2 << 30, inFlight: 256 << 20},

@@ -36,7 +36,7 @@ func (w *Writer) flushLocked() {
 			return // finished calls this again, or Wake does
 		}
 		if len(w.closed) == 0 {
-			w.closeLocked(w.open.full(w.opts.FragmentBytes) || w.fillsPieceLocked())
+			w.closeLocked(w.open.full(w.opts.FragmentBytes) || w.largeEnoughLocked())
 		}
 		f := w.closed[0]
 		if !w.mayUploadLocked(f) {
@@ -62,7 +62,7 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 	switch {
 	case f.empty() || f.n > w.durable+w.chain.Window:
 		return false, 0
-	case f.full(w.opts.FragmentBytes) || w.fillsPieceLocked() || f.n <= w.flush:
+	case f.full(w.opts.FragmentBytes) || w.largeEnoughLocked() || f.n <= w.flush:
 		return true, 0
 	case w.opts.PartialMax > 0 && w.partial >= w.opts.PartialMax:
 		return false, 0
@@ -73,6 +73,9 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 	}
 	return wait <= 0, wait
 }
+
+// largeEnoughLocked reports whether the open fragment should end before it is full.
+func (w *Writer) largeEnoughLocked() bool { return w.fillsPieceLocked() || w.fillsShareLocked() }
 
 // fillsPieceLocked reports whether the open fragment has the size that suits the link to the store. It rounds up to
 // whole batches, because a window of smaller fragments could not keep the link busy behind one slow create.
@@ -238,6 +241,7 @@ func (w *Writer) settle() {
 		}
 		w.acked = f.n
 		delete(w.unsettled, f.n)
+		w.burst.acked(int(f.reserved))
 		w.release(f.reserved)
 		w.idle.Broadcast()
 	}

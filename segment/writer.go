@@ -50,6 +50,7 @@ type Writer struct {
 	latency   time.Duration       // of creates, smoothed
 	sent      time.Time           // when the last create began
 	linger    lingerPolicy        // how long the open fragment waits for more
+	burst     burstEstimate       // over how many uploads the batches are spread
 	idle      *sync.Cond          // acked or inFlight moved, or err was set
 	err       error               // why the chain is over
 	sealedAt  uint64              // number of its committed seal; 0: not known
@@ -151,6 +152,7 @@ func (w *Writer) Append(x Write) (uint64, error) {
 	w.makeSpaceLocked(size)
 	f := w.touchLocked()
 	w.linger.came(at, size)
+	w.burst.came(at, size+w.overhead)
 	f.addAtomic(x.State, x.Batches, x.Bound)
 	f.observe(x.Done)
 	f.reserve(size, w.overhead)
@@ -172,7 +174,7 @@ func (w *Writer) Append(x Write) (uint64, error) {
 
 // fitsLocked reports whether the open fragment takes a batch of so many bytes.
 func (w *Writer) fitsLocked(size int) bool {
-	return w.open.empty() || w.open.size()+size <= w.opts.FragmentBytes && !w.fillsPieceLocked()
+	return w.open.empty() || w.open.size()+size <= w.opts.FragmentBytes && !w.largeEnoughLocked()
 }
 
 // Note adds a state without a batch to the next fragment: a log's attach record, which must come before anything else

@@ -5,13 +5,14 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
 )
 
 const (
 	// A fragment is copied if it has fewer bytes than fragmentBytesMin, or if its live
 	// slices average fewer than sliceBytesMin: a reader would pay more for requests than for bytes.
-	fragmentBytesMin = 1 << 20
-	sliceBytesMin    = 256 << 10
+	fragmentBytesMin = segment.FragmentBytesEfficient
+	sliceBytesMin    = segment.SliceBytesEfficient
 	// packBytesMin is the least size of a pack that ends because the next log has another retention.
 	packBytesMin = 256 << 10
 	// briefRetention is the age limit up to which entries are trimmed about as soon as a cycle would compact them.
