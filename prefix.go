@@ -36,6 +36,7 @@ type PrefixEntry struct {
 
 // PrefixPage has about 128 KiB of entries at most, or a single larger one. It may have none, and only move the position.
 // A read model applies the entries and stores the position in one transaction. The caller may keep and change all of it.
+// An entry that is kept may pin the memory of the whole page.
 type PrefixPage struct {
 	Entries []PrefixEntry
 	// Position is where to go on once the entries are applied. It is opaque and short. It grows by a few
@@ -167,13 +168,20 @@ func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 	for _, run := range page.Runs {
 		count += len(run.Entries)
 	}
-	entries := make([]PrefixEntry, 0, count)
+	entries := make([]PrefixEntry, count)
+	unfilled := entries
 	for _, run := range page.Runs {
-		for _, m := range run.Entries {
+		for i := range run.Entries {
+			m, e := &run.Entries[i], &unfilled[i]
 			own := r.client.ownEntry(m.Entry)
-			entry := Entry{LSN: m.LSN, Time: timeOf(m.Time), Headers: own.Headers, Data: own.Data}
-			entries = append(entries, PrefixEntry{Entry: entry, Log: run.Name, LogID: run.Log})
+			e.LSN = m.LSN
+			e.Time = timeOf(m.Time)
+			e.Headers = own.Headers
+			e.Data = own.Data
+			e.Log = run.Name
+			e.LogID = run.Log
 		}
+		unfilled = unfilled[len(run.Entries):]
 	}
 	return PrefixPage{
 		Entries: entries, Position: page.Position, CaughtUp: page.CaughtUp, MissedDeletions: page.MissedDeletions,

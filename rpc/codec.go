@@ -10,7 +10,8 @@ import (
 
 // Codec is gRPC's protobuf codec, with a zero-copy path for the messages that carry batches: *AppendFrame travels as an
 // AppendRequest, *ReadFrame as a ReadResponse and *JournalFrame as a ReplicateRequest. The encoding is the same as
-// protobuf's, except that ready_bytes comes before the data. Either end may use plain protobuf.
+// protobuf's, except that ready_bytes comes before the data. *PrefixFrame travels as a ReadPrefixResponse.
+// Either end may use plain protobuf.
 type Codec struct{}
 
 var _ encoding.CodecV2 = Codec{}
@@ -27,6 +28,8 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 		return m.marshal()
 	case *JournalFrame:
 		return m.marshal(), nil
+	case *PrefixFrame:
+		return m.marshal(), nil
 	case proto.Message:
 		return marshalProto(m)
 	}
@@ -42,6 +45,8 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	case *ReadFrame:
 		return m.unmarshal(data)
 	case *JournalFrame:
+		return m.unmarshal(data)
+	case *PrefixFrame:
 		return m.unmarshal(data)
 	case proto.Message:
 		return unmarshalProto(data, m)

@@ -19,8 +19,8 @@ import (
 // prefixStream reads the logs under a prefix, from one call to the next. It implements api.PrefixStream.
 type prefixStream struct {
 	pool     *pool
-	r        api.PrefixRequest                    // From is a position once a node has answered, so a resumption never takes a new tail
-	call     *pagedCall[logv1.ReadPrefixResponse] // nil: it has ended
+	r        api.PrefixRequest           // From is a position once a node has answered, so a resumption never takes a new tail
+	call     *pagedCall[rpc.PrefixFrame] // nil: it has ended
 	outage   outage
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
@@ -49,28 +49,32 @@ func (st *prefixStream) open(ctx context.Context, n *node) error {
 		return err
 	}
 	st.call = call
-	st.r.From = first.GetPosition()
+	st.r.From = first.Page.Position
 	return nil
 }
 
 // begin sends the request, and returns the first response, which has the position at which the call starts.
-func (st *prefixStream) begin(ctx context.Context, c *conn) (logv1.PrefixService_ReadPrefixClient, *logv1.ReadPrefixResponse, error) {
+func (st *prefixStream) begin(ctx context.Context, c *conn) (grpc.ServerStreamingClient[rpc.PrefixFrame], *rpc.PrefixFrame, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, api.MetadataValueHeaders, "1")
 	request := &logv1.ReadPrefixRequest{Prefix: st.r.Prefix, From: st.r.From, Follow: st.r.Follow, AllowStale: st.r.AllowStale, Strict: new(!st.r.AllowIncomplete)}
 	request.PageEndAfter = st.r.PageEndAfter
-	in, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
+	call, err := logv1.NewPrefixServiceClient(c.ClientConn).ReadPrefix(ctx, request, grpc.MaxCallRecvMsgSize(pageBytesMax))
 	if err != nil {
 		return nil, nil, err
 	}
+	in := &grpc.GenericClientStream[logv1.ReadPrefixRequest, rpc.PrefixFrame]{ClientStream: call}
 	first, err := in.Recv()
-	onlyPosition := first.GetPosition() != "" && len(first.GetLogs()) == 0 && !first.GetCaughtUp()
 	switch {
 	case errors.Is(err, io.EOF):
 		err = protocolErrorf("a read of a prefix ends before it starts")
-	case err == nil && !onlyPosition:
+	case err == nil && !hasOnlyPosition(first.Page):
 		err = protocolErrorf("a read of a prefix does not begin with its position")
 	}
 	return in, first, err
+}
+
+func hasOnlyPosition(page api.PrefixPage) bool {
+	return page.Position != "" && len(page.Runs) == 0 && !page.CaughtUp
 }
 
 // Position implements api.PrefixStream.
@@ -93,7 +97,7 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 		select {
 		case m, ok := <-st.call.responses:
 			if ok {
-				return st.take(m)
+				return st.take(m.Page)
 			}
 			if again, err := st.callEnded(); !again {
 				return api.PrefixPage{}, err
@@ -106,17 +110,16 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 	}
 }
 
-// take converts a response, and advances the position.
-func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error) {
-	if m.GetPosition() == "" { // it would mean the earliest entries
+// take checks a page, and advances the position.
+func (st *prefixStream) take(page api.PrefixPage) (api.PrefixPage, error) {
+	if page.Position == "" { // it would mean the earliest entries
 		st.Release()
 		return api.PrefixPage{}, protocolErrorf("a page of a prefix has no position")
 	}
-	if missed := m.GetMissedDeletions(); len(missed) > 0 && !st.r.AllowIncomplete { // a node of 0.8.0 is never strict
+	if missed := page.MissedDeletions; len(missed) > 0 && !st.r.AllowIncomplete { // a node of 0.8.0 is never strict
 		st.Release()
 		return api.PrefixPage{}, &api.MissedDeletionsError{Log: missed[0]}
 	}
-	page := prefixPageFrom(m)
 	page.CaughtUp = page.CaughtUp && !st.caughtUp
 	st.outage = outage{}
 	st.r.From = page.Position
@@ -125,28 +128,6 @@ func (st *prefixStream) take(m *logv1.ReadPrefixResponse) (api.PrefixPage, error
 	}
 	st.caughtUp = st.caughtUp || page.CaughtUp
 	return page, nil
-}
-
-func prefixPageFrom(m *logv1.ReadPrefixResponse) api.PrefixPage {
-	page := api.PrefixPage{
-		Position: m.GetPosition(), CaughtUp: m.GetCaughtUp(),
-		MissedDeletions: m.GetMissedDeletions(), MayHaveMissed: m.GetMayHaveMissed(), MayRepeat: m.GetMayRepeat(),
-	}
-	for _, log := range m.GetDeletedLogs() {
-		page.DeletedLogs = append(page.DeletedLogs, api.DeletedLog{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId())})
-	}
-	for _, t := range m.GetTrimmed() {
-		trim := api.PrefixTrim{Name: t.GetLog(), Log: fragment.LogID(t.GetLogId()), From: fragment.LSN(t.GetFromLsn()), To: fragment.LSN(t.GetToLsn())}
-		page.Trimmed = append(page.Trimmed, trim)
-	}
-	for _, log := range m.GetLogs() {
-		run := api.PrefixRun{Name: log.GetLog(), Log: fragment.LogID(log.GetLogId()), Entries: make([]api.Match, len(log.GetEntries()))}
-		for i, e := range log.GetEntries() {
-			run.Entries[i] = matchFrom(e)
-		}
-		page.Runs = append(page.Runs, run)
-	}
-	return page
 }
 
 // callEnded reports whether the stream should resume with a new call. If not, err is the result for Next.

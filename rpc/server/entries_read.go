@@ -141,8 +141,12 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 		if r.Where != "" || r.CountOnly {
 			scan.SetQuota(auth.From(ctx).ReadQuota())
 		}
+		send := func(page api.FilterPage) error {
+			m := response(page)
+			return s.sendPage(stream, m, proto.Size(m), scan.Release)
+		}
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
-			if err := s.sendPage(stream, response(page), scan.Release); err != nil {
+			if err := send(page); err != nil {
 				return err
 			}
 			sent := page
@@ -150,7 +154,7 @@ func (s *Server) scan(stream grpc.ServerStream, open openScan, r api.FilterReque
 			if errors.Is(err, api.ErrLogClosed) {
 				signals.closed = true
 				sent.Matches = nil
-				return s.sendPage(stream, response(sent), scan.Release)
+				return send(sent)
 			}
 			if err == nil {
 				err = check.checkPage(sent.Next, page)
@@ -223,11 +227,10 @@ func valuesTo(matches []api.Match) []*logv1.Entry {
 
 var errSlowReader = &api.BusyError{What: "too many large entries wait for readers that do not read", RetryAfter: time.Second}
 
-// sendPage sends one message. If that stalls, release frees what the read has fetched. A large
+// sendPage sends one message of a size. If that stalls, release frees what the read has fetched. A large
 // message then counts against Limits.SlowBytes, and the call ends if that is used up.
-func (s *Server) sendPage(stream grpc.ServerStream, m proto.Message, release func()) error {
+func (s *Server) sendPage(stream grpc.ServerStream, m any, size int, release func()) error {
 	var held int64
-	size := proto.Size(m)
 	stalled := make(chan struct{})
 	timer := time.AfterFunc(readStall, func() {
 		defer close(stalled)

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -18,7 +19,7 @@ type prefixService struct {
 // ReadPrefix sends one response per page, after a first one that has only the position. Like scan, it sends copies, and
 // frees what it has fetched if the client stalls.
 func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.PrefixService_ReadPrefixServer) error {
-	convert := entryConverter(stream.Context())
+	valueHeaders := wantsValueHeaders(stream.Context())
 	return x.s.serveRead(stream.Context(), func(ctx context.Context) error {
 		request := api.PrefixRequest{Prefix: m.GetPrefix(), From: m.GetFrom(), Follow: m.GetFollow(), AllowIncomplete: !isStrict(ctx, m.Strict)}
 		request.AllowStale = m.GetAllowStale()
@@ -32,7 +33,11 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 		sentNews := false
 		for {
 			sentNews = sentNews || page.HasNews()
-			if err := x.s.sendPage(stream, prefixPageTo(page, convert), source.Release); err != nil {
+			frame, err := rpc.NewPrefixFrame(page, valueHeaders)
+			if err != nil {
+				return err
+			}
+			if err := x.s.sendPage(stream, frame, frame.Size(), source.Release); err != nil {
 				return err
 			}
 			// A source that has pages at hand need not look at the context, and a drain must not wait for all of them.
@@ -50,9 +55,13 @@ func (x *prefixService) ReadPrefix(m *logv1.ReadPrefixRequest, stream logv1.Pref
 	})
 }
 
+func wantsValueHeaders(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, api.MetadataValueHeaders)) > 0
+}
+
 // entryConverter returns entriesTo for a caller that asks for the headers of large values, and otherwise valuesTo.
 func entryConverter(ctx context.Context) func([]api.Match) []*logv1.Entry {
-	if len(metadata.ValueFromIncomingContext(ctx, api.MetadataValueHeaders)) > 0 {
+	if wantsValueHeaders(ctx) {
 		return entriesTo
 	}
 	return valuesTo
@@ -61,20 +70,3 @@ func entryConverter(ctx context.Context) func([]api.Match) []*logv1.Entry {
 // errGapIsNext takes the place of a loss or a trim in a call that has sent entries or notices. Some gRPC libraries drop
 // unread responses when an error arrives, and a client that went on from the error's position would skip them.
 var errGapIsNext = &api.BusyError{What: api.PrefixLossIsNext}
-
-func prefixPageTo(page api.PrefixPage, convert func([]api.Match) []*logv1.Entry) *logv1.ReadPrefixResponse {
-	response := &logv1.ReadPrefixResponse{
-		Position: page.Position, CaughtUp: page.CaughtUp,
-		MissedDeletions: page.MissedDeletions, MayHaveMissed: page.MayHaveMissed, MayRepeat: page.MayRepeat,
-	}
-	for _, log := range page.DeletedLogs {
-		response.DeletedLogs = append(response.DeletedLogs, &logv1.PrefixDeletedLog{Log: log.Name, LogId: uint64(log.Log)})
-	}
-	for _, t := range page.Trimmed {
-		response.Trimmed = append(response.Trimmed, &logv1.PrefixTrim{Log: t.Name, LogId: uint64(t.Log), FromLsn: uint64(t.From), ToLsn: uint64(t.To)})
-	}
-	for _, run := range page.Runs {
-		response.Logs = append(response.Logs, &logv1.PrefixEntries{Log: run.Name, LogId: uint64(run.Log), Entries: convert(run.Entries)})
-	}
-	return response
-}

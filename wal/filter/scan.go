@@ -200,10 +200,20 @@ func (s *Scan) fill(ctx context.Context) error {
 			s.left--
 		}
 		if matched && !s.countOnly {
+			if s.matches == nil && s.filter.source == "" {
+				s.matches = make([]api.Match, 0, s.likelyMatches(e))
+			}
 			s.matches, size = append(s.matches, m), size+sizeOf(e)
 		}
 	}
 	return nil
+}
+
+// likelyMatches estimates the entries of an unfiltered page from its first. A read of a prefix has a new Scan for each
+// log, and would otherwise grow the list step by step each time.
+func (s *Scan) likelyMatches(first fragment.Entry) int {
+	following := min(uint64(s.chunk.To-s.at), s.left, pageMatches-1)
+	return 1 + min(int(following), pageBytes/sizeOf(first))
 }
 
 func sizeOf(e fragment.Entry) int {
