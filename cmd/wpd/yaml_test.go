@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func TestYAML(t *testing.T) {
@@ -63,7 +62,7 @@ func TestReadAsYAML(t *testing.T) {
 		texts := []string{"plain", "", "\n", "\nfirst", "\ta\nb", " a\n b\n\n", "a\r\nb", "a\n---\nb", "\u2028a\n", "\ufeff", "<<", "no", "~", "0x1"}
 		var input bytes.Buffer
 		for _, text := range texts {
-			require.NoError(t, output.JSON(&input, jsonlines.DataOf([]byte(text))))
+			require.NoError(t, output.JSON(&input, map[string]string{"data": text}))
 		}
 		d.OK("append", "a", clitest.InputFile(t, input.String()), "--create", "--format", "json")
 		documents := yaml.NewDecoder(bytes.NewBufferString(d.OK("read", "a", "-o", "yaml")))

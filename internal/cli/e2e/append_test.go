@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -66,9 +67,7 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 	clitest.Worlds(t, func(t *testing.T, w *clitest.World) {
 		var in strings.Builder
 		for _, e := range entrytest.StrangeEntries {
-			b, err := json.Marshal(jsonlines.EntryOf(e))
-			require.NoError(t, err)
-			in.Write(append(b, '\n'))
+			require.NoError(t, jsonlines.WriteEntry(&in, nil, &e))
 		}
 		w.OK("append", "a", clitest.InputFile(t, in.String()), "--format", "json", "--create")
 		first := w.OK("read", "a", "-o", "json")
@@ -79,7 +78,10 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 			got, err := jsonlines.Parse([]byte(line))
 			require.NoError(t, err)
 			entrytest.RequireSameEntry(t, entrytest.StrangeEntries[i], got)
-			var x jsonlines.Entry
+			var x struct {
+				LSN  uint64
+				Time time.Time
+			}
 			require.NoError(t, json.Unmarshal([]byte(line), &x))
 			require.EqualValues(t, i+1, x.LSN)
 			require.False(t, x.Time.IsZero())

@@ -4,9 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
-	"fmt"
+	"io"
 	"slices"
+	"strconv"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -42,7 +42,6 @@ type Writer struct {
 	// settle: a line without a newline gets one only if another entry follows.
 	settle bool
 	owed   bool // the last entry's newline
-	json   *json.Encoder
 	// separator, unless empty, puts each entry's key in front of its line.
 	Separator Separator
 	// Source, unless nil, is the log of the next entry. Lines and objects then name it.
@@ -52,16 +51,16 @@ type Writer struct {
 // NewWriter writes to w. With settle, a last line that had no newline
 // when it was appended gets none.
 func NewWriter(w *bufio.Writer, format string, settle bool) *Writer {
-	return &Writer{w: w, format: format, settle: settle, json: jsonlines.NewEncoder(w)}
+	return &Writer{w: w, format: format, settle: settle}
 }
 
 // Write writes one entry. Its errors are those of the writer below.
-func (x *Writer) Write(e wpd.Entry) error {
+func (x *Writer) Write(e *wpd.Entry) error {
 	switch x.format {
 	case "json":
-		return x.json.Encode(x.object(jsonlines.EntryOf(e)))
+		return jsonlines.WriteEntry(x.w, x.Source, e)
 	case "yaml":
-		return output.YAML(x.w, x.object(jsonlines.EntryOf(e)))
+		return output.AsYAML(x.w, func(w io.Writer) error { return jsonlines.WriteEntry(w, x.Source, e) })
 	case "length":
 		var n [4]byte
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))
@@ -77,28 +76,30 @@ func (x *Writer) Write(e wpd.Entry) error {
 	return err
 }
 
-// object returns what to encode for an entry.
-func (x *Writer) object(e jsonlines.Entry) any {
-	if x.Source != nil {
-		return jsonlines.PrefixEntry{Source: *x.Source, Entry: e}
-	}
-	return e
-}
-
 // beginLine writes what precedes an entry's data. The next write returns its errors again.
-func (x *Writer) beginLine(e wpd.Entry) {
+func (x *Writer) beginLine(e *wpd.Entry) {
 	if x.owed {
 		_ = x.w.WriteByte('\n')
 	}
 	if x.Source != nil {
-		_, _ = fmt.Fprintf(x.w, "%s\t%d\t%d\t", x.Source.Log, x.Source.LogID, e.LSN)
+		_, _ = x.w.Write(appendPlace(x.w.AvailableBuffer(), x.Source, e.LSN))
 	}
 	if x.Separator != "" {
-		_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))
+		_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), *e))
 	}
 }
 
-func (x *Writer) endLine(e wpd.Entry) error {
+// appendPlace adds the columns that say where an entry is.
+func appendPlace(b []byte, source *jsonlines.Source, lsn wpd.LSN) []byte {
+	b = append(b, source.Log...)
+	b = append(b, '\t')
+	b = strconv.AppendUint(b, uint64(source.LogID), 10)
+	b = append(b, '\t')
+	b = strconv.AppendUint(b, uint64(lsn), 10)
+	return append(b, '\t')
+}
+
+func (x *Writer) endLine(e *wpd.Entry) error {
 	x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers)
 	if x.owed {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +21,7 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 		e.LSN, e.Time = wpd.LSN(i+1), time.UnixMicro(1_790_000_000_123_456).UTC()
 		var out bytes.Buffer
 		w := bufio.NewWriter(&out)
-		require.NoError(t, NewWriter(w, "json", false).Write(e))
+		require.NoError(t, NewWriter(w, "json", false).Write(&e))
 		require.NoError(t, w.Flush())
 		line := out.String()
 		require.Equal(t, 1, strings.Count(line, "\n"), line)
@@ -42,15 +43,30 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 	}
 }
 
+func lineOf(t testing.TB, e wpd.Entry) []byte {
+	var line bytes.Buffer
+	require.NoError(t, jsonlines.WriteEntry(&line, nil, &e))
+	return bytes.TrimSuffix(line.Bytes(), []byte("\n"))
+}
+
 func TestEntryJSONText(t *testing.T) {
-	b, err := json.Marshal(jsonlines.EntryOf(wpd.Entry{
+	b := lineOf(t, wpd.Entry{
 		LSN: 5, Time: time.UnixMicro(1_790_000_000_000_001).UTC(), Headers: []wpd.Header{entrytest.Header("k", "v"), entrytest.Header("b", "\xff")}, Data: []byte("hé"),
-	}))
-	require.NoError(t, err)
+	})
 	require.Equal(t, `{"lsn":5,"time":"2026-09-21T14:13:20.000001Z","headers":[{"key":"k","value":"v"},{"key":"b","value_b64":"/w=="}],"data":"hé"}`, string(b))
-	b, err = json.Marshal(jsonlines.EntryOf(wpd.Entry{LSN: 6, Data: []byte{0xff}}))
-	require.NoError(t, err)
+	b = lineOf(t, wpd.Entry{LSN: 6, Data: []byte{0xff}})
 	require.Equal(t, `{"lsn":6,"time":"0001-01-01T00:00:00Z","data_b64":"/w=="}`, string(b))
+}
+
+func TestLargeValueAsYAML(t *testing.T) {
+	var out bytes.Buffer
+	w := bufio.NewWriter(&out)
+	require.NoError(t, NewWriter(w, "yaml", false).WriteValue(wpd.Entry{LSN: 6}, func(w io.Writer) error {
+		_, err := io.WriteString(w, "text")
+		return err
+	}))
+	require.NoError(t, w.Flush())
+	require.Equal(t, "---\nlsn: 6\ntime: \"0001-01-01T00:00:00Z\"\ndata_b64: \"dGV4dA==\"\n", out.String())
 }
 
 func TestParseEntryJSONTakes(t *testing.T) {
@@ -129,7 +145,7 @@ func TestEntryWriter(t *testing.T) {
 		w := bufio.NewWriter(&out)
 		x := NewWriter(w, c.format, c.settle)
 		for _, e := range c.entries {
-			require.NoError(t, x.Write(e))
+			require.NoError(t, x.Write(&e))
 		}
 		require.NoError(t, w.Flush())
 		require.Equal(t, c.want, out.String(), "%+v", c)
@@ -146,9 +162,7 @@ func TestLacksNewline(t *testing.T) {
 
 func FuzzEntryJSON(f *testing.F) {
 	for _, e := range entrytest.StrangeEntries {
-		b, err := json.Marshal(jsonlines.EntryOf(e))
-		require.NoError(f, err)
-		f.Add(b)
+		f.Add(lineOf(f, e))
 	}
 	f.Add([]byte(`{"data":"\ud83d"}`))
 	f.Add([]byte(`{"data":"\`))
@@ -158,8 +172,7 @@ func FuzzEntryJSON(f *testing.F) {
 		if err != nil {
 			return
 		}
-		b, err := json.Marshal(jsonlines.EntryOf(e))
-		require.NoError(t, err)
+		b := lineOf(t, e)
 		again, err := jsonlines.Parse(b)
 		require.NoError(t, err, "%q", b)
 		entrytest.RequireSameEntry(t, e, again)

@@ -2,61 +2,46 @@ package entryformat
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/binary"
 	"io"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // WriteValue is Write for a large value, whose bytes copyTo streams. If that fails, the entry stays
 // unfinished, so that a parser of the formats with framing fails too.
 func (x *Writer) WriteValue(e wpd.Entry, copyTo func(io.Writer) error) error {
 	size, _ := e.LargeValue()
-	e.Headers = largevalue.OwnHeaders(e.Headers)
 	switch x.format {
-	case "json", "yaml":
-		return x.writeValueObject(e, copyTo)
+	case "json":
+		return jsonlines.WriteValue(x.w, x.Source, e, copyTo)
+	case "yaml":
+		return x.writeValueAsYAML(e, copyTo)
 	case "length":
 		_, _ = x.w.Write(binary.BigEndian.AppendUint32(nil, uint32(size))) // the next write returns its error again
 	case "lines":
-		x.beginLine(e)
+		x.beginLine(&e)
 		if err := copyTo(x.w); err != nil {
 			return err
 		}
-		return x.endLine(e)
+		return x.endLine(&e)
 	}
 	return copyTo(x.w)
 }
 
-// writeValueObject encodes the entry without data, and adds the field data_b64 by hand.
-func (x *Writer) writeValueObject(e wpd.Entry, copyTo func(io.Writer) error) error {
-	object := jsonlines.EntryOf(e)
-	object.Payload = jsonlines.Payload{}
-	var start bytes.Buffer
-	var err error
-	end := "\"\n"
-	if x.format == "json" {
-		err = jsonlines.NewEncoder(&start).Encode(x.object(object))
-		start.Truncate(max(0, start.Len()-len("}\n")))
-		start.WriteString(`,"data_b64":"`)
-		end = "\"}\n"
-	} else {
-		err = output.YAML(&start, x.object(object))
-		start.WriteString(`data_b64: "`)
-	}
+// writeValueAsYAML converts the line of an empty value, and streams the bytes between the quotes at its end.
+func (x *Writer) writeValueAsYAML(e wpd.Entry, copyTo func(io.Writer) error) error {
+	const end = "\"\n"
+	copyNothing := func(io.Writer) error { return nil }
+	var empty bytes.Buffer
+	err := output.AsYAML(&empty, func(w io.Writer) error { return jsonlines.WriteValue(w, x.Source, e, copyNothing) })
 	if err != nil {
 		return err
 	}
-	_, _ = x.w.Write(start.Bytes()) // the next write returns its error again
-	encoder := base64.NewEncoder(base64.StdEncoding, x.w)
-	if err := copyTo(encoder); err != nil {
-		return err
-	}
-	if err := encoder.Close(); err != nil {
+	_, _ = x.w.Write(bytes.TrimSuffix(empty.Bytes(), []byte(end))) // the next write returns its error again
+	if err := jsonlines.CopyBase64(x.w, copyTo); err != nil {
 		return err
 	}
 	_, err = x.w.WriteString(end)

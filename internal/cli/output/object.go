@@ -65,8 +65,13 @@ func JSON(w io.Writer, v any) error {
 // YAML prints v as a document that starts with "---", so that documents
 // may follow each other. What v is called and how, its JSON says.
 func YAML(w io.Writer, v any) error {
+	return AsYAML(w, func(w io.Writer) error { return JSON(w, v) })
+}
+
+// AsYAML is YAML for the value that writeJSON writes.
+func AsYAML(w io.Writer, writeJSON func(io.Writer) error) error {
 	var b bytes.Buffer
-	if err := JSON(&b, v); err != nil {
+	if err := writeJSON(&b); err != nil {
 		return err
 	}
 	d := json.NewDecoder(&b)

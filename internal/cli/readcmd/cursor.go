@@ -245,7 +245,7 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 	encoder := entryformat.NewWriter(w, c.options.Format, false)
 	encoder.Separator = c.options.Separator
 	for _, e := range entries {
-		if err := encoder.Write(e); err != nil {
+		if err := encoder.Write(&e); err != nil {
 			return err
 		}
 	}

@@ -77,22 +77,26 @@ func (o *readOutput) noun(n uint64) string {
 
 // write writes entries of a log.
 func (o *readOutput) write(entries []wpd.Entry) error {
-	for _, e := range entries {
-		if _, large := e.LargeValue(); large {
-			if err := o.writeLarge(e); err != nil {
-				return err
-			}
-			o.pipe.note(e.LSN)
-			continue
-		}
-		if err := o.entries.Write(e); err != nil {
+	for i := range entries {
+		e := &entries[i]
+		if err := o.writeEntry(e); err != nil {
 			return err
 		}
 		o.pipe.note(e.LSN)
-		o.bytes += int64(len(e.Data))
-		o.count++
 	}
 	o.sayProgress()
+	return nil
+}
+
+func (o *readOutput) writeEntry(e *wpd.Entry) error {
+	if _, large := e.LargeValue(); large {
+		return o.writeLarge(*e)
+	}
+	if err := o.entries.Write(e); err != nil {
+		return err
+	}
+	o.bytes += int64(len(e.Data))
+	o.count++
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/wpd-io/wpd"
@@ -30,9 +31,9 @@ func (o *readOutput) encodeRecord(dst *bytes.Buffer, partition int, e wpd.Entry)
 		dst.Write(e.Data)
 		return dst.WriteByte('\n')
 	case "json":
-		return jsonlines.NewEncoder(dst).Encode(jsonlines.RecordOf(topicio.RecordOf(partition, e), e.Time))
+		return jsonlines.WriteRecord(dst, topicio.RecordOf(partition, e), e.Time)
 	case "yaml":
-		return output.YAML(dst, jsonlines.RecordOf(topicio.RecordOf(partition, e), e.Time))
+		return output.AsYAML(dst, func(w io.Writer) error { return jsonlines.WriteRecord(w, topicio.RecordOf(partition, e), e.Time) })
 	case "length":
 		dst.Write(binary.BigEndian.AppendUint32(dst.AvailableBuffer(), uint32(len(e.Data))))
 	}

@@ -110,11 +110,11 @@ func (p *nodePrefix) readPages(ctx context.Context, take func(page) error) error
 func (p *nodePrefix) passPage(ctx context.Context, next wpd.PrefixPage, take func(page) error) error {
 	out, s := p.out, p.out.options
 	p.warnOf(next)
-	for _, e := range next.Entries {
+	for i := range next.Entries {
 		if out.limited() {
 			return nil
 		}
-		if err := p.passEntry(ctx, e, &next, take); err != nil {
+		if err := p.passEntry(ctx, &next.Entries[i], &next); err != nil {
 			return err
 		}
 	}
@@ -177,7 +177,7 @@ func (p *nodePrefix) delivered() uint64 {
 }
 
 // passEntry filters an entry, which the node does not do in a read of a prefix, and writes it.
-func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, of *wpd.PrefixPage, take func(page) error) error {
+func (p *nodePrefix) passEntry(ctx context.Context, e *wpd.PrefixEntry, of *wpd.PrefixPage) error {
 	out, s := p.out, p.out.options
 	if s.Filter != nil {
 		m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
@@ -187,28 +187,26 @@ func (p *nodePrefix) passEntry(ctx context.Context, e wpd.PrefixEntry, of *wpd.P
 		}
 		out.counts = s.Filter.Counts()
 		if !matched || s.CountOnly {
-			out.sayProgress()
 			return ctx.Err()
 		}
 	}
 	*out.entries.Source = jsonlines.Source{Log: e.Log, LogID: e.LogID}
-	write := func() error { return take(page{entries: []wpd.Entry{e.Entry}}) }
 	if _, large := e.LargeValue(); large {
-		return p.passValue(ctx, e, of, write)
+		return p.passValue(ctx, e, of)
 	}
-	return write()
+	return out.writeEntry(&e.Entry)
 }
 
-// passValue calls write once the output can fetch the large value that e stands for.
+// passValue writes the large value that e stands for.
 // If the value is gone by then, it adds a notice to e's page.
-func (p *nodePrefix) passValue(ctx context.Context, e wpd.PrefixEntry, of *wpd.PrefixPage, write func() error) error {
+func (p *nodePrefix) passValue(ctx context.Context, e *wpd.PrefixEntry, of *wpd.PrefixPage) error {
 	out := p.out
 	out.values.log = e.Log
 	out.values.begun = false
 	log, err := out.openLog(ctx, p.client, e.Log, e.LogID)
 	if err == nil {
 		out.takeValuesFrom(ctx, log)
-		err = write()
+		err = out.writeLarge(e.Entry)
 	}
 	var why string
 	switch {

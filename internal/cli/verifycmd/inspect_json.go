@@ -1,11 +1,13 @@
 package verifycmd
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 	"strings"
 	"unicode"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
@@ -62,10 +64,13 @@ type batchJSON struct {
 	Entries       []batchEntryJSON       `json:"entries,omitempty"`
 }
 
-type batchEntryJSON struct {
-	LSN     fragment.LSN       `json:"lsn"`
-	Headers []jsonlines.Header `json:"headers,omitempty"`
-	jsonlines.Payload
+type batchEntryJSON wpd.Entry
+
+// MarshalJSON implements json.Marshaler.
+func (e batchEntryJSON) MarshalJSON() ([]byte, error) {
+	var line bytes.Buffer
+	err := jsonlines.WriteStored(&line, wpd.Entry(e))
+	return line.Bytes(), err
 }
 
 func (in *inspection) json() inspectionJSON {
@@ -120,7 +125,7 @@ func batchAsJSON(s inspectedSlice, x fragment.ExaminedBatch) batchJSON {
 		j.Unreadable = err.Error()
 	} else if s.entries {
 		for lsn, e := range entriesOf(b) {
-			j.Entries = append(j.Entries, batchEntryJSON{lsn, jsonlines.HeadersOf(e.Headers), jsonlines.DataOf(e.Data)})
+			j.Entries = append(j.Entries, batchEntryJSON{LSN: lsn, Headers: e.Headers, Data: e.Data})
 		}
 	}
 	return j

@@ -179,7 +179,7 @@ func TestEntriesPost(t *testing.T) {
 	var entries []wpd.Entry
 	for e, err := range a.log.Read(t.Context(), wpd.Earliest) {
 		require.NoError(t, err)
-		require.NoError(t, jsonlines.NewEncoder(&want).Encode(jsonlines.EntryOf(e)))
+		require.NoError(t, jsonlines.WriteEntry(&want, nil, &e))
 		entries = append(entries, wpd.Entry{Headers: e.Headers, Data: e.Data})
 	}
 	require.Equal(t, []wpd.Entry{

@@ -12,7 +12,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/base/errs"
-	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/limits/listenerbudget"
 	"github.com/wpd-io/wpd/internal/limits/memlimit"
 	"github.com/wpd-io/wpd/internal/limits/readquota"
@@ -251,7 +250,7 @@ func (c *chunk) add(ctx context.Context, log fragment.LogID, b fragment.Batch, t
 			} else if utf8.Valid(e.Data) {
 				e.Data, _ = json.Marshal(string(e.Data)) // a string always encodes
 			} else { // a JSON string cannot hold these bytes
-				e.Data, _ = json.Marshal(jsonlines.DataOf(e.Data)) // bytes always encode
+				e.Data, _ = json.Marshal(map[string][]byte{"data_b64": e.Data}) // bytes always encode
 			}
 		}
 		if !c.reserve(len(e.Data)) {

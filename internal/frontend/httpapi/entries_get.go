@@ -53,7 +53,7 @@ type entriesRead struct {
 	hold  *listenerbudget.Hold
 	held  int
 	lines bytes.Buffer
-	large *wpd.Entry // follows lines, and is encoded while it is sent; nil: none
+	large *api.Match // follows lines, and is encoded while it is sent; nil: none
 }
 
 // getEntries serves a log as the JSON Lines of wpd read -o json.

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
@@ -115,7 +114,7 @@ func (f writerFunc) Write(b []byte) (int, error) {
 
 // sendLarge sends the lines so far, and the large entry behind them.
 func (e *entriesRead) sendLarge(out *linesWriter) error {
-	entry := *e.large
+	entry := e.large
 	e.large = nil
 	e.scan.Release() // a slow client must not keep the node's turn for large batches
 	send := writerFunc(func(b []byte) error { return out.write(b, false) })
@@ -125,7 +124,7 @@ func (e *entriesRead) sendLarge(out *linesWriter) error {
 	}
 	e.lines.Reset()
 	e.endLine(entry.LSN)
-	return jsonlines.WriteLarge(send, entry)
+	return writeLine(send, nil, entry)
 }
 
 // fill adds lines until there are about most bytes, or fewer if memory is short. It returns in time
@@ -159,13 +158,13 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 // addLines adds the matches of the scan's last page, and rewinds the scan to those that it leaves out. full says that
 // the lines must be sent before any others are added. It calls releaseFetch before it waits for memory.
 func (e *entriesRead) addLines(ctx context.Context, matches []api.Match, releaseFetch func()) (full bool, _ error) {
-	encoder := jsonlines.NewEncoder(&e.lines)
-	for i, m := range matches {
+	for i := range matches {
+		m := &matches[i]
 		if m.LSN >= e.to { // chunks have taken some of the LSNs that the response has announced
 			e.scan.Rewind(i)
 			return true, nil
 		}
-		need := lineBytesMax(m.Entry)
+		need := lineBytesMax(&m.Entry)
 		large := need > largeLineBytes
 		if large {
 			need /= escapedBytes
@@ -187,14 +186,13 @@ func (e *entriesRead) addLines(ctx context.Context, matches []api.Match, release
 			e.held = need
 			return false, nil
 		}
-		entry := wpd.Entry{LSN: m.LSN, Time: time.UnixMicro(int64(m.Time)).UTC(), Headers: m.Headers, Data: m.Data}
 		e.left--
 		if large { // no page has another entry beside it
-			e.large = new(entry)
+			e.large = new(*m)
 			return true, nil
 		}
 		e.beginLine()
-		if err := encoder.Encode(lineOf(entry)); err != nil {
+		if err := writeLine(&e.lines, nil, m); err != nil {
 			return true, err
 		}
 		e.endLine(m.LSN)
@@ -202,7 +200,7 @@ func (e *entriesRead) addLines(ctx context.Context, matches []api.Match, release
 	return false, nil
 }
 
-func lineBytesMax(e fragment.Entry) int {
+func lineBytesMax(e *fragment.Entry) int {
 	key, _ := e.Key() // it appears a second time among the headers
 	n := lineBytes + escapedBytes*(len(key)+len(e.Data))
 	for _, h := range e.Headers {

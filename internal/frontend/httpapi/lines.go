@@ -2,13 +2,20 @@ package httpapi
 
 import (
 	"bytes"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/klauspost/compress/gzip"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/largevalue"
 )
 
 // What the routes share that speak JSON Lines: /v1/entries and /v1/logs.
@@ -102,4 +109,17 @@ func (l *linesWriter) write(lines []byte, last bool) error {
 		return err
 	}
 	return http.NewResponseController(l.w).Flush()
+}
+
+// writeLine writes the line of an entry. That of a large value has only its size.
+func writeLine(w io.Writer, source *jsonlines.Source, m *api.Match) error {
+	var e wpd.Entry
+	e.LSN = m.LSN
+	e.Time = time.UnixMicro(int64(m.Time)).UTC()
+	e.Headers = m.Headers
+	e.Data = m.Data
+	if _, large := largevalue.Of(m.Headers); large {
+		return jsonlines.WriteValueSize(w, source, &e)
+	}
+	return jsonlines.WriteEntry(w, source, &e)
 }

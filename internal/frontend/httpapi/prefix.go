@@ -214,7 +214,7 @@ func (p *prefixRead) reserve(ctx context.Context, page api.PrefixPage) error {
 	lines := 0
 	for _, run := range page.Runs {
 		for _, m := range run.Entries {
-			lines += lineBytes + len(run.Name) + lineBytesMax(m.Entry)
+			lines += lineBytes + len(run.Name) + lineBytesMax(&m.Entry)
 		}
 	}
 	entries := lines / escapedBytes

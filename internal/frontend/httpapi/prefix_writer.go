@@ -8,16 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-const (
-	// prefixLineBytesMax is the bound of a line above which it is encoded in parts.
-	prefixLineBytesMax   = escapedBytes * pieceBytes
-	prefixBufferBytesMax = pieceBytes + prefixLineBytesMax
-)
+// prefixBufferBytesMax bounds a prefixWriter's buffer: it may be almost full when the next part of a line comes.
+const prefixBufferBytesMax = pieceBytes + escapedBytes*pieceBytes
 
 // prefixFailure ends a response that has begun.
 type prefixFailure struct {
@@ -61,37 +57,24 @@ func (o *prefixWriter) begin() {
 func (o *prefixWriter) page(page api.PrefixPage) error {
 	for _, run := range page.Runs {
 		source := jsonlines.Source{Log: run.Name, LogID: run.Log}
-		for _, m := range run.Entries {
+		for i := range run.Entries {
 			o.beginEvent("")
-			if err := o.entry(source, m); err != nil {
+			if err := writeLine(o, &source, &run.Entries[i]); err != nil {
 				return err
 			}
 			o.endEvent("")
-			if err := o.flushIfFull(); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
 }
 
-// entry writes the line of an entry.
-func (o *prefixWriter) entry(source jsonlines.Source, m api.Match) error {
-	entry := wpd.Entry{LSN: m.LSN, Time: time.UnixMicro(int64(m.Time)).UTC(), Headers: m.Headers, Data: m.Data}
-	encoder := jsonlines.NewEncoder(&o.buffer)
-	if value, large := lineOfValue(entry); large {
-		return encoder.Encode(struct {
-			jsonlines.Source
-			valueLine
-		}{source, value})
+// Write adds a part of a line, and sends the buffer if that is full.
+func (o *prefixWriter) Write(part []byte) (int, error) {
+	o.buffer.Write(part)
+	if o.buffer.Len() < pieceBytes {
+		return len(part), nil
 	}
-	if lineBytesMax(m.Entry) <= prefixLineBytesMax {
-		return encoder.Encode(jsonlines.PrefixEntry{Source: source, Entry: jsonlines.EntryOf(entry)})
-	}
-	return jsonlines.WriteLargeFrom(writerFunc(func(part []byte) error {
-		o.buffer.Write(part)
-		return o.flushIfFull()
-	}), source, entry)
+	return len(part), o.send(false)
 }
 
 // position writes where the client can go on. The first position that has caught up is an event of its own kind.
@@ -181,13 +164,6 @@ func (o *prefixWriter) endEvent(id string) {
 		o.buffer.WriteString("id:" + id + "\n")
 	}
 	o.buffer.WriteByte('\n')
-}
-
-func (o *prefixWriter) flushIfFull() error {
-	if o.buffer.Len() < pieceBytes {
-		return nil
-	}
-	return o.send(false)
 }
 
 // flush sends what was written, and frees the buffer.

@@ -113,7 +113,7 @@ func memoryToSend(deliveries []api.Delivery) int {
 	lines := 0
 	for _, d := range deliveries {
 		for _, m := range d.Entries {
-			lines += lineBytes + len(d.Log) + len(d.Receipt) + lineBytesMax(m.Entry)
+			lines += lineBytes + len(d.Log) + len(d.Receipt) + lineBytesMax(&m.Entry)
 		}
 	}
 	return lines/escapedBytes + min(lines, prefixBufferBytesMax)
@@ -123,10 +123,7 @@ func writeDeliveries(out *prefixWriter, deliveries []api.Delivery) error {
 	for _, d := range deliveries {
 		source := jsonlines.Source{Log: d.Log, LogID: d.LogID, Receipt: d.Receipt, Attempt: d.Attempt}
 		for _, m := range d.Entries {
-			if err := out.entry(source, m); err != nil {
-				return err
-			}
-			if err := out.flushIfFull(); err != nil {
+			if err := writeLine(out, &source, &m); err != nil {
 				return err
 			}
 		}

@@ -7,12 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"time"
 	"unicode/utf8"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/largevalue"
 	"github.com/wpd-io/wpd/wal/logservice"
@@ -161,29 +158,4 @@ func (x transferRoutes) getValue(w http.ResponseWriter, r *http.Request) error {
 	h := http.Header{}
 	st.setLife(h)
 	return x.server.sendDownload(w, r, h, value.Bytes, data)
-}
-
-// valueLine stands for a large value in a read with large_values.
-type valueLine struct {
-	LSN     fragment.LSN       `json:"lsn"`
-	Time    time.Time          `json:"time"`
-	Headers []jsonlines.Header `json:"headers,omitempty"`
-	Bytes   int64              `json:"value_bytes"`
-}
-
-// lineOf returns what to encode for an entry.
-func lineOf(e wpd.Entry) any {
-	if value, large := lineOfValue(e); large {
-		return value
-	}
-	return jsonlines.EntryOf(e)
-}
-
-// lineOfValue reports whether an entry stands for a large value, and returns its line then.
-func lineOfValue(e wpd.Entry) (_ valueLine, large bool) {
-	size, large := e.LargeValue()
-	if !large {
-		return valueLine{}, false
-	}
-	return valueLine{LSN: e.LSN, Time: e.Time, Headers: jsonlines.HeadersOf(largevalue.OwnHeaders(e.Headers)), Bytes: size}, true
 }

@@ -10,45 +10,24 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Entry is an entry as JSON. Text stands as it is; what is no UTF-8 stands
-// in base64, in the field whose name ends in _b64.
-type Entry struct {
-	LSN  wpd.LSN   `json:"lsn"`
-	Time time.Time `json:"time"`
-	Keying
-	Headers []Header `json:"headers,omitempty"`
-	Payload
-}
-
-// Keying is the key of an Entry, and whether the entry deletes it. Output repeats here what the
+// keying is the key of an entry, and whether the entry deletes it. Output repeats here what the
 // headers say. Input needs only one of the two forms.
-type Keying struct {
+type keying struct {
 	Key       *string `json:"key,omitempty"`
 	KeyB64    *[]byte `json:"key_b64,omitempty"`
 	Tombstone *bool   `json:"tombstone,omitempty"`
 }
 
-func keyingOf(e wpd.Entry) (k Keying) {
-	if key, ok := e.Key(); ok {
-		k.Key, k.KeyB64 = textOrB64(key)
-	}
-	if e.IsTombstone() {
-		k.Tombstone = new(true)
-	}
-	return k
-}
-
-func (k Keying) deletes() bool { return k.Tombstone != nil && *k.Tombstone }
+func (k keying) deletes() bool { return k.Tombstone != nil && *k.Tombstone }
 
 // apply adds the headers that an entry lacks for its key and tombstone.
-func (k Keying) apply(e wpd.Entry) (wpd.Entry, error) {
+func (k keying) apply(e wpd.Entry) (wpd.Entry, error) {
 	has, keyed := e.Key()
 	if k.Key != nil || k.KeyB64 != nil {
 		want, err := Header{Key: k.Key, KeyB64: k.KeyB64}.header()
@@ -75,28 +54,12 @@ func (k Keying) apply(e wpd.Entry) (wpd.Entry, error) {
 
 const tombstoneExample = `{"key":"k","tombstone":true}`
 
-// Header is one header of an Entry.
+// Header is one header of an entry in the input.
 type Header struct {
 	Key      *string `json:"key,omitempty"`
 	KeyB64   *[]byte `json:"key_b64,omitempty"`
 	Value    *string `json:"value,omitempty"`
 	ValueB64 *[]byte `json:"value_b64,omitempty"`
-}
-
-// Payload is the data of an Entry.
-type Payload struct {
-	Data    *string `json:"data,omitempty"`
-	DataB64 *[]byte `json:"data_b64,omitempty"`
-}
-
-// textOrB64 is bytes as text if they are UTF-8, otherwise as they are: package
-// json puts them in base64.
-func textOrB64(b []byte) (text *string, b64 *[]byte) {
-	if utf8.Valid(b) {
-		s := string(b)
-		return &s, nil
-	}
-	return nil, &b
 }
 
 // NewEncoder returns an encoder that writes each value as a line, and leaves <, > and & as they are.
@@ -106,29 +69,7 @@ func NewEncoder(w io.Writer) *json.Encoder {
 	return e
 }
 
-// EntryOf returns what to encode for an entry.
-func EntryOf(e wpd.Entry) Entry {
-	return Entry{LSN: e.LSN, Time: e.Time, Keying: keyingOf(e), Headers: HeadersOf(e.Headers), Payload: DataOf(e.Data)}
-}
-
-// HeadersOf is EntryOf for headers alone.
-func HeadersOf(headers []wpd.Header) (all []Header) {
-	for _, h := range headers {
-		var j Header
-		j.Key, j.KeyB64 = textOrB64([]byte(h.Key))
-		j.Value, j.ValueB64 = textOrB64(h.Value)
-		all = append(all, j)
-	}
-	return all
-}
-
-// DataOf is EntryOf for data alone.
-func DataOf(data []byte) (d Payload) {
-	d.Data, d.DataB64 = textOrB64(data)
-	return d
-}
-
-// entryInput is Entry as people write it too: data may be any JSON value, and
+// entryInput is an entry as WriteEntry writes it, and as people do: data may be any JSON value, and
 // headers may be an object.
 type entryInput struct {
 	LSN     json.RawMessage `json:"lsn"`  // ignored, in whatever form
@@ -136,7 +77,7 @@ type entryInput struct {
 	Headers headersInput    `json:"headers"`
 	Data    *valueInput     `json:"data"`
 	DataB64 *[]byte         `json:"data_b64"`
-	Keying
+	keying
 }
 
 // valueInput is the text of a JSON string, or any other JSON value as it is written.
@@ -183,7 +124,7 @@ func (h *headersInput) UnmarshalJSON(b []byte) error {
 // files get concatenated. A line of which nothing is left is no entry.
 func Trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))) }
 
-// Parse reads one line of EntryOf's. Where the entry was, its lsn and
+// Parse reads one line of WriteEntry's. Where the entry was, its lsn and
 // time, is not part of the entry that is returned. What can't be taken over as
 // it is written is an error.
 func Parse(line []byte) (wpd.Entry, error) {
@@ -219,7 +160,7 @@ func (x *entryInput) parse(line []byte, whole any) (wpd.Entry, error) {
 	}
 	switch {
 	case x.Data == nil && x.DataB64 == nil && x.deletes():
-	case x.Data == nil && x.DataB64 == nil && x.Keying != Keying{}:
+	case x.Data == nil && x.DataB64 == nil && x.keying != keying{}:
 		return wpd.Entry{}, errors.New("want one of data and data_b64, or " + tombstoneExample + " to delete the key")
 	case (x.Data == nil) == (x.DataB64 == nil):
 		return wpd.Entry{}, errors.New("want one of data and data_b64")

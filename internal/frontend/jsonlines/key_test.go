@@ -17,14 +17,12 @@ func TestKeysAndTombstones(t *testing.T) {
 		`{"key_b64":"/w==","tombstone":true}`:              wpd.Tombstone([]byte{255}),
 		`{"key":"k","tombstone":true,"headers":{"h":"k"}}`: wpd.Tombstone(k, wpd.Header{Key: "h", Value: k}),
 	} {
-		var printed, inParts bytes.Buffer
-		require.NoError(t, NewEncoder(&printed).Encode(EntryOf(want)))
-		require.NoError(t, WriteLarge(&inParts, want))
-		require.Equal(t, printed.String(), inParts.String())
+		var printed bytes.Buffer
+		require.NoError(t, WriteEntry(&printed, nil, &want))
 		for _, line := range []string{line, printed.String()} {
 			got, err := Parse([]byte(line))
 			require.NoError(t, err, line)
-			require.Equal(t, EntryOf(want), EntryOf(got), line)
+			require.Equal(t, modelOf(want), modelOf(got), line)
 		}
 	}
 	for line, want := range map[string]string{

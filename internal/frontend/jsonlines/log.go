@@ -3,6 +3,7 @@ package jsonlines
 import (
 	"cmp"
 	"time"
+	"unicode/utf8"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -91,8 +92,11 @@ type Snapshot struct {
 // SnapshotOf returns what to encode for a snapshot.
 func SnapshotOf(x wpd.SnapshotInfo) Snapshot {
 	j := Snapshot{ID: x.ID, NextLSN: x.Next, KeepFromLSN: x.KeepFrom, Bytes: x.Size, CRC32C: x.Checksum, Time: x.Time.UTC()}
-	if x.Metadata != "" {
-		j.Metadata, j.MetadataB64 = textOrB64([]byte(x.Metadata))
+	switch {
+	case !utf8.ValidString(x.Metadata):
+		j.MetadataB64 = new([]byte(x.Metadata))
+	case x.Metadata != "":
+		j.Metadata = &x.Metadata
 	}
 	return j
 }

@@ -1,7 +1,6 @@
 package jsonlines
 
 import (
-	"io"
 	"slices"
 
 	"github.com/wpd-io/wpd"
@@ -14,12 +13,6 @@ type Source struct {
 	// Only a delivery has these.
 	Receipt string `json:"receipt,omitempty"`
 	Attempt uint32 `json:"attempt,omitempty"`
-}
-
-// PrefixEntry is an entry in a read of a prefix.
-type PrefixEntry struct {
-	Source
-	Entry
 }
 
 // PrefixPosition says where a read of a prefix goes on after the entries before this line.
@@ -67,9 +60,4 @@ func (n *PrefixNotices) Count() int {
 		count++
 	}
 	return count
-}
-
-// WriteLargeFrom is WriteLarge for a PrefixEntry.
-func WriteLargeFrom(w io.Writer, source Source, e wpd.Entry) error {
-	return writeInParts(w, PrefixEntry{source, Entry{LSN: e.LSN, Time: e.Time}}, e)
 }

@@ -9,52 +9,7 @@ import (
 	"github.com/wpd-io/wpd/wal/records"
 )
 
-// Record is a Kafka record as JSON.
-type Record struct {
-	Partition int       `json:"partition"`
-	Offset    int64     `json:"offset"`
-	Timestamp int64     `json:"timestamp"`
-	Time      time.Time `json:"time"` // of the append
-	Pair
-	Tombstone bool   `json:"tombstone"`
-	Headers   []Pair `json:"headers"`
-}
-
-// Pair is the key and value of a record or a header. Each is a string, null, or in the field that ends in _b64.
-type Pair struct {
-	Key      any     `json:"key,omitempty"`
-	KeyB64   *[]byte `json:"key_b64,omitempty"`
-	Value    any     `json:"value,omitempty"`
-	ValueB64 *[]byte `json:"value_b64,omitempty"`
-}
-
-func pairOf(key, value []byte) (p Pair) {
-	p.Key, p.KeyB64 = nullable(key)
-	p.Value, p.ValueB64 = nullable(value)
-	return p
-}
-
-func nullable(b []byte) (any, *[]byte) {
-	if b == nil {
-		return (*string)(nil), nil // omitempty keeps it
-	}
-	text, b64 := textOrB64(b)
-	if text == nil {
-		return nil, b64
-	}
-	return text, nil
-}
-
-// RecordOf returns what to encode for a record.
-func RecordOf(r records.Record, appended time.Time) Record {
-	j := Record{r.Partition, r.Offset, r.Timestamp, appended, pairOf(r.Key, r.Value), r.Tombstone(), make([]Pair, len(r.Headers))}
-	for i, h := range r.Headers {
-		j.Headers[i] = pairOf([]byte(h.Key), h.Value)
-	}
-	return j
-}
-
-// recordInput is Record as people write it too; see entryInput.
+// recordInput is a record as WriteRecord writes it, and as people do; see entryInput.
 type recordInput struct {
 	Partition *uint16         `json:"partition"`
 	Offset    json.RawMessage `json:"offset"` // ignored
@@ -95,7 +50,7 @@ func (n nullableInput) or(name string, b64 *[]byte) ([]byte, error) {
 	return nil, nil
 }
 
-// ParseRecord reads one line of RecordOf's. The result has no offset, and the partition -1 if the line names none.
+// ParseRecord reads one line of WriteRecord's. The result has no offset, and the partition -1 if the line names none.
 // parseTime reads a timestamp that is not a number.
 func ParseRecord(line []byte, parseTime func(string) (time.Time, error)) (r records.Record, err error) {
 	var x recordInput
