@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/wal/logservice"
 )
 
-// cursorJSON is a cursor in a response. docs/use/clients.md describes the routes.
+// cursorJSON is a cursor in a response. docs/use/http.md describes the routes.
 type cursorJSON struct {
 	Name    string    `json:"name"`
 	Offset  string    `json:"offset"`
