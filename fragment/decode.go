@@ -142,6 +142,22 @@ func ReadRow(log LogID, a Attachment, e Epoch, r Row, b []byte) ([]Batch, error)
 
 // ReadRow is the function ReadRow, for bytes that were seen as they came.
 func (arrival *Arrival) ReadRow(log LogID, a Attachment, e Epoch, r Row, b []byte) ([]Batch, error) {
+	batches, err := arrival.readRange(log, a, e, r, b)
+	if err != nil {
+		return nil, err
+	}
+	if !r.Fits(batches) {
+		return nil, errOtherTimes(log, r)
+	}
+	return batches, nil
+}
+
+func errOtherTimes(log LogID, r Row) error {
+	return corrupt(int(r.Offset), "slice of log %d: appended at other times than it was: it is another cluster's", log)
+}
+
+// readRange is ReadRow without the check of the times.
+func (arrival *Arrival) readRange(log LogID, a Attachment, e Epoch, r Row, b []byte) ([]Batch, error) {
 	if r.Lost {
 		return nil, corrupt(int(r.Offset), "slice of log %d: object %d is lost", log, r.N)
 	}
@@ -154,9 +170,6 @@ func (arrival *Arrival) ReadRow(log LogID, a Attachment, e Epoch, r Row, b []byt
 	}
 	if last := batches[len(batches)-1]; last.To() != r.End() {
 		return nil, corrupt(int(r.Offset), "slice of log %d: ends at LSN %d, want %d", log, last.To(), r.End())
-	}
-	if !r.Fits(batches) {
-		return nil, corrupt(int(r.Offset), "slice of log %d: appended at other times than it was: it is another cluster's", log)
 	}
 	return batches, nil
 }

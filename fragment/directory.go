@@ -72,7 +72,7 @@ type Slice struct {
 }
 
 // Point says that the batch which starts Offset bytes into a slice starts at
-// an LSN; there is one about every 64 KiB, up to the slice's first absent LSN.
+// an LSN. A slice has points up to its first absent LSN. Readers do not depend on their distance: see pointEvery.
 type Point struct {
 	LSN    LSN
 	Offset uint32

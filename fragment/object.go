@@ -36,8 +36,9 @@ func encode(h Head, d *Directory, body [][]byte, end int) Object {
 // for its readers. Few parts and few copied bytes both matter.
 const gatherMax = 4 << 10
 
-// pointEvery is the distance of a slice's points, in bytes.
-const pointEvery = 64 << 10
+// pointEvery is the most bytes between two points of a slice, unless they are a single batch. So a reader of one batch
+// fetches less than that in vain.
+const pointEvery = 8 << 10
 
 // Builder collects the batches of one fragment, in any order of logs; those
 // of one log in their order. Not safe for concurrent use. The zero value is
@@ -70,8 +71,9 @@ func (b *Builder) Add(log LogID, batch Batch, bound TimeBound) {
 		b.bytes += sliceBytes
 	}
 	s.slice.Absent += uint64(batch.To()-batch.From()) - uint64(batch.Count())
-	if last := s.slice.Points; s.slice.Absent == 0 && len(s.batches) > 0 && int(s.slice.Length)-lastPoint(last) >= pointEvery {
-		s.slice.Points = append(last, Point{LSN: batch.From(), Offset: s.slice.Length})
+	sincePoint := int(s.slice.Length) - lastPoint(s.slice.Points)
+	if s.slice.Absent == 0 && len(s.batches) > 0 && sincePoint+batch.Len() > pointEvery {
+		s.slice.Points = append(s.slice.Points, Point{LSN: batch.From(), Offset: s.slice.Length})
 	}
 	s.batches = append(s.batches, batch)
 	s.slice.Count += uint32(batch.Count())

@@ -98,7 +98,7 @@ func requireItems(t testing.TB, want, got []item) {
 	}
 }
 
-// TestPoints: every slice has a point about every 64 KiB, and a read can start
+// TestPoints: a slice has a point at each large batch, and a read can start
 // at it.
 func TestPoints(t *testing.T) {
 	var b Builder
@@ -111,7 +111,7 @@ func TestPoints(t *testing.T) {
 	}
 	f := freeze(&b, Head{Kind: KindFragment, N: 1, Epoch: 5}, &Directory{})
 	slice, all := f.Directory.Slices[0], object(f.Object)
-	require.InDelta(t, int(slice.Length)/pointEvery, len(slice.Points), 2)
+	require.Len(t, slice.Points, 99)
 	for _, p := range slice.Points {
 		batch, _, err := ReadBatch(all[slice.Offset+p.Offset:], 3)
 		require.NoError(t, err)

@@ -57,7 +57,7 @@ type queue struct {
 	bytes int64
 }
 
-// cacheKey names a fragment, a slice or the steps of a pack, an index (by its key), or a block of one.
+// cacheKey names a fragment, a slice or the steps of a pack, a Part, a directory, an index (by its key), or a block of one.
 type cacheKey struct {
 	epoch  fragment.Epoch
 	n      uint64
@@ -66,6 +66,9 @@ type cacheKey struct {
 	index  string
 	part   checked.Digest // with epoch and offset, of a block
 	stored bool           // the block's bytes, and not the decoded block
+
+	length    uint32 // with offset, of a Part
+	directory bool
 }
 
 func blockKey(e fragment.Epoch, id checked.PartID, b indexstore.Block) cacheKey {
@@ -89,6 +92,7 @@ type cached struct {
 	index  *indexstore.Index
 	block  []byte // of an index, as it is stored
 	steps  fragment.PackSteps
+	large  []fragment.Slice // of a directory; see largeSlices
 
 	// Guarded by the cache's mutex.
 	class class
@@ -201,6 +205,15 @@ func (c *Cache) protect(k cacheKey) {
 		x := c.removeLocked(e)
 		x.class = classTail
 		c.addLocked(x)
+	}
+}
+
+// Drop removes what a read from the store has put here for a row.
+func (c *Cache) Drop(e fragment.Epoch, row fragment.Row) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x, ok := c.entries[keyOf(e, row)]; ok && x.Value.(*cached).class == classScan {
+		c.removeLocked(x)
 	}
 }
 
