@@ -34,8 +34,9 @@ func (n *Node) useSpareMemory() {
 	}
 }
 
-// prefetchFromDisk is two full fragments. A store on this machine has little latency to hide.
-const prefetchFromDisk = 16 << 20
+// prefetchFromDisk lets a reader fetch two fragments ahead, also if they are not quite full. A store on this machine has
+// little latency to hide, but one request at a time halves its speed.
+const prefetchFromDisk = 12 << 20
 
 // prefetchBytes returns what one reader may prefetch from a store. 0 leaves that to the memory limit.
 func (c *Config) prefetchBytes(store *blobstore.Bucket) int64 {

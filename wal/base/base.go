@@ -140,7 +140,7 @@ type Reader struct {
 // Read returns a reader that begins at or before the block with lsn. It stamps the blocks for a log.
 func (b *Base) Read(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (*Reader, error) {
 	at := fragment.LSN(1)
-	if lsn > b.From && b.Directory > at+scanPiecesMax {
+	if lsn > b.From && !b.small() {
 		d, err := b.ReadDirectory(ctx)
 		if err != nil {
 			return nil, err
@@ -148,6 +148,16 @@ func (b *Base) Read(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (
 		at = d.From(lsn)[0].Piece
 	}
 	return b.readPieces(ctx, log, at, b.Directory)
+}
+
+func (b *Base) small() bool { return b.Directory <= 1+scanPiecesMax }
+
+// ReadOne is Read for a reader that needs only the block with lsn. If that block is lost, the loss has no true end.
+func (b *Base) ReadOne(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (*Reader, error) {
+	if b.small() {
+		return b.Read(ctx, log, lsn)
+	}
+	return b.ReadRange(ctx, log, lsn, lsn+1)
 }
 
 // ReadRange is Read for a reader that needs no block from the LSN to on.

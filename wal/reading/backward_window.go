@@ -140,7 +140,8 @@ func (w *windows) openAhead(ctx context.Context, wanted uint64) error {
 		if from >= to {
 			return nil
 		}
-		err := w.open(ctx, from, to)
+		hasAllWanted := wanted != 0 && from <= bottom && to == w.at
+		err := w.open(ctx, from, to, hasAllWanted)
 		switch {
 		case err == nil, w.noteTrim(err):
 		case len(w.queue) > 0:
@@ -165,9 +166,12 @@ func (w *windows) lsnsFor(n uint64) fragment.LSN {
 	return fragment.LSN(lsns)
 }
 
-// open adds a window that ends at to, and begins at from or later.
-func (w *windows) open(ctx context.Context, from, to fragment.LSN) error {
+// open adds a window that ends at to, and begins at from or later. only says that the caller is likely to need no other.
+func (w *windows) open(ctx context.Context, from, to fragment.LSN, only bool) error {
 	r := w.request
+	if only {
+		r.Limit = uint64(to - from) // this ends nothing early, but makes the window a page
+	}
 	r.Value = uint64(from)
 	r.To = to
 	r.Level.AtLeast = to - 1

@@ -124,6 +124,8 @@ type cleanedPart struct {
 	*base.Reader
 	log     fragment.LogID
 	planned logservice.Planner // the base's stream, after Plan
+
+	oneBlock bool // see base.Base.ReadOne
 }
 
 // enterBase makes st.cleaned read the base that holds st.next.
@@ -140,11 +142,18 @@ func (st *stream) enterBase(ctx context.Context, m *fsm.Log) error {
 	st.leaveBase()
 	st.have = nil
 	st.ahead.drop()
-	r, err := st.readBase(ctx, m)
+	oneBlock := st.wantsOneEntry()
+	r, err := st.readBase(ctx, m, oneBlock)
 	if err == nil {
-		st.cleaned = cleanedPart{Reader: r, log: m.Base.Log}
+		st.cleaned = cleanedPart{Reader: r, log: m.Base.Log, oneBlock: oneBlock}
 	}
 	return err
+}
+
+// wantsOneEntry reports whether the stream is at the start of a page of one entry, which continues no other.
+func (st *stream) wantsOneEntry() bool {
+	p := st.ahead
+	return p.page == page{from: st.next, to: st.next + 1} && !p.paging && !p.eager && !p.driven
 }
 
 func (st *stream) leaveBase() {
@@ -171,6 +180,13 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 	part, err := visibility.Cleaned(ctx, st.cleaned.Reader, st.next)
 	if err != nil {
 		return api.Chunk{}, err
+	}
+	if st.cleaned.oneBlock {
+		st.leaveBase()
+		st.ahead.page = page{}
+		if part.Lost != nil {
+			return api.Chunk{}, nil // the next try finds where the loss ends
+		}
 	}
 	if part.Lost != nil {
 		st.next = part.To

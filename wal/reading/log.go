@@ -60,6 +60,7 @@ type Log struct {
 
 	uploadedTxns *fragment.TxnState
 	orphans      *orphanCheck // the last one; nil: none
+	pages        *recentPages // nil until a read has a bound
 }
 
 // NewLog returns a log whose tail is not known yet.

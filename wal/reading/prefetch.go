@@ -58,12 +58,14 @@ type prefetcher struct {
 	// shortTail is the log's tail at the start of a read, if few entries lie before it; see prefetch_short.go.
 	shortTail fragment.LSN
 	extents   extentsAhead
+	page      page // zero if the read has no bound
+	paging    bool // page continues an earlier one
 
 	// Guarded by sweep.mu. Only the reader changes queue, so the reader may read it without the lock.
 	queue  []*want   // the next slices, in order and without a hole
 	depth  int       // how many of them to prefetch
 	ahead  int64     // this reader's part of sweep.ahead
-	read   int64     // the bytes of the slices that it has taken
+	read   int64     // the bytes of the slices that it has taken, from where it began in them
 	began  time.Time // when queue last ceased to be empty
 	used   time.Time // when the reader last took a slice, or was asked for its next one
 	group  any       // see peers
@@ -71,7 +73,11 @@ type prefetcher struct {
 	short  bool      // see isShortFrom
 	shares bool      // one request has served this reader and another
 
-	end fragment.LSN // of the read, when it last took a slice; guarded by sweep.mu
+	// Guarded by sweep.mu.
+	end       fragment.LSN // of the read, when it last took a slice
+	bypasses  bool         // it has had a private request
+	leftovers []leftover   // see dropLeftovers
+	partBytes int64        // see reservePart
 }
 
 // want is a slice that a reader has looked up.
@@ -114,7 +120,11 @@ func (w *want) epoch() fragment.Epoch { return w.at.view.Chain.Epoch }
 
 func (w *want) stored() fragment.Row { return w.at.stored(*w.row) }
 
-// fetch is a slice that a stream is reading, or several small ones in a row.
+func (w *want) origin() origin {
+	return origin{log: w.at.attachment.Log, key: w.at.key, chain: w.epoch()}
+}
+
+// fetch is a slice that a stream is reading, several small ones in a row, or a part of a large one.
 type fetch struct {
 	row   fragment.Row
 	slice segment.Slice
@@ -145,6 +155,7 @@ func (p *prefetcher) drop() {
 }
 
 func (p *prefetcher) popLocked() {
+	p.releasePartLocked()
 	p.sweep.remove(p.queue[0])
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
@@ -188,6 +199,9 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 	if err != nil {
 		return nil, err
 	}
+	if f, err := p.part(ctx, w, lsn); f != nil || err != nil {
+		return f, err
+	}
 	read, err := p.await(ctx, w)
 	if err != nil {
 		return nil, err
@@ -200,8 +214,7 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 		p.drop()
 		return nil, chains.StoreError(err, "read log %d at LSN %d", p.l.id, lsn)
 	}
-	from := origin{log: w.at.attachment.Log, key: w.at.key, chain: w.epoch()}
-	f := &fetch{row: *w.row, slice: slice, from: from, private: read.private, shared: read.SharedBytes > 0}
+	f := &fetch{row: *w.row, slice: slice, from: w.origin(), private: read.private, shared: read.SharedBytes > 0}
 	atOnce := w.lendable() && needsNoWait(slice)
 	if atOnce {
 		w = p.join(f, end)
@@ -271,6 +284,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 		p.began = p.sweep.now()
 		p.used = p.began
 		p.short = p.isShortFrom(rows[0])
+		p.read -= bytesBefore(rows[0], lsn)
 		if p.eager {
 			p.group = p
 		} else if !p.driven {
@@ -343,6 +357,7 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atO
 		w.taken = true
 		p.read += int64(w.length)
 		p.depth = p.depthAfter(w)
+		p.noteLeftover(w)
 	}
 	// A look-up may have to load an index, so a reader that is alone looks no further than it prefetches.
 	enough, most := p.depth+1, max(plannedMax, p.depth+lookUpMin)
@@ -370,7 +385,7 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atO
 		if next.before-ahead[0].before >= p.s.cfg.PrefetchBytes {
 			break
 		}
-		if next.load != nil || next.cached {
+		if next.load != nil || next.cached || p.fetchesPartOf(next) {
 			continue
 		}
 		next.cached = p.isCached(next)
@@ -378,6 +393,7 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN, atO
 			break
 		}
 	}
+	p.dropLeftovers()
 }
 
 // depthAfter returns how many slices to prefetch once the reader has taken w. Beyond depthMax it grows slowly, so

@@ -98,6 +98,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	if err != nil {
 		return nil, err
 	}
+	page := pageOf(r, start, tail)
 	var askedTo fragment.LSN
 	if r.Level.Linearizable && !r.Follow && (r.To == 0 || r.To > tail) {
 		askedTo = cmp.Or(r.To, fsm.NoEnd)
@@ -110,6 +111,8 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		st.left = 1<<64 - 1
 	}
 	st.ahead = newPrefetcher(s, l, r.Memory)
+	st.ahead.page = page
+	st.ahead.paging = l.notePage(page)
 	l.Hold()
 	if r.Follow {
 		s.addReader(l)

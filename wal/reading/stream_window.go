@@ -124,7 +124,10 @@ func (st *stream) lookUpAll(ctx context.Context, m *fsm.Log) {
 }
 
 // readBase opens the base at the stream's position. An eager read takes no piece beyond its end.
-func (st *stream) readBase(ctx context.Context, m *fsm.Log) (*base.Reader, error) {
+func (st *stream) readBase(ctx context.Context, m *fsm.Log, oneBlock bool) (*base.Reader, error) {
+	if oneBlock {
+		return st.s.baseOf(st.l, m, st.r.Memory).ReadOne(ctx, m.ID, st.next)
+	}
 	if !st.r.Eager {
 		return st.s.baseOf(st.l, m, st.r.Memory).Read(ctx, m.ID, st.next)
 	}
@@ -139,7 +142,7 @@ func (p *prefetcher) prefetchAll() {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	for _, w := range p.queue {
-		if w.load != nil || w.cached {
+		if w.load != nil || w.cached || p.fetchesPartOf(w) {
 			continue
 		}
 		w.cached = p.isCached(w)

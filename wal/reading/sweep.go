@@ -419,6 +419,7 @@ func (sw *sweep) start(w *want, r request) {
 	at, alone := w.at, w.object == nil
 	exclusive := sw.isPrivate(r)
 	loads[0].exclusive = exclusive
+	w.p.bypasses = w.p.bypasses || exclusive
 	sw.loading += r.bytes
 	sw.requests++
 	sw.reclaim()

@@ -158,7 +158,7 @@ func (s *Settings) readGroup() group {
 		{key: "scrub_rate", value: sizeOrNone(&w.ScrubBytesPerSec, 64<<10, 64*giB), help: "Bytes per second that the scrub reads from the bucket to find damaged or missing objects. The scrub aims to find them before a reader does. A request counts as 256 KiB. At 8MiB, 1 TB takes a day and a half. 0: no scrub."},
 		{key: "scrub_interval", value: duration(&w.ScrubInterval, time.Second, 365*24*time.Hour), help: "Minimum time between the starts of two scrub passes."},
 		{key: "prefetch", value: sizeOrDefault(&w.PrefetchBytes, 64<<10, 64*giB), unset: "160MiB, or by memory_limit", show: func(string) string { return sizeText(cmp.Or(w.PrefetchBytes, listenerbudget.PrefetchWithoutLimit)) },
-			help: "Maximum bytes prefetched for one reader. 0: the default, which is 16MiB for a `file://` bucket if there is no `memory_limit`."},
+			help: "Maximum bytes prefetched for one reader. 0: the default, which is 12MiB for a `file://` bucket if there is no `memory_limit`."},
 		{key: "prefetch_total", value: sizeOrDefault(&w.PrefetchNodeBytes, 64<<10, 1024*giB), unset: "160MiB, or by memory_limit", show: func(string) string { return sizeText(cmp.Or(w.PrefetchNodeBytes, listenerbudget.PrefetchWithoutLimit)) },
 			help: "Maximum bytes prefetched for all readers together. A single reader may use most of it; several readers share it equally. At the limit, each reader fetches only what it needs next, and what other readers need of the same object. 0: the default."},
 	}}

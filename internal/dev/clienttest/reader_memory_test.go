@@ -202,7 +202,30 @@ func TestSingleReplayTakesLittleMemory(t *testing.T) {
 		prefetched = max(prefetched, n.Logs().Prefetched())
 	}
 	require.Less(t, cached, cacheBytes*3/4)
-	require.Less(t, prefetched, int64(18<<20))
+	require.Less(t, prefetched, int64(14<<20))
+}
+
+// A long replay from a store on this machine takes its first slices out of the cache again. A short read leaves them there.
+func TestLongLocalReplayLeavesTheCacheEmpty(t *testing.T) {
+	const slices, perSlice, cacheBytes = 24, 1000, 16 << 20
+	c := node.Config{Stateless: true, Bucket: "file://" + filepath.ToSlash(t.TempDir()), Jobs: jobs.Held()}
+	c.Log.CacheBytes = cacheBytes
+	n, err := node.Open(t.Context(), c)
+	require.NoError(t, err)
+	name := readNode{embedded: n.Client()}.fillLarge(t, slices, perSlice)
+	require.NoError(t, n.Close())
+	n, err = node.Open(t.Context(), c)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	log, err := n.Client().Log(t.Context(), name)
+	require.NoError(t, err)
+
+	for _, err := range log.Read(t.Context(), wpd.Earliest) {
+		require.NoError(t, err)
+	}
+	require.Less(t, n.Stats().GetCacheBytes(), uint64(1<<20))
+	readOne(t, log, 1)
+	require.Greater(t, n.Stats().GetCacheBytes(), uint64(1<<20))
 }
 
 // fillLarge makes a log with one batch in each fragment, and returns its name. Each entry begins with that of entryAt.
