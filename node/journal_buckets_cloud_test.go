@@ -30,10 +30,11 @@ import (
 type zonalCloud struct {
 	*statelessBucket
 	zones []*zonalBucket
+	dear  bool // the journal buckets have the prices of S3 Standard
 }
 
 func newZonalCloud(t *testing.T, members, seed int) *zonalCloud {
-	c := &zonalCloud{newStatelessBucket(t), newZonalBuckets(members)}
+	c := &zonalCloud{statelessBucket: newStatelessBucket(t), zones: newZonalBuckets(members)}
 	c.starts = 10 * uint64(seed)
 	return c
 }
@@ -52,7 +53,11 @@ func (c *zonalCloud) start() *instance {
 			}
 			return ctx.Err()
 		})
-		c.config.JournalStores = append(c.config.JournalStores, blobstore.New(faults, blobstore.Options{}))
+		var place blobstore.Place
+		if c.dear {
+			place.URL = fmt.Sprint("s3://zone-", i)
+		}
+		c.config.JournalStores = append(c.config.JournalStores, blobstore.NewAt(faults, place, blobstore.Options{}))
 	}
 	require.NoError(c.t, c.open(in))
 	return in
@@ -80,10 +85,10 @@ func (c *zonalCloud) dollars(in *instance) float64 {
 		return p.Requests(float64(r.Create), float64(r.Read), float64(r.List), float64(r.Delete))
 	}
 	standard, _ := requestbudget.PricesOrS3("")
-	express, _ := requestbudget.PricesOrExpress("")
 	sum := cost(standard, in.store)
 	for _, b := range c.config.JournalStores {
-		sum += cost(express, b)
+		prices, _ := requestbudget.PricesOrExpress(b.URL())
+		sum += cost(prices, b)
 	}
 	return sum
 }

@@ -101,7 +101,7 @@ func TestJournalBucketsThatKeepUpStay(t *testing.T) {
 		"all buckets slow down": {600, []int64{600, 600}, 0},
 		"twice the main bucket": {200, []int64{400, 400}, 0},
 		"a local main bucket":   {0, []int64{20, 20}, 0},
-		"a small budget":        {5, []int64{0, 0, 0}, 20},
+		"a small budget":        {5, []int64{0}, 20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

@@ -71,7 +71,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 		func() float64 {
 			return float64(len(slices.DeleteFunc(s.chains.Live(), func(c *chains.Chain) bool { return s.meta.LeaseHeld(c.Epoch) })))
 		})
-	m.GaugeFunc("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work. wpd status says why.",
+	m.GaugeFunc("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work or request_budget cannot pay for them. wpd status says why.",
 		func() float64 { return float64(s.logs.fallbacks()) })
 	m.GaugeFunc("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
 		func() float64 { return float64(len(s.JournalStatus().Failing)) })

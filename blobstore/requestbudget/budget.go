@@ -30,11 +30,11 @@ type Budget struct {
 	burst      float64
 	tokenPrice float64 // in dollars
 
-	mu         sync.Mutex
-	tokens     float64 // a chain sees at least -1, so creates that cannot wait delay it by one token at most
-	at         time.Time
-	waiting    int       // reservations
-	journalDue time.Time // see JournalWait
+	mu       sync.Mutex
+	tokens   float64 // a chain sees at least -1, so creates that cannot wait delay it by one token at most
+	at       time.Time
+	waiting  int // reservations
+	journals journalAccount
 
 	recordsRested time.Time // from when a whole burst of records is occasional again; see RecordWait
 }
@@ -47,6 +47,7 @@ func NewBudget(dollars int, p *Prices) *Budget {
 	b := &Budget{every: tokenEvery(dollars, p), tokenPrice: p.Requests(1+hedgedShare, readsPerCreate, 0, 0), at: time.Now()}
 	b.burst = max(burstMin, float64(burstTime)/float64(b.every))
 	b.tokens = b.burst
+	b.journals.tokensAsBucket = b.burst
 	return b
 }
 
@@ -97,8 +98,14 @@ func (b *Budget) end(r *Reservation, tokens float64) {
 	defer b.mu.Unlock()
 	b.refillLocked()
 	lowest := min(b.tokens, -1)
-	if b.journalDue.After(b.at) {
-		lowest = -b.burst // the journals have taken this create's token, and must pay it back
+	switch {
+	case tokens == 0:
+	case b.suspendedLocked():
+		b.extendSuspensionLocked()
+	case b.journals.uploadExpected || b.journals.due.After(b.at):
+		b.journals.uploadExpected = false
+		// The journals have taken this create's token. They must pay it back, or be suspended for a debt beyond the burst.
+		lowest = -2 * b.burst
 	}
 	b.tokens = max(b.tokens-tokens, lowest)
 	if !r.due.IsZero() {
@@ -109,5 +116,13 @@ func (b *Budget) end(r *Reservation, tokens float64) {
 
 func (b *Budget) refillLocked() {
 	now := time.Now()
-	b.tokens, b.at = min(b.tokens+float64(now.Sub(b.at))/float64(b.every), b.burst), now
+	earned := float64(now.Sub(b.at)) / float64(b.every)
+	b.at = now
+	b.tokens = min(b.tokens+earned, b.burst)
+	b.journals.tokensAsBucket = min(b.journals.tokensAsBucket+earned, b.burst)
+}
+
+// timeFor returns the time in which the budget earns so many tokens.
+func (b *Budget) timeFor(tokens float64) time.Duration {
+	return time.Duration(tokens * float64(b.every))
 }

@@ -32,6 +32,8 @@ type Choice struct {
 	CreatesPerSecond float64 `json:"creates_per_s"` // of fragments, without the hedged requests
 	// Dollars is the cost of the requests for a month; nil if the bucket has no prices.
 	Dollars *float64 `json:"usd_per_month,omitempty"`
+	// FallsBack says that journal logs would use the main bucket, because the budget pays for more appends there.
+	FallsBack bool `json:"falls_back,omitempty"`
 }
 
 // Choices forecasts the ready settings on a bucket. creates are the times that small creates took there without

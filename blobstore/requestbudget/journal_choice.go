@@ -29,14 +29,21 @@ type JournalBucket struct {
 
 // JournalChoices is Choices for the logs with durability journal, of which quorum buckets must store an append. The
 // creates of a Choice are those in all journal buckets, and its cost includes the uploads to the main bucket.
-// There is no forecast unless all were measured.
-func JournalChoices(bucket string, prices *Prices, journals []JournalBucket, quorum int) []Choice {
-	if len(journals) == 0 || slices.ContainsFunc(journals, func(j JournalBucket) bool { return len(j.Creates) == 0 }) {
+// With a budget that would suspend the journals, the Choice is that of the main bucket, whose small creates took
+// mainCreates. There is no forecast unless all were measured.
+func JournalChoices(bucket string, mainCreates []time.Duration, prices *Prices, journals []JournalBucket, quorum int) []Choice {
+	fallbacks := Choices(bucket, mainCreates, prices)
+	if len(fallbacks) == 0 || len(journals) == 0 || slices.ContainsFunc(journals, func(j JournalBucket) bool { return len(j.Creates) == 0 }) {
 		return nil
 	}
 	var choices []Choice
-	for _, budget := range budgets {
-		every := journalEvery(budget, bucket, journals)
+	for i, budget := range budgets {
+		every, affordable := journalEvery(budget, bucket, journals)
+		if !affordable {
+			fallbacks[i].FallsBack = true
+			choices = append(choices, fallbacks[i])
+			continue
+		}
 		var timelines []timeline
 		var creates, dollars float64 // a second
 		priced := prices != nil
@@ -70,10 +77,11 @@ func JournalChoices(bucket string, prices *Prices, journals []JournalBucket, quo
 }
 
 // journalEvery returns the time between two commits that ChargeJournal settles at; 0 without a budget. The journals
-// get what the uploads leave of the budget, and at least half of it.
-func journalEvery(budget int, bucket string, journals []JournalBucket) time.Duration {
+// get what the uploads leave of the budget. They are affordable if that pays for as many commits as a bucket chain
+// would make fragments.
+func journalEvery(budget int, bucket string, journals []JournalBucket) (_ time.Duration, affordable bool) {
 	if budget == 0 {
-		return 0
+		return 0, true
 	}
 	var commit float64
 	for _, j := range journals {
@@ -82,8 +90,12 @@ func journalEvery(budget int, bucket string, journals []JournalBucket) time.Dura
 	}
 	main, _ := PricesOrS3(bucket)
 	perSecond := float64(budget) / secondsPerMonth
-	left := max(perSecond-uploadsPerSecond*main.Requests(1+hedgedShare, readsPerCreate, 0, 0), perSecond/2)
-	return min(time.Duration(commit/left*float64(time.Second)), journalWaitMax)
+	left := perSecond - uploadsPerSecond*main.Requests(1+hedgedShare, readsPerCreate, 0, 0)
+	if left <= 0 {
+		return 0, false
+	}
+	every := time.Duration(commit / left * float64(time.Second))
+	return every, every <= tokenEvery(budget, main)
 }
 
 // timeline has the times at which the creates in one journal bucket start and end.

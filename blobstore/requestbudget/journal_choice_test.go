@@ -20,7 +20,7 @@ func TestJournalForecastFollowsBudget(t *testing.T) {
 	for _, ms := range []time.Duration{6, 8, 9} {
 		journals = append(journals, JournalBucket{URL: url, Creates: []time.Duration{ms * time.Millisecond}, Prices: express})
 	}
-	choices := JournalChoices("s3://main", s3, journals, 2)
+	choices := JournalChoices("s3://main", []time.Duration{40 * time.Millisecond}, s3, journals, 2)
 	require.InDelta(t, 12_000, choices[0].P50, 1000, "one and a half creates of the second fastest")
 	for _, c := range choices {
 		bubble.Test(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestJournalForecastFollowsBudget(t *testing.T) {
 				writers.Go(func() {
 					for time.Since(began) < span {
 						time.Sleep(b.JournalWait())
-						b.ChargeJournal(express.Requests(1, 0, 0, 0))
+						b.ChargeJournal(express.Requests(1, 0, 0, 0), len(journals))
 						creates.Add(1)
 						time.Sleep(j.Creates[0])
 					}
@@ -49,4 +49,15 @@ func TestJournalForecastFollowsBudget(t *testing.T) {
 			require.InEpsilon(t, c.Budget, *c.Dollars, 0.05)
 		}
 	}
+}
+
+func TestJournalForecastFallsBack(t *testing.T) {
+	s3, _ := PricesOrS3("s3://main")
+	creates := []time.Duration{40 * time.Millisecond}
+	dear := JournalBucket{URL: "s3://standard", Creates: creates, Prices: s3}
+	choices := JournalChoices("s3://main", creates, s3, []JournalBucket{dear, dear, dear}, 2)
+	require.False(t, choices[0].FallsBack, "without a budget")
+	want := Choices("s3://main", creates, s3)[2]
+	want.FallsBack = true
+	require.Equal(t, want, choices[2])
 }

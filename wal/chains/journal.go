@@ -154,6 +154,9 @@ func (s *Set) chooseMembers() ([]journalMember, error) {
 	if failed != nil && time.Since(at) < JournalRetry {
 		return nil, failed
 	}
+	if s.cfg.Budget.JournalsSuspended() {
+		return nil, errOverBudget
+	}
 	if s.usesBuckets() {
 		return chooseBucketMembers(s.cfg.Journals.Buckets.Status())
 	}
@@ -284,6 +287,7 @@ func (s *Set) tendJournals(c *Chain) {
 			return
 		}
 		s.checkSpeed(c, status)
+		s.checkBudget(c)
 		next, err := s.chooseMembers()
 		if err != nil || !betterMembers(next, working) || s.uploadsAreLate() {
 			best = time.Now()

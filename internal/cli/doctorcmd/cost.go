@@ -50,7 +50,7 @@ func forecastJournalCost(r *doctor.Report, prices *requestbudget.Prices, finding
 			sources = append(sources, p.Source)
 		}
 	}
-	choices := requestbudget.JournalChoices(r.Bucket, prices, journals, journal.Quorum(len(journals)))
+	choices := requestbudget.JournalChoices(r.Bucket, r.SmallCreates, prices, journals, journal.Quorum(len(journals)))
 	if len(choices) == 0 || r.Verdict() == doctor.Broken {
 		return nil, nil
 	}
@@ -69,6 +69,9 @@ func (f *costForecast) print(w io.Writer, ink output.Ink) error {
 		setting, dollars := c.Setting, "-"
 		if c.Budget == 0 {
 			setting += " (default)"
+		}
+		if c.FallsBack {
+			setting += " (falls back to the bucket)"
 		}
 		if c.Dollars != nil {
 			dollars = "$" + output.Count(int(*c.Dollars))

@@ -39,7 +39,7 @@ func (m *member) Replicate(ctx context.Context, epoch fragment.Epoch, src journa
 			return err
 		}
 		name := chainName{epoch, m.nonce}
-		m.writer = startWriter(ctx, chainSlots{store: store, name: name}, m.named.ID, m.set.cfg.Budget, b.CreatePrice)
+		m.writer = startWriter(ctx, chainSlots{store: store, name: name}, m.named.ID, m.set.cfg.Budget, b.CreatePrice, len(m.all))
 		m.set.mu.Lock()
 		b.written[name] = m.writer.activity
 		m.set.mu.Unlock()

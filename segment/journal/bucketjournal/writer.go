@@ -38,6 +38,7 @@ type writer struct {
 	id          string // of the member
 	budget      *requestbudget.Budget
 	createPrice float64
+	members     int // of the chain
 
 	life     context.Context // ends with the chain's Sender, or with a final error as its cause
 	end      context.CancelCauseFunc
@@ -81,8 +82,8 @@ type create struct {
 func (c *create) becomeOldest() { c.stall = time.AfterFunc(c.limit, c.stopWaiting) }
 
 // startWriter begins to create the chain's marker. The writer lives until ctx ends.
-func startWriter(ctx context.Context, slots chainSlots, id string, budget *requestbudget.Budget, createPrice float64) *writer {
-	w := &writer{slots: slots, id: id, budget: budget, createPrice: createPrice, state: header{keep: 1, first: 1}, storedFirst: 1, next: 1, runningMax: 1}
+func startWriter(ctx context.Context, slots chainSlots, id string, budget *requestbudget.Budget, createPrice float64, members int) *writer {
+	w := &writer{slots: slots, id: id, budget: budget, createPrice: createPrice, members: members, state: header{keep: 1, first: 1}, storedFirst: 1, next: 1, runningMax: 1}
 	w.life, w.end = context.WithCancelCause(ctx)
 	w.activity = &activity{life: w.life}
 	w.deleter = startDeleter(w.life, slots, id, w.end)
@@ -285,7 +286,9 @@ func (w *writer) createSlot(records []journal.Record) {
 	w.next++
 	w.lasts = append(w.lasts, w.state.last)
 	w.storedFirst = w.state.first
-	w.budget.ChargeJournal(w.createPrice)
+	if !c.full { // like a full fragment it does not wait for the budget, and bulk must not suspend the journals
+		w.budget.ChargeJournal(w.createPrice, w.members)
+	}
 	key := w.slots.key(c.slot)
 	parts := encodeSlot(key, c.header, records)
 	w.start(c, func() error { return slotCreateError(key, w.slots.store.Create(w.life, key, parts...)) })
