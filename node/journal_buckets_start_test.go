@@ -131,3 +131,30 @@ func TestStartWhoseSuccessorHasSweptTheChainIsSuperseded(t *testing.T) {
 		require.NoError(t, in.Close())
 	})
 }
+
+func TestStartAfterOutageReadsEachSlotOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		zones := newZonalBuckets(3)
+		old := b.startWithZones(zones...)
+		w := &journalWriter{t: t}
+		w.moveTo(old)
+		w.put(1)
+		resume := old.pause()
+		require.Equal(t, wpd.DurabilityJournal, w.put(600))
+		old.dead.Store(true)
+		resume()
+		old.kill()
+		slots := len(zones[0].keys(t, "slots/"))
+		require.Greater(t, slots, 500)
+
+		in := b.startWithZones(zones...)
+		require.Equal(t, w.entries, in.get(t, "fast"))
+		time.Sleep(10 * time.Second)
+		require.Less(t, len(zones[0].keys(t, "slots/")), 10, "the old chain is swept")
+		require.NoError(t, in.Close())
+		for _, store := range b.config.JournalStores {
+			require.Less(t, int(store.Requests().Read), slots+40)
+		}
+	})
+}

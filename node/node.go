@@ -242,6 +242,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
 		return explainUnsealed(ctx, n.member, err)
 	}
+	n.journals.buckets.set.ForgetSlots() // the earlier chains are sealed
 	return n.kind.superviseLogs()
 }
 

@@ -50,6 +50,7 @@ type chainSlots struct {
 	name  chainName
 
 	progress journal.Progress // of a fence
+	cache    *slotCache       // may be nil
 }
 
 func (c chainSlots) markerKey() string   { return markersPrefix + c.name.String() }

@@ -157,10 +157,8 @@ func (c chainSlots) readSlots(ctx context.Context, slots []uint64) ([]storedSlot
 		defer c.progress.Report()
 		i, _ := slices.BinarySearch(slots, n)
 		s := &stored[i]
-		b, _, err := c.store.ReadRange(ctx, c.key(n), 0, blobstore.ObjectBytesMax)
-		if err == nil {
-			_, s.records, err = decodeSlot(c.key(n), b)
-		}
+		var err error
+		s.records, err = c.readSlot(ctx, n)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			s.damage = damaged("%s is missing", c.key(n))
@@ -172,6 +170,24 @@ func (c chainSlots) readSlots(ctx context.Context, slots []uint64) ([]storedSlot
 		return nil
 	})
 	return stored, err
+}
+
+// readSlot returns the records of slot n. Errors: fs.ErrNotExist, journal.ErrDamaged.
+func (c chainSlots) readSlot(ctx context.Context, n uint64) ([]journal.Record, error) {
+	if records, ok := c.cache.get(n); ok {
+		return records, nil
+	}
+	key := c.key(n)
+	b, _, err := c.store.ReadRange(ctx, key, 0, blobstore.ObjectBytesMax)
+	if err != nil {
+		return nil, err
+	}
+	_, records, err := decodeSlot(key, b)
+	if err != nil {
+		return nil, err
+	}
+	c.cache.put(n, records)
+	return records, nil
 }
 
 // appendRecords adds the records of consecutive slots from first on, up to the first damage, which it returns.

@@ -54,7 +54,7 @@ func (m *member) Fence(ctx context.Context, epoch fragment.Epoch, progress journ
 	if err != nil {
 		return m.set.peekFormer(ctx, name, m.named, m.all, err, progress)
 	}
-	held, err := fenceAndRead(ctx, chainSlots{store: store, name: name, progress: progress}, m.named.ID)
+	held, err := fenceAndRead(ctx, chainSlots{store: store, name: name, progress: progress, cache: m.set.cacheOf(b, name)}, m.named.ID)
 	if err != nil {
 		b.check.send() // so that Status shows whether this node can use the bucket
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)

@@ -47,7 +47,7 @@ func (m unfencedMember) Fence(ctx context.Context, epoch fragment.Epoch, progres
 	if err != nil {
 		return m.set.peekFormer(ctx, name, m.named, m.all, err, progress)
 	}
-	held, err := chainSlots{store: store, name: name, progress: progress}.peek(ctx)
+	held, err := chainSlots{store: store, name: name, progress: progress, cache: m.set.cacheOf(b, name)}.peek(ctx)
 	if err != nil {
 		return journal.Held{}, fmt.Errorf("journal bucket %s: %w", b.URL, err)
 	}

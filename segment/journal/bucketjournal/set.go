@@ -71,7 +71,8 @@ type bucket struct {
 	probed     bool     // it has passed Config.Probe since it last failed
 	err        error    // of the last check or failure
 	avoided    journal.Avoidance
-	failure    error // why it was last avoided
+	failure    error                    // why it was last avoided
+	caches     map[chainName]*slotCache // empty except from Require to ForgetSlots
 	// written has the chains that this process has written here, until a sweep after their writer's end.
 	written map[chainName]*activity
 }
@@ -85,7 +86,8 @@ func Open(c Config) *Set {
 	s.life, s.end = context.WithCancel(context.Background())
 	for _, p := range c.Places {
 		s.buckets = append(s.buckets, &bucket{
-			Place: p, check: newSignal(), sweep: newSignal(), err: errUnchecked, written: make(map[chainName]*activity),
+			Place: p, check: newSignal(), sweep: newSignal(), err: errUnchecked,
+			written: make(map[chainName]*activity), caches: make(map[chainName]*slotCache),
 		})
 	}
 	for _, b := range s.buckets {

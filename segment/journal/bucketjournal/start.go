@@ -117,8 +117,9 @@ func (s *Set) refusal() error {
 
 // Require returns a *MissingError unless enough of a chain's members have an intact journal to seal it. It
 // changes nothing, so the writer may run. A chain that is sealed and swept meanwhile looks damaged.
-// Require must follow Check. A Set without places has no member.
+// Require must follow Check. A Set without places has no member. It keeps the slots for the seal, until ForgetSlots.
 func (s *Set) Require(ctx context.Context, epoch fragment.Epoch, nonce fragment.Nonce, members []fragment.JournalBucket) error {
+	s.cacheSlots(chainName{epoch, nonce})
 	required := make([]journal.Member, len(members))
 	for i, m := range members {
 		required[i] = requiredMember{unfencedMember{set: s, named: m, all: members, nonce: nonce}}

@@ -175,5 +175,29 @@ func (c chainSlots) deleteRecords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return eachSlot(ctx, slots, c.deleteUnlessFence)
+	done, err := c.doneByWriter(ctx, slots)
+	if err != nil {
+		return err
+	}
+	return eachSlot(ctx, slots, func(ctx context.Context, n uint64) error {
+		if n <= done {
+			return c.store.Delete(ctx, c.key(n))
+		}
+		return c.deleteUnlessFence(ctx, n)
+	})
+}
+
+// doneByWriter returns a slot up to which the writer has seen all its creates succeed, or 0. It never creates those
+// again, so none of them is the fence that stops it.
+func (c chainSlots) doneByWriter(ctx context.Context, slots []uint64) (uint64, error) {
+	for _, n := range slices.Backward(slots) {
+		h, err := c.header(ctx, n)
+		switch {
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, journal.ErrDamaged):
+			return 0, nil
+		case err != nil || !h.fence:
+			return h.done, err
+		}
+	}
+	return 0, nil
 }
