@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -80,43 +81,53 @@ type entryInput struct {
 	keying
 }
 
-// valueInput is the text of a JSON string, or any other JSON value as it is written.
-type valueInput string
+// valueInput is the text of a JSON string, or any other JSON value as it is written. It is never nil once it is decoded.
+type valueInput []byte
 
-// UnmarshalJSON implements json.Unmarshaler.
-func (v *valueInput) UnmarshalJSON(b []byte) error {
-	if b[0] == '"' {
-		return json.Unmarshal(b, (*string)(v))
+// UnmarshalJSONFrom implements jsonv2.UnmarshalerFrom.
+func (v *valueInput) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	raw, err := d.ReadValue()
+	switch {
+	case err != nil:
+		return err
+	case raw.Kind() != '"':
+		*v = bytes.Clone(raw)
+	case bytes.IndexByte(raw, '\\') < 0:
+		*v = bytes.Clone(raw[1 : len(raw)-1])
+	default:
+		*v, _ = jsontext.AppendUnquote(make([]byte, 0, len(raw)), raw) // decodeLine reports half a character, the only error left
 	}
-	*v = valueInput(b)
 	return nil
 }
 
 // headersInput is a list of headers, or an object with one header per member.
 type headersInput []Header
 
-// UnmarshalJSON implements json.Unmarshaler. It keeps the order of an object's members,
+// UnmarshalJSONFrom implements jsonv2.UnmarshalerFrom. It keeps the order of an object's members,
 // and repeated keys.
-func (h *headersInput) UnmarshalJSON(b []byte) error {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if b[0] != '{' {
-		err := d.Decode((*[]Header)(h))
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field == "" {
-			wrong.Field = "headers" // package json does not add the field to an Unmarshaler's error
-		}
+func (h *headersInput) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	if d.PeekKind() != '{' {
+		return jsonv2.UnmarshalDecode(d, (*[]Header)(h))
+	}
+	if _, err := d.ReadToken(); err != nil {
 		return err
 	}
-	_, err := d.Token()
-	for err == nil && d.More() {
-		var token json.Token
-		var value *valueInput
-		if token, err = d.Token(); err == nil {
-			err = d.Decode(&value)
+	for d.PeekKind() != '}' {
+		name, err := d.ReadToken()
+		if err != nil {
+			return err
 		}
-		key, _ := token.(string)
-		*h = append(*h, Header{Key: &key, Value: (*string)(value)})
+		header := Header{Key: new(name.String())}
+		var value *valueInput
+		if err := jsonv2.UnmarshalDecode(d, &value); err != nil {
+			return err
+		}
+		if value != nil {
+			header.Value = new(string(*value))
+		}
+		*h = append(*h, header)
 	}
+	_, err := d.ReadToken()
 	return err
 }
 
@@ -129,7 +140,10 @@ func Trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, []
 // it is written is an error.
 func Parse(line []byte) (wpd.Entry, error) {
 	var x entryInput
-	return x.parse(line, &x)
+	if err := decodeLine(line, &x, "data", entryExample); err != nil {
+		return wpd.Entry{}, err
+	}
+	return x.entry()
 }
 
 // Address says where an entry of an append to several logs goes.
@@ -144,17 +158,17 @@ func ParseAddressed(line []byte) (wpd.Entry, Address, error) {
 		entryInput
 		Address
 	}
-	e, err := x.parse(line, &x)
+	if err := decodeLine(line, &x, "data", entryExample); err != nil {
+		return wpd.Entry{}, Address{}, err
+	}
+	e, err := x.entry()
 	return e, x.Address, err
 }
 
-// parse decodes a line into whole, which contains x.
-func (x *entryInput) parse(line []byte, whole any) (wpd.Entry, error) {
-	err := decodeLine(line, whole, "data", `{"headers":[{"key":"k","value":"v"}],"data":"text"}`)
-	if err != nil {
-		return wpd.Entry{}, err
-	}
-	e := wpd.Entry{}
+const entryExample = `{"headers":[{"key":"k","value":"v"}],"data":"text"}`
+
+// entry returns the entry that a decoded line describes.
+func (x *entryInput) entry() (e wpd.Entry, err error) {
 	if e.Headers, err = x.Headers.headers(); err != nil {
 		return wpd.Entry{}, err
 	}
@@ -165,15 +179,32 @@ func (x *entryInput) parse(line []byte, whole any) (wpd.Entry, error) {
 	case (x.Data == nil) == (x.DataB64 == nil):
 		return wpd.Entry{}, errors.New("want one of data and data_b64")
 	case x.Data != nil:
-		e.Data = []byte(*x.Data)
+		e.Data = *x.Data
 	default:
 		e.Data = *x.DataB64
 	}
 	return x.apply(e)
 }
 
+// onePass accepts no more than decodeAndExplain does. It checks a line while it decodes it.
+var onePass = jsonv2.JoinOptions(
+	json.DefaultOptionsV1(),
+	json.ReportErrorsWithLegacySemantics(false),
+	jsontext.AllowInvalidUTF8(false),
+	jsonv2.RejectUnknownMembers(true),
+)
+
 // decodeLine decodes the one object of a line. Its errors name the field with the payload, and give an example.
-func decodeLine(line []byte, whole any, field, example string) error {
+func decodeLine[T any](line []byte, whole *T, field, example string) error {
+	if jsonv2.Unmarshal(line, whole, onePass) == nil {
+		return nil
+	}
+	*whole = *new(T)
+	return decodeAndExplain(line, whole, field, example)
+}
+
+// decodeAndExplain is decodeLine in several passes, which tell the usual mistakes apart.
+func decodeAndExplain(line []byte, whole any, field, example string) error {
 	if LooksLikeUTF16(line) {
 		return errors.New("it looks like UTF-16; " + ConvertUTF16)
 	}

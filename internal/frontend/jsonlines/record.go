@@ -2,6 +2,8 @@ package jsonlines
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"time"
@@ -29,13 +31,13 @@ type nullableInput struct {
 	text  *valueInput
 }
 
-// UnmarshalJSON implements json.Unmarshaler.
-func (n *nullableInput) UnmarshalJSON(b []byte) error {
+// UnmarshalJSONFrom implements jsonv2.UnmarshalerFrom.
+func (n *nullableInput) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	if n.given {
 		return errors.New("the key or the value is given twice")
 	}
 	n.given = true
-	return json.Unmarshal(b, &n.text)
+	return jsonv2.UnmarshalDecode(d, &n.text)
 }
 
 func (n nullableInput) or(name string, b64 *[]byte) ([]byte, error) {
@@ -43,7 +45,7 @@ func (n nullableInput) or(name string, b64 *[]byte) ([]byte, error) {
 	case n.text != nil && b64 != nil:
 		return nil, fmt.Errorf("want one of %s and %[1]s_b64", name)
 	case n.text != nil:
-		return []byte(*n.text), nil
+		return *n.text, nil
 	case b64 != nil:
 		return *b64, nil
 	}
