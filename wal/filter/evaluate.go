@@ -69,6 +69,7 @@ func (f *Filter) Release() {
 	clear(f.vars.headers)
 	clear(f.own)
 	f.vars.decoder.reset(nil)
+	f.vars.fields.release()
 }
 
 // isMissing recognizes two errors of CEL, whose type is not exported.

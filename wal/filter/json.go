@@ -5,6 +5,7 @@ package filter
 import (
 	"bytes"
 	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -19,6 +20,31 @@ import (
 type fields struct {
 	all   bool
 	named map[string]*fields // unless all: the members of an object that it selects
+	// object holds those members of the last entry. A new map for each entry would cost more than its decoding.
+	object map[string]any
+}
+
+// emptyObject returns a map for the members of an object. Unless all are wanted, it is valid until the next call.
+func (f *fields) emptyObject() map[string]any {
+	if f.all {
+		return make(map[string]any)
+	}
+	if f.object == nil {
+		f.object = make(map[string]any, len(f.named))
+	}
+	clear(f.object)
+	return f.object
+}
+
+// release drops the references to the last entry.
+func (f *fields) release() {
+	if f == nil {
+		return
+	}
+	clear(f.object)
+	for _, member := range f.named {
+		member.release()
+	}
 }
 
 var allFields = &fields{all: true}
@@ -73,11 +99,11 @@ type decoder struct {
 }
 
 // decode checks UTF-8 itself, so AllowInvalidUTF8 only admits escapes of unpaired surrogates.
-var jsonOptions = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+var jsonOptions = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
 func (d *decoder) reset(data []byte) {
 	d.input = *bytes.NewBuffer(data)
-	d.tokens.Reset(&d.input, jsonOptions...)
+	d.tokens.Reset(&d.input, jsonOptions)
 }
 
 // decode returns the value of data, or a CEL error that wraps errNotJSON. It ignores a byte order
@@ -128,7 +154,7 @@ func (d *decoder) object(want *fields) (any, error) {
 	if _, err := d.tokens.ReadToken(); err != nil {
 		return nil, err
 	}
-	object := make(map[string]any)
+	object := want.emptyObject()
 	for d.tokens.PeekKind() != '}' {
 		raw, err := d.tokens.ReadValue()
 		if err != nil {
@@ -176,9 +202,19 @@ func unquote(raw []byte) string {
 	return view(text)
 }
 
+// isInteger reports whether a JSON number has neither a fraction nor an exponent.
+func isInteger(s string) bool {
+	for i := 1; i < len(s); i++ { // the first byte is a digit or the sign
+		if s[i] < '0' || s[i] > '9' {
+			return false
+		}
+	}
+	return true
+}
+
 // number keeps integers exact, which a double does only up to 2^53.
 func number(s string) ref.Val {
-	if !strings.ContainsAny(s, ".eE") {
+	if isInteger(s) {
 		if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 			return types.Int(n)
 		}

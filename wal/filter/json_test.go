@@ -13,7 +13,9 @@ import (
 	"cel.dev/cel-go/common/types"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/dev/testenv"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func pick(r *rand.Rand, all ...string) string { return all[r.IntN(len(all))] }
@@ -150,4 +152,29 @@ func TestOnlyNamedFieldsAreDecoded(t *testing.T) {
 	f = compile(t, `size > 1000 && json.e == 4`)
 	require.Equal(t, "false", outcome(t, f, entry(data)))
 	require.Nil(t, f.vars.json)
+}
+
+func TestSelectedObjectsAreReused(t *testing.T) {
+	f := compile(t, `json.a.b == 1`)
+	e := entry(`{"a":{"b":1,"c":2},"d":[3],"e":4}`)
+	require.Equal(t, "true", outcome(t, f, e))
+	require.Equal(t, "missing", outcome(t, f, entry(`{"a":{}}`)))
+	require.Equal(t, "missing", outcome(t, f, entry(`{"a":{"b":1},"a":{"c":1}}`)))
+	allocations := testing.AllocsPerRun(100, func() { f.vars.decoder.decode(e.Data, f.vars.fields) })
+	require.Zero(t, allocations)
+
+	f.Release()
+	require.Empty(t, f.vars.fields.object)
+	require.Empty(t, f.vars.fields.named["a"].object)
+}
+
+func BenchmarkMatchJSON(b *testing.B) {
+	f := compile(b, `json.v == 7`)
+	e := api.Match{LSN: 1, Entry: fragment.Entry{Data: []byte(`{"id":123456,"v":456}`)}}
+	b.ReportAllocs()
+	for b.Loop() {
+		if matched, err := f.Match(e); matched || err != nil {
+			b.Fatal(matched, err)
+		}
+	}
 }
