@@ -213,7 +213,7 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	log, err := c.openLog(ctx, cmd, client)
+	log, err := c.openLog(ctx, cmd, client, c.log)
 	if err != nil {
 		_ = done() // its error would say the same once more
 		return err
@@ -248,33 +248,33 @@ func (c *appendCommand) open(cmd *cobra.Command) (io.ReadCloser, error) {
 }
 
 // openLog finds the log, or makes it.
-func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client *wpd.Client) (*wpd.Log, error) {
-	log, err := lookup.Partition(ctx, cmd, client, c.log)
+func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client *wpd.Client, name string) (*wpd.Log, error) {
+	log, err := lookup.Partition(ctx, cmd, client, name)
 	if !errors.Is(err, wpd.ErrNotFound) {
 		return log, err
 	}
-	if topic, _ := fsm.SplitPartition(c.log); topic != c.log && !c.create {
-		return nil, lookup.AdviseMissing(ctx, client, err, c.log, "wpd topic show "+topic+" lists its partitions, and wpd topic create or set makes them")
+	if topic, _ := fsm.SplitPartition(name); topic != name && !c.create {
+		return nil, lookup.AdviseMissing(ctx, client, err, name, "wpd topic show "+topic+" lists its partitions, and wpd topic create or set makes them")
 	}
 	isTopic := lookup.IsTopic(err)
 	if isTopic && !c.create {
 		return nil, err
 	}
-	if invalid := fsm.CheckName(c.log); invalid != nil && !c.create {
+	if invalid := fsm.CheckName(name); invalid != nil && !c.create {
 		return nil, exit.Advise(err, "no log can have that name: "+invalid.Error())
 	}
 	if !c.create {
-		return nil, lookup.AdviseMissing(ctx, client, err, c.log, "--create makes the log")
+		return nil, lookup.AdviseMissing(ctx, client, err, name, "--create makes the log")
 	}
-	log, err = client.Create(ctx, c.log, wpd.LogConfig{})
+	log, err = client.Create(ctx, name, wpd.LogConfig{})
 	if errors.Is(err, wpd.ErrExists) { // another client has made it meanwhile
-		return client.Log(ctx, c.log)
+		return client.Log(ctx, name)
 	}
 	if isTopic && errors.Is(err, wpd.ErrInvalid) {
 		return nil, exit.Advise(err, exit.TryPartition)
 	}
 	if err == nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "created log %s\n", c.log)
+		fmt.Fprintf(cmd.ErrOrStderr(), "created log %s\n", name)
 	}
 	return log, err
 }

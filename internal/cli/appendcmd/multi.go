@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -96,13 +97,31 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	return connect.JoinDone(c.commitMulti(ctx, cmd, logs, parts), done)
 }
 
-func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []multiPart) (err error) {
+// opensAtOnce is how many logs are looked up or created together. They then share round trips and commits.
+const opensAtOnce = 64
+
+// openParts sets the parts' logs. It returns the error of the first one that fails, and begins no further one after a failure.
+func (c *appendCommand) openParts(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []multiPart) error {
+	cmd.SetErr(output.Shared(cmd.ErrOrStderr()))
+	failures := make([]error, len(parts))
+	g, unfailed := errgroup.WithContext(context.WithoutCancel(ctx))
+	g.SetLimit(opensAtOnce)
+	for i := 0; i < len(parts) && unfailed.Err() == nil; i++ {
+		g.Go(func() error {
+			parts[i].Log, failures[i] = c.openLog(ctx, cmd, logs, parts[i].Name)
+			return failures[i]
+		})
+	}
+	_ = g.Wait() // failures has the errors in the order of the input
+	return cmp.Or(failures...)
+}
+
+func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []multiPart) error {
+	if err := c.openParts(ctx, cmd, logs, parts); err != nil {
+		return err
+	}
 	a := wpd.Atomic{ID: c.multi.id, Sequence: c.multi.sequence}
 	for _, p := range parts {
-		c.log = p.Name
-		if p.Log, err = c.openLog(ctx, cmd, logs); err != nil {
-			return err
-		}
 		a.Parts = append(a.Parts, p.Part)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, math.MaxInt64))

@@ -52,12 +52,12 @@ func (w *worker) run(ctx context.Context, source wpd.Source) error {
 		return context.Cause(working)
 	}
 	streams := &w.options.Streams
-	streams.Err = shareWriter(streams.Err)
+	streams.Err = output.Shared(streams.Err)
 	if !w.options.Follow {
 		w.failed = make(map[entryID]bool)
 	}
 	if w.exec != "" {
-		streams.Out = shareWriter(streams.Out)
+		streams.Out = output.Shared(streams.Out)
 		defer w.commands.killAtSecondSignal()()
 		defer context.AfterFunc(working, w.sayWaiting)()
 	} else {

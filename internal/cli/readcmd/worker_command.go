@@ -196,23 +196,3 @@ func (l *lastLine) String() string {
 	}
 	return strings.ToValidUTF8(string(line), "?")
 }
-
-// lockedWriter lets several commands write to one stream.
-type lockedWriter struct {
-	mu sync.Mutex
-	w  io.Writer
-}
-
-// shareWriter returns w in a form that is safe for concurrent use. A file stays one, so that a command inherits it.
-func shareWriter(w io.Writer) io.Writer {
-	if _, isFile := w.(*os.File); isFile {
-		return w
-	}
-	return &lockedWriter{w: w}
-}
-
-func (l *lockedWriter) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.w.Write(p)
-}
