@@ -63,8 +63,7 @@ func (w *Writer) fillsShareLocked() bool {
 		return false
 	}
 	uploadFree := f.n <= w.durable+w.chain.Window
-	local := w.uploads == nil
 	paced := w.opts.FlushInterval > 0 || w.opts.Budget.Every() > 0
 	awaited := w.journal == nil
-	return uploadFree && awaited && !local && !paced && !w.uploads.State().Full
+	return uploadFree && awaited && !paced && w.uploads.SuitsParallel()
 }

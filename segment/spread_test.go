@@ -25,6 +25,7 @@ func (forgetful) Create(context.Context, string, [][]byte) error { return nil }
 // spreadLoad is an appender with a limit on its batches in flight, on the model of S3.
 type spreadLoad struct {
 	opts     Options
+	link     cloudmodel.LinkShape
 	budget   int           // dollars a month
 	window   uint64        // default 12
 	entries  int           // of 1 KiB, in each batch
@@ -46,7 +47,8 @@ func (l spreadLoad) run(t *testing.T, spread bool) (r spreadResult) {
 		bubble.Test(t, func(t *testing.T) {
 			profile := cloudmodel.S3()
 			profile.Hung = 0
-			bucket := blobstore.New(cloudmodel.New(forgetful{blobtest.NewMem()}, profile, seed), blobstore.Options{})
+			cloud := cloudmodel.New(forgetful{blobtest.NewMem()}, profile, seed)
+			bucket := blobstore.New(cloudmodel.NewLink(cloud, l.link, seed), blobstore.Options{})
 			var s Store = bucket
 			if !spread {
 				s = struct{ Store }{bucket}
@@ -56,6 +58,9 @@ func (l spreadLoad) run(t *testing.T, spread bool) (r spreadResult) {
 			l.opts.Budget = requestbudget.NewBudget(l.budget, &requestbudget.Prices{Create: 0.005})
 			w, err := Create(t.Context(), s, chain, l.opts)
 			require.NoError(t, err)
+			for _, key := range []string{"a", "b"} { // they show the link's rate
+				require.NoError(t, bucket.Create(t.Context(), key, make([]byte, fragment.FragmentBytes)))
+			}
 			inFlight := make(freed, l.inFlight)
 			start := time.Now()
 			for i := range l.batches {
@@ -90,7 +95,6 @@ const copyTime = 500 * time.Microsecond
 
 func TestBurstIsSpreadOverFreeUploads(t *testing.T) {
 	for name, load := range map[string]spreadLoad{
-		"one burst":        {entries: 1000, inFlight: 8, batches: 8, every: copyTime},
 		"8 MiB in flight":  {window: 8, entries: 1000, inFlight: 8, batches: 160, every: copyTime},
 		"in small batches": {entries: 64, inFlight: 128, batches: 1600, every: copyTime / 16},
 	} {
@@ -102,6 +106,12 @@ func TestBurstIsSpreadOverFreeUploads(t *testing.T) {
 	}
 }
 
+// A single burst waits for its slowest create, so its gain in speed is a matter of chance.
+func TestSingleBurstIsSpread(t *testing.T) {
+	_, fragments := spreadLoad{entries: 1000, inFlight: 8, batches: 8, every: copyTime}.compare(t)
+	require.Greater(t, fragments, 2.0)
+}
+
 // Spreading any of these loads over all uploads would take at least three times the fragments.
 func TestFragmentsStayLarge(t *testing.T) {
 	for name, load := range map[string]spreadLoad{
@@ -110,6 +120,7 @@ func TestFragmentsStayLarge(t *testing.T) {
 		"a steady stream":  {entries: 800, inFlight: 100, batches: 300, every: 8 * time.Millisecond},
 		"small slices":     {logs: 64, entries: 64, inFlight: 128, batches: 512, every: copyTime / 16},
 		"a flush interval": {opts: Options{FlushInterval: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
+		"a slow link":      {link: cloudmodel.LinkShape{Up: 8e6, Queue: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
 		"a request budget": {budget: 50, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -36,6 +36,7 @@ const (
 // It is not safe for concurrent use.
 type estimate struct {
 	rate        float64 // bytes a second, in the last round
+	bestRate    float64 // of any round
 	size        int64   // the mean of that round's transfers
 	inFlight    int64
 	transfers   int       // in flight
@@ -51,6 +52,7 @@ type estimate struct {
 	detector    detector
 	loadAtTrial int64 // inFlight at the start of the other direction's trial
 	sent        sendRate
+	expedited   int // calls of Link.Expedite that are not done
 
 	control
 }
@@ -124,7 +126,7 @@ func (e *estimate) allowed() int64 {
 	if !e.limited() {
 		return e.sent.bound()
 	}
-	if e.probe != nil || e.other.probe != nil {
+	if e.probe != nil || e.other.probe != nil || e.expedited > 0 {
 		return e.piece()
 	}
 	return e.limit
@@ -227,6 +229,7 @@ func (e *estimate) endRound(now time.Time) {
 	if e.unloaded > 0 { // rounds are short then, and a transfer more or less changes much
 		e.rate = rateOf(r.delivered+e.last.delivered, r.busy+e.last.busy)
 	}
+	e.bestRate = max(e.bestRate, e.rate)
 	e.last = round{busy: r.busy, delivered: r.delivered}
 	e.size = size
 	e.beginRound()

@@ -6,6 +6,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,8 @@ const (
 	overdueMin = 2 * time.Second
 	// movingGapMax is for how long after the last progress a link counts as moving bytes.
 	movingGapMax = 100 * time.Millisecond
+	// parallelRateMin is the bytes a second below which one connection fills a link.
+	parallelRateMin = 24 << 20
 )
 
 // Link has the limits of both directions. They are nil for a store that is on this machine.
@@ -71,6 +74,7 @@ type Limit struct {
 	overloadedBytes int64       // the expected bytes of the overloaded transfers in flight
 	admitted        int64       // a copy of the queue's limit
 	trialTimer      *time.Timer // nil unless a trial runs
+	restUntil       time.Time   // see admitAfterRest
 	followers       map[*func(int64)]bool
 }
 
@@ -135,6 +139,18 @@ func (l *Limit) BytesIn(d time.Duration) int64 {
 		return limitMax
 	}
 	return int64(min(float64(l.perSecond.Load())*d.Seconds(), limitMax))
+}
+
+// SuitsParallel reports whether a transfer would end sooner in several parts at once. The link must have carried more
+// than a slow connection does, and must not be full.
+func (l *Limit) SuitsParallel() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := &l.estimate
+	return cmp.Or(e.capacity, e.bestRate) >= parallelRateMin && !e.full(time.Now())
 }
 
 // State is what is known of one direction.

@@ -12,6 +12,7 @@ type Transfer struct {
 	l            *Limit
 	sample       sample
 	repeat       bool
+	background   bool
 	ahead        int64 // Limit.ended once the transfers that were in flight before this one have ended
 	moved        atomic.Int64
 	movedBefore  int64         // Limit.moved at its start
@@ -53,10 +54,16 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	}
 	bytes := r.Bytes
 	small := bytes <= SmallBytes
-	if !small {
-		if err := l.admit(ctx, r); err != nil {
-			return nil, err
-		}
+	var err error
+	switch {
+	case small:
+	case r.Background:
+		err = l.admitAfterRest(ctx, r)
+	default:
+		err = l.admit(ctx, r)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := l.pause.wait(ctx); err != nil {
 		if !small {
@@ -66,7 +73,7 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
+	t := &Transfer{l: l, repeat: r.Repeat, background: r.Background, sample: l.estimate.begin(time.Now(), bytes)}
 	t.ahead = l.ended + l.estimate.inFlight - bytes
 	t.movedBefore = l.moved.Load()
 	t.movingBefore = l.movingFor.Load()
@@ -233,6 +240,9 @@ func (t *Transfer) End(delivered int64) {
 	t.ended = true
 	if t.overloaded {
 		l.overloadedBytes -= t.sample.expected
+	}
+	if t.background && l.estimate.oversized(delivered) {
+		l.restUntil = time.Now().Add(time.Since(t.sample.began))
 	}
 	fullBefore := l.estimate.fullTime
 	l.estimate.end(time.Now(), t.sample, delivered, t.linkProgress())

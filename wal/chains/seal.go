@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/wpd-io/wpd/blobstore/link"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/base/errs"
@@ -70,7 +71,9 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	if request == nil {
 		return err
 	}
+	done := link.Of(s.meta.Store).Expedite() // the appends to all logs of the chain wait for this
 	sealed, err := segment.Seal(ctx, replacingIndexes{s.meta.Store}, *request)
+	done()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(request.Fresh(ctx), err)
 	}

@@ -1,0 +1,60 @@
+package link
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+func TestExpediteAdmitsOnePieceAtATime(t *testing.T) {
+	for name, end := range map[string]func(done func()){
+		"until it is done": func(done func()) { done() },
+		"for a while":      func(func()) { time.Sleep(expediteMax) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				l := limitedLink(pieces * mib)
+				done := l.Expedite()
+				first := begin(t, l.Up, mib)
+				second := start(t.Context(), l.Up, Request{Bytes: mib})
+				require.True(t, second.waits())
+				begin(t, l.Up, SmallBytes).End(0)
+
+				end(done)
+				second.admitted(t).End(0)
+				first.End(0)
+				done()
+				require.EqualValues(t, pieces*mib, l.Up.Bytes())
+				require.Zero(t, l.Up.estimate.expedited)
+			})
+		})
+	}
+}
+
+func TestExpediteLeavesALinkWithoutBottleneckAlone(t *testing.T) {
+	l := newLink()
+	defer l.Expedite()()
+	require.EqualValues(t, limitMax, l.Up.Bytes())
+	Of("a local store").Expedite()()
+}
+
+func TestOversizedBackgroundTransfersRest(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		up := limitedLink(mib).Up
+		pack := Request{Bytes: 8 * mib, Background: true}
+		first := start(t.Context(), up, pack).admitted(t)
+		second := start(t.Context(), up, pack)
+		time.Sleep(time.Second)
+		first.End(pack.Bytes)
+		require.True(t, second.waits())
+
+		begin(t, up, 8*mib).End(0) // a client's transfer does not wait
+		time.Sleep(time.Second - ms)
+		require.True(t, second.waits())
+		time.Sleep(ms)
+		second.admitted(t).End(0)
+	})
+}
