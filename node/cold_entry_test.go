@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -76,6 +77,7 @@ func newBulkSite(t *testing.T, shape bulkShape) *bulkSite {
 		DataDir: filepath.Join(t.TempDir(), "node"), NoSync: true,
 		Encryption: node.EncryptionConfig{KeyStore: "file://" + t.TempDir(), MasterKey: bytes.Repeat([]byte("k"), 32)},
 	}
+	s.config.Log.FlushInterval = time.Millisecond // otherwise a burst is spread over small fragments
 	bubble.Test(t, func(t *testing.T) {
 		s.start(t, blobtest.LikeS3(s.mem, 1))
 		s.fill(t)
