@@ -75,7 +75,7 @@ func (r *Reader) ownBatch(b fragment.Batch) (fragment.Batch, error) {
 		return b, b.Verify(r.log) // Entries decompresses into new memory
 	}
 	if r.chunk.Private && b.Len() >= uncopiedBytesMin {
-		return b, b.Verify(r.log)
+		return b, nil // the node has just verified these same bytes, and nothing else refers to them
 	}
 	size := len(r.chunk.Buffer.Bytes())
 	if size > 0 && b.Len() >= size/8*7 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/wpd-io/wpd/blobstore/storecall"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -14,7 +15,7 @@ func (r *Reader) ReadPrivate(ctx context.Context, e fragment.Epoch, x *SliceRead
 		key := x.Row.Object().Key(e)
 		v, err := r.once(ctx, fmt.Sprintf("%s for %p", key, x), func(ctx context.Context) (any, error) {
 			a := &fragment.Arrival{}
-			b, err := readSlice(ctx, r.store, key, x.Row, a)
+			b, err := readSlice(storecall.WithReadOnce(ctx), r.store, key, x.Row, a)
 			if err != nil {
 				return nil, err
 			}

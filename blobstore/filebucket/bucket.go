@@ -118,10 +118,21 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 		return []byte{}, info.Size, nil
 	}
 	data = uncleared.Bytes(int(min(length, info.Size-offset)))
-	if n, err := storecall.ReadFull(ctx, io.NewSectionReader(f, offset, int64(len(data))), data); n < len(data) {
+	if n, err := readFull(ctx, f, offset, data); n < len(data) {
 		return nil, 0, fmt.Errorf("read %s: %d bytes of %d at %d: %w", key, n, len(data), offset, err)
 	}
 	return data, info.Size, nil
+}
+
+// readFull fills data from an offset of a file. Bytes that are read only once bypass the page cache if they can.
+func readFull(ctx context.Context, f File, offset int64, data []byte) (n int, err error) {
+	read := func(r io.Reader) { n, err = storecall.ReadFull(ctx, r, data) }
+	u, canBypass := f.(uncachedReader)
+	if canBypass && storecall.IsReadOnce(ctx) && u.readUncached(offset, int64(len(data)), read) {
+		return n, err
+	}
+	read(io.NewSectionReader(f, offset, int64(len(data))))
+	return n, err
 }
 
 // openDurable opens an object whose existence is durable on return. The caller

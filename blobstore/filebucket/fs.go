@@ -63,6 +63,12 @@ type File interface {
 	Close() error
 }
 
+// uncachedReader is a File that can bypass the page cache.
+type uncachedReader interface {
+	// readUncached calls read with a reader of a range, and reports whether it did. The file can then only be closed.
+	readUncached(offset, length int64, read func(io.Reader)) bool
+}
+
 // Info is what a bucket wants to know of a file.
 type Info struct {
 	// Size in bytes.
