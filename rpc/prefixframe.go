@@ -85,13 +85,13 @@ func appendRun(b []byte, run api.PrefixRun, valueHeaders bool) []byte {
 func (f *PrefixFrame) unmarshal(data mem.BufferSlice) error {
 	var runs []api.PrefixRun
 	var others []byte
-	in := fieldReader{rest: data.Materialize()}
-	for from := in.rest; in.next(); from = in.rest {
+	in := fieldReader{message: data.Materialize()}
+	for in.next() {
 		if !in.isBytes(fieldPrefixRuns) {
-			others = append(others, from[:len(from)-len(in.rest)]...)
+			others = append(others, in.whole()...)
 			continue
 		}
-		run, err := parseRun(in.bytes)
+		run, err := parseRun(in.bytes())
 		if err != nil {
 			return err
 		}
@@ -114,16 +114,16 @@ func parseRun(b []byte) (run api.PrefixRun, _ error) {
 	run.Entries = make([]api.Match, countFields(b, fieldRunEntries))
 	unfilled := run.Entries
 	var entries entryParser
-	in := fieldReader{rest: b}
+	in := fieldReader{message: b}
 	for in.next() {
 		switch {
 		case in.isBytes(fieldRunEntries):
-			if err := entries.parse(&unfilled[0], in.bytes); err != nil {
+			if err := entries.parse(&unfilled[0], in.bytes()); err != nil {
 				return run, err
 			}
 			unfilled = unfilled[1:]
 		case in.isBytes(fieldRunLog):
-			run.Name = string(in.bytes)
+			run.Name = string(in.bytes())
 		case in.isNumber(fieldRunLogID):
 			run.Log = fragment.LogID(in.number)
 		}

@@ -59,17 +59,17 @@ type entryParser struct {
 // parse decodes an entry into m, which must be zero. Its data and header values point into b.
 func (p *entryParser) parse(m *api.Match, b []byte) error {
 	headers := 0
-	in := fieldReader{rest: b}
+	in := fieldReader{message: b}
 	for in.next() {
 		switch {
 		case in.isBytes(fieldEntryData):
-			m.Data = in.bytes
+			m.Data = in.bytes()
 		case in.isNumber(fieldEntryLSN):
 			m.LSN = fragment.LSN(in.number)
 		case in.isNumber(fieldEntryTime):
 			m.Time = fragment.Micros(in.number)
 		case in.isBytes(fieldEntryHeaders):
-			if err := p.parseHeader(headers, in.bytes); err != nil {
+			if err := p.parseHeader(headers, in.bytes()); err != nil {
 				return err
 			}
 			headers++
@@ -84,15 +84,15 @@ func (p *entryParser) parse(m *api.Match, b []byte) error {
 // parseHeader decodes an entry's header at an index into p.headers.
 func (p *entryParser) parseHeader(i int, b []byte) error {
 	var key, binaryKey, value []byte
-	in := fieldReader{rest: b}
+	in := fieldReader{message: b}
 	for in.next() {
 		switch {
 		case in.isBytes(fieldHeaderKey):
-			key = in.bytes
+			key = in.bytes()
 		case in.isBytes(fieldHeaderBinaryKey):
-			binaryKey = in.bytes
+			binaryKey = in.bytes()
 		case in.isBytes(fieldHeaderValue):
-			value = in.bytes
+			value = in.bytes()
 		}
 	}
 	key = append(key, binaryKey...)

@@ -1,8 +1,6 @@
 package rpc
 
 import (
-	"slices"
-
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
@@ -50,50 +48,63 @@ func appendNumber(b []byte, field protowire.Number, n uint64) []byte {
 // fieldReader walks over the fields of a message in one piece of memory. Unlike wireReader it passes over fields of any
 // type, because a later release may add some.
 type fieldReader struct {
-	rest []byte
-	err  error
+	message []byte
+	err     error
 
-	// The current field.
-	tag    uint64
-	number uint64
-	bytes  []byte // without spare capacity, so that an append cannot overwrite what follows
+	// The current field. It has offsets and no slices, because storing pointers would take most of the time.
+	tag        uint64
+	number     uint64 // the value of a varint, or the length of bytes
+	start, end int    // with its tag
 }
 
 // next moves to the next field. It reports false at the end, and after an error.
 func (r *fieldReader) next() bool {
-	if len(r.rest) == 0 {
+	r.start = r.end
+	rest := r.message[r.start:]
+	if len(rest) == 0 {
 		return false
 	}
-	tag, n := uint64(r.rest[0]), 1
+	tag, tagSize := uint64(rest[0]), tagBytes
 	if tag >= 0x80 {
-		tag, n = protowire.ConsumeVarint(r.rest)
+		tag, tagSize = protowire.ConsumeVarint(rest)
 	}
 	field, kind := protowire.DecodeTag(tag)
-	if n < 0 || !field.IsValid() {
+	if tagSize < 0 || !field.IsValid() {
 		return r.fail(malformed("tag %d", tag))
 	}
-	rest := r.rest[n:]
-	switch kind {
-	case protowire.VarintType:
-		r.number, n = protowire.ConsumeVarint(rest)
-	case protowire.BytesType:
-		var value []byte
-		value, n = protowire.ConsumeBytes(rest)
-		r.bytes = slices.Clip(value)
+	rest = rest[tagSize:]
+	var size int
+	switch {
+	case kind != protowire.VarintType && kind != protowire.BytesType:
+		size = protowire.ConsumeFieldValue(field, kind, rest)
+	case len(rest) > 0 && rest[0] < 0x80:
+		r.number, size = uint64(rest[0]), 1
 	default:
-		n = protowire.ConsumeFieldValue(field, kind, rest)
+		r.number, size = protowire.ConsumeVarint(rest)
 	}
-	if n < 0 {
-		return r.fail(malformed("field %d: %v", field, protowire.ParseError(n)))
+	if size < 0 {
+		return r.fail(malformed("field %d: %v", field, protowire.ParseError(size)))
+	}
+	if kind == protowire.BytesType {
+		if r.number > uint64(len(rest)-size) {
+			return r.fail(malformed("field %d is cut off", field))
+		}
+		size += int(r.number)
 	}
 	r.tag = tag
-	r.rest = rest[n:]
+	r.end += tagSize + size
 	return true
 }
 
+// bytes returns the value of the current field. It has no spare capacity, so an append cannot overwrite what follows.
+func (r *fieldReader) bytes() []byte { return r.message[r.end-int(r.number) : r.end : r.end] }
+
+// whole returns the current field with its tag.
+func (r *fieldReader) whole() []byte { return r.message[r.start:r.end] }
+
 func (r *fieldReader) fail(err error) bool {
 	r.err = err
-	r.rest = nil
+	r.end = len(r.message)
 	return false
 }
 
@@ -107,7 +118,7 @@ func (r *fieldReader) isNumber(field protowire.Number) bool {
 
 // countFields returns how often a message has a field of bytes, up to its first error.
 func countFields(message []byte, field protowire.Number) (count int) {
-	in := fieldReader{rest: message}
+	in := fieldReader{message: message}
 	for in.next() {
 		if in.isBytes(field) {
 			count++

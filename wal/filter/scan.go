@@ -174,28 +174,32 @@ func (s *Scan) fill(ctx context.Context) error {
 			}
 			continue
 		}
-		rest := s.entries
-		e, ok := rest.Next()
+		before := s.entries // for an entry that must come again
+		e, ok := s.entries.Next()
+		if err := s.entries.Err(); err != nil {
+			s.entries = before
+			return s.lost(s.end, err)
+		}
+		m := api.Match{Entry: e, LSN: s.entries.LSN(), Time: s.entries.Time()}
 		switch {
-		case rest.Err() != nil:
-			return s.lost(s.end, rest.Err())
-		case !ok || rest.LSN() >= s.end:
+		case !ok || m.LSN >= s.end:
 			s.at = s.end
 			continue
-		case rest.LSN() < s.at || rest.Time() < s.since:
-			s.entries = rest
+		case m.LSN < s.at || m.Time < s.since:
 			continue
 		}
-		s.at = rest.LSN()
-		if size > 0 && size+sizeOf(e) > pageBytes {
+		s.at = m.LSN
+		entrySize := sizeOf(e)
+		if size > 0 && size+entrySize > pageBytes {
+			s.entries = before
 			break
 		}
-		m := api.Match{Entry: e, LSN: s.at, Time: rest.Time()}
 		matched, err := s.match(m)
 		if err != nil {
+			s.entries = before
 			return err
 		}
-		s.entries, s.at = rest, s.at+1
+		s.at++
 		if matched {
 			s.left--
 		}
@@ -203,7 +207,8 @@ func (s *Scan) fill(ctx context.Context) error {
 			if s.matches == nil && s.filter.source == "" {
 				s.matches = make([]api.Match, 0, s.likelyMatches(e))
 			}
-			s.matches, size = append(s.matches, m), size+sizeOf(e)
+			s.matches = append(s.matches, m)
+			size += entrySize
 		}
 	}
 	return nil
@@ -284,6 +289,10 @@ func (s *Scan) Release() {
 	s.source, s.matches = nil, nil
 	s.dropChunk()
 }
+
+// KeepMatches leaves the list of the last page's matches to the caller. Next would otherwise reuse it. The page can no
+// longer be rewound.
+func (s *Scan) KeepMatches() { s.matches = nil }
 
 // ReplacedTo returns the end of the cleaned part if the scan has met a removed entry, and else 0.
 // The entry that has replaced it lies before that LSN.

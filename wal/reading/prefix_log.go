@@ -334,6 +334,7 @@ func (st *prefixStream) readPart(ctx context.Context, page *pageBuilder) (done b
 				r.entries.Rewind(0)
 				return false, nil
 			}
+			r.entries.KeepMatches()
 			st.deletions = deletions
 			if len(found.Matches) > 0 {
 				r.isUnbegun = false
@@ -395,7 +396,7 @@ func (st *prefixStream) endsAtPoint(r *partReader) bool {
 	return st.next[m.ID] == end && !r.endsLate && m.ID <= st.at.To.Log
 }
 
-// add copies the list of entries, but not their bytes. It refuses entries that are too large for the rest of the page.
+// add takes over a list of entries. It refuses entries that are too large for the rest of the page.
 func (p *pageBuilder) add(m *fsm.Log, entries []api.Match) bool {
 	if len(entries) == 0 {
 		return true
@@ -411,10 +412,13 @@ func (p *pageBuilder) add(m *fsm.Log, entries []api.Match) bool {
 		return false
 	}
 	p.bytes += bytes
+	if len(entries) < cap(entries)/2 { // the page does not count unused capacity
+		entries = slices.Clone(entries)
+	}
 	if last := len(p.Runs) - 1; last >= 0 && p.Runs[last].Log == m.ID {
 		p.Runs[last].Entries = append(p.Runs[last].Entries, entries...)
 	} else {
-		p.Runs = append(p.Runs, api.PrefixRun{Name: m.Name, Log: m.ID, Entries: slices.Clone(entries)})
+		p.Runs = append(p.Runs, api.PrefixRun{Name: m.Name, Log: m.ID, Entries: entries})
 	}
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -46,6 +47,9 @@ type Writer struct {
 	Separator Separator
 	// Source, unless nil, is the log of the next entry. Lines and objects then name it.
 	Source *jsonlines.Source
+
+	logColumns []byte // the name and the id of the log columnsOf, which consecutive entries share
+	columnsOf  jsonlines.Source
 }
 
 // NewWriter writes to w. With settle, a last line that had no newline
@@ -82,7 +86,7 @@ func (x *Writer) beginLine(e *wpd.Entry) {
 		_ = x.w.WriteByte('\n')
 	}
 	if x.Source != nil {
-		_, _ = x.w.Write(appendPlace(x.w.AvailableBuffer(), x.Source, e.LSN))
+		_, _ = x.w.Write(x.appendPlace(x.w.AvailableBuffer(), e.LSN))
 	}
 	if x.Separator != "" {
 		_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), *e))
@@ -90,11 +94,12 @@ func (x *Writer) beginLine(e *wpd.Entry) {
 }
 
 // appendPlace adds the columns that say where an entry is.
-func appendPlace(b []byte, source *jsonlines.Source, lsn wpd.LSN) []byte {
-	b = append(b, source.Log...)
-	b = append(b, '\t')
-	b = strconv.AppendUint(b, uint64(source.LogID), 10)
-	b = append(b, '\t')
+func (x *Writer) appendPlace(b []byte, lsn wpd.LSN) []byte {
+	if x.Source.LogID != x.columnsOf.LogID || x.Source.Log != x.columnsOf.Log {
+		x.logColumns = fmt.Appendf(x.logColumns[:0], "%s\t%d\t", x.Source.Log, x.Source.LogID)
+		x.columnsOf = *x.Source
+	}
+	b = append(b, x.logColumns...)
 	b = strconv.AppendUint(b, uint64(lsn), 10)
 	return append(b, '\t')
 }

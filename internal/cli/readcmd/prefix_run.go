@@ -190,7 +190,8 @@ func (p *nodePrefix) passEntry(ctx context.Context, e *wpd.PrefixEntry, of *wpd.
 			return ctx.Err()
 		}
 	}
-	*out.entries.Source = jsonlines.Source{Log: e.Log, LogID: e.LogID}
+	out.entries.Source.Log = e.Log
+	out.entries.Source.LogID = e.LogID
 	if _, large := e.LargeValue(); large {
 		return p.passValue(ctx, e, of)
 	}
