@@ -3,6 +3,7 @@ package wpd
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/internal/base/errs"
 	"github.com/wpd-io/wpd/wal/api"
@@ -150,7 +151,11 @@ func (c *Client) ReadPrefix(ctx context.Context, prefix string, o PrefixOptions)
 // Errors: io.EOF after the page with CaughtUp, without Follow; *PrefixLossError and *PrefixTrimError, after which the
 // next call continues after those entries; *MissedDeletionsError; ErrKey; ErrNotAllowed; ErrClosed; ErrUnavailable and
 // ctx.Err(), after which the call may be repeated.
-func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
+func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) { return r.NextInto(ctx, nil) }
+
+// NextInto is Next, but puts the page's Entries into buf if they fit its capacity. A caller that is done with a page
+// can pass its Entries, which saves most of the memory that a read of small entries allocates.
+func (r *PrefixReader) NextInto(ctx context.Context, buf []PrefixEntry) (PrefixPage, error) {
 	if r.closed {
 		return PrefixPage{}, ErrClosed
 	}
@@ -168,7 +173,8 @@ func (r *PrefixReader) Next(ctx context.Context) (PrefixPage, error) {
 	for _, run := range page.Runs {
 		count += len(run.Entries)
 	}
-	entries := make([]PrefixEntry, count)
+	clear(buf[min(count, len(buf)):]) // so that the rest of an earlier page is not kept alive
+	entries := slices.Grow(buf[:0], count)[:count]
 	unfilled := entries
 	for _, run := range page.Runs {
 		for i := range run.Entries {

@@ -84,8 +84,10 @@ func (p *nodePrefix) read(ctx context.Context, take func(page) error) error {
 // readPages outlasts a server that goes away only if the read follows.
 func (p *nodePrefix) readPages(ctx context.Context, take func(page) error) error {
 	out := p.out
+	var written []wpd.PrefixEntry
 	for !out.limited() {
-		next, err := p.reader.Next(ctx)
+		next, err := p.reader.NextInto(ctx, written)
+		written = next.Entries
 		loss, lost := errors.AsType[*wpd.PrefixLossError](err)
 		switch {
 		case err == nil:
