@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"encoding/pem"
 	"math/rand/v2"
 	"net/http"
@@ -26,9 +27,10 @@ func BenchmarkCloudThroughSDK(b *testing.B) {
 		{name: "http", bucket: slowS3(false, "")},
 		{name: "http-unsigned", bucket: slowS3(false, "&unsigned_payload=true")},
 		{name: "https", bucket: slowS3(true, "")},
+		{name: "http-8MiB-1KiB", bucket: slowS3(false, ""), entryBytes: 1 << 10, bytes: 256 << 20, inFlight: 8 << 20},
 	} {
-		load.entryBytes = 512 << 10
-		load.bytes = 1 << 30
+		load.entryBytes = cmp.Or(load.entryBytes, 512<<10)
+		load.bytes = cmp.Or(load.bytes, 1<<30)
 		b.Run(load.name, func(b *testing.B) { load.measure(b, func(run func(testing.TB)) { run(b) }) })
 	}
 }
