@@ -16,6 +16,9 @@ const (
 	// spreadMax bounds the uploads over which a burst is spread. A wider window serves larger loads, and does not add
 	// creates to a smaller one.
 	spreadMax = 12
+	// burstFragmentsMax is the size of the largest burst that is spread, in full fragments. A larger one keeps several
+	// uploads busy anyway, so spreading it would add many creates and little speed.
+	burstFragmentsMax = 3
 	// burstPause is the gap between two batches that ends a burst.
 	burstPause = 25 * time.Millisecond
 	// burstMemory is how long the most bytes that were unacknowledged at once still predict the next burst.
@@ -28,20 +31,20 @@ type burstEstimate struct {
 	last    time.Time // when the last batch arrived
 	arrived int       // bytes since the last pause
 	unacked int       // bytes that have arrived and are not acknowledged
-	peak    int       // the most of unacked, within about burstMemory
+	peak    int       // the most bytes that were unacknowledged or announced, within about burstMemory
 	peakAt  time.Time
 }
 
-// came records the arrival of n bytes.
-func (b *burstEstimate) came(now time.Time, n int) {
+// came records the arrival of n bytes, after which their client has announced so many more.
+func (b *burstEstimate) came(now time.Time, n, announced int) {
 	if now.Sub(b.last) >= burstPause {
 		b.arrived = 0
 	}
 	b.last = now
 	b.arrived += n
 	b.unacked += n
-	if b.unacked >= b.peak || now.Sub(b.peakAt) > burstMemory {
-		b.peak = b.unacked
+	if waiting := b.unacked + announced; waiting >= b.peak || now.Sub(b.peakAt) > burstMemory {
+		b.peak = waiting
 		b.peakAt = now
 	}
 }
@@ -57,7 +60,11 @@ func (b *burstEstimate) bytes() int { return max(b.arrived, b.peak) }
 // longer for a full fragment than for its round trip, so a burst is acknowledged sooner if several upload it.
 func (w *Writer) fillsShareLocked() bool {
 	f := w.open
-	share := w.burst.bytes() / int(min(w.chain.Window, spreadMax))
+	burst := w.burst.bytes()
+	if burst > burstFragmentsMax*w.opts.FragmentBytes {
+		return false
+	}
+	share := burst / int(min(w.chain.Window, spreadMax))
 	nearShare := f.size()+f.latest/2 >= share // another batch would take it further from that
 	if !nearShare || f.size() < max(FragmentBytesEfficient, len(f.logs)*SliceBytesEfficient) {
 		return false

@@ -24,15 +24,16 @@ func (forgetful) Create(context.Context, string, [][]byte) error { return nil }
 
 // spreadLoad is an appender with a limit on its batches in flight, on the model of S3.
 type spreadLoad struct {
-	opts     Options
-	link     cloudmodel.LinkShape
-	budget   int           // dollars a month
-	window   uint64        // default 12
-	entries  int           // of 1 KiB, in each batch
-	inFlight int           // batches
-	batches  int           // in all
-	logs     int           // that take turns; default 1
-	every    time.Duration // between two batches
+	opts      Options
+	link      cloudmodel.LinkShape
+	budget    int           // dollars a month
+	window    uint64        // default 12
+	entries   int           // of 1 KiB, in each batch
+	inFlight  int           // batches
+	batches   int           // in all
+	logs      int           // that take turns; default 1
+	announces bool          // all that is to come
+	every     time.Duration // between two batches
 }
 
 type spreadResult struct {
@@ -66,7 +67,11 @@ func (l spreadLoad) run(t *testing.T, spread bool) (r spreadResult) {
 			for i := range l.batches {
 				inFlight <- struct{}{}
 				require.NoError(t, w.Reserve(t.Context(), fairqueue.Flow{}, batch.Len()))
-				_, err := w.Append(single(fragment.LogID(1+i%max(l.logs, 1)), batch, batch.Len(), inFlight))
+				ready := batch.Len()
+				if l.announces {
+					ready *= l.batches - i
+				}
+				_, err := w.Append(single(fragment.LogID(1+i%max(l.logs, 1)), batch, ready, inFlight))
 				require.NoError(t, err)
 				time.Sleep(l.every)
 			}
@@ -115,13 +120,14 @@ func TestSingleBurstIsSpread(t *testing.T) {
 // Spreading any of these loads over all uploads would take at least three times the fragments.
 func TestFragmentsStayLarge(t *testing.T) {
 	for name, load := range map[string]spreadLoad{
-		"an import":        {entries: 1000, inFlight: 90, batches: 400, every: copyTime},
-		"a wide window":    {window: 64, entries: 1000, inFlight: 90, batches: 400, every: copyTime},
-		"a steady stream":  {entries: 800, inFlight: 100, batches: 300, every: 8 * time.Millisecond},
-		"small slices":     {logs: 64, entries: 64, inFlight: 128, batches: 512, every: copyTime / 16},
-		"a flush interval": {opts: Options{FlushInterval: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
-		"a slow link":      {link: cloudmodel.LinkShape{Up: 8e6, Queue: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
-		"a request budget": {budget: 50, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
+		"an import":           {entries: 1000, inFlight: 90, batches: 400, every: copyTime},
+		"an announced import": {entries: 1000, inFlight: 90, batches: 90, every: 10 * time.Millisecond, announces: true},
+		"a wide window":       {window: 64, entries: 1000, inFlight: 90, batches: 400, every: copyTime},
+		"a steady stream":     {entries: 800, inFlight: 100, batches: 300, every: 8 * time.Millisecond},
+		"small slices":        {logs: 64, entries: 64, inFlight: 128, batches: 512, every: copyTime / 16},
+		"a flush interval":    {opts: Options{FlushInterval: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
+		"a slow link":         {link: cloudmodel.LinkShape{Up: 8e6, Queue: time.Second}, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
+		"a request budget":    {budget: 50, entries: 1000, inFlight: 8, batches: 48, every: copyTime},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, fragments := load.compare(t)

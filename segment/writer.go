@@ -152,7 +152,7 @@ func (w *Writer) Append(x Write) (uint64, error) {
 	w.makeSpaceLocked(size)
 	f := w.touchLocked()
 	w.linger.came(at, size)
-	w.burst.came(at, size+w.overhead)
+	w.burst.came(at, size+w.overhead, max(x.Ready-size, 0))
 	f.addAtomic(x.State, x.Batches, x.Bound)
 	f.observe(x.Done)
 	f.reserve(size, w.overhead)
