@@ -174,6 +174,9 @@ func stringLiteral(n ast.Node) (string, bool) {
 	return s, err == nil
 }
 
+// lineModels has the structs of the JSON lines that are written without reflection. Its tests compare the two byte for byte.
+const lineModels = "internal/frontend/jsonlines/write_test.go"
+
 // inspectSource visits the syntax of all code that is not for tests and not generated.
 // Reading the files also makes go test rerun this package when one of them changes.
 func inspectSource(t *testing.T, visit func(dir string, n ast.Node)) {
@@ -186,7 +189,8 @@ func inspectSource(t *testing.T, visit func(dir string, n ast.Node)) {
 		if d.IsDir() && path != moduleRoot && (strings.HasPrefix(name, "test") || name[0] == '.') {
 			return fs.SkipDir
 		}
-		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.HasSuffix(name, ".pb.go") {
+		isTest := strings.HasSuffix(name, "_test.go") && !strings.HasSuffix(filepath.ToSlash(path), lineModels)
+		if !strings.HasSuffix(name, ".go") || isTest || strings.HasSuffix(name, ".pb.go") {
 			return nil
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)

@@ -37,6 +37,7 @@ var contextValues = map[string]struct {
 	// Any number of stores that wrap one another lie between the two ends.
 	"blobstore/version_ids.go":        {1, "the version ids in the answers that S3's driver gets"},
 	"blobstore/storecall/listsize.go": {1, "the sizes that a driver finds in a listing"},
+	"blobstore/storecall/once.go":     {1, "a read is unlikely to be repeated, for the driver of a directory"},
 	"blobstore/cloudmodel/link.go":    {1, "the time that a transfer has had on the model of a link, for that of the store"},
 
 	// A node, a backup and a recovery open their buckets themselves.
