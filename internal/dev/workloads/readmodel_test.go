@@ -299,7 +299,8 @@ func (p *projector) followIdle(m *readModel) {
 	requests() // the first appends read the log's state
 	without := requests()
 	var with int64
-	p.beside(m, func() { with = requests() })
+	// A create that fails or is hedged may read its key back. Requests of the followers would come both times.
+	p.beside(m, func() { with = min(requests(), requests()) })
 	p.notef("GETs and listings beside a writer, in %v: %d without followers, and %d with idle ones", p.away/10, without, with)
 	p.figure("idle followers: requests", float64(max(0, with-without)))
 }
