@@ -20,7 +20,7 @@ const (
 	trialRateMin = 7 << 20
 
 	// A trial costs a free link about half a latency of its throughput. The first waits for so many latencies of load,
-	// but no longer than trialPauseMin. On an overloaded link it does not wait.
+	// but no longer than trialPauseMin.
 	trialAfterLatencies = 8
 	// The time under load after a trial that found no queue doubles between these bounds.
 	trialPauseMin, trialPauseMax = 15 * time.Second, 2 * time.Minute
@@ -114,15 +114,11 @@ func (d *detector) observe(now time.Time, s sample, o observation) (capacity flo
 	}
 	d.slowFor += time.Duration(float64(o.latency) * float64(o.size) / float64(o.load))
 	wait := max(d.pause, min(trialAfterLatencies*typical.latency, trialPauseMin))
-	switch {
-	case d.passed:
+	if d.passed {
 		wait = typical.latency // until the queue is back
-	case overloaded:
-		wait = d.pause // clients already wait for seconds, which is more than the first trial costs
 	}
-	known := len(d.recent) == recentMax || overloaded
 	divisible := typical.load > 2*typical.size
-	if d.slowFor > wait && divisible && known {
+	if d.slowFor > wait && divisible && len(d.recent) == recentMax {
 		d.trial = &trial{before: typical, deadline: now.Add(2 * typical.latency)} // the time to drain
 	}
 	return 0

@@ -120,10 +120,7 @@ func TestTrialCountsOnlyComparableTransfers(t *testing.T) {
 func TestOverloadedLinkNeedsFewerTrials(t *testing.T) {
 	const latency = 4 * time.Second
 	fast := newDetectorRig()
-	overload := observation{size: mib, load: 32 * mib, latency: latency, moving: latency}
-	require.Equal(t, 3*latency/32, fast.load(overload, time.Minute), "the first trial does not wait")
-	fast.try(t, latency)
-	require.InDelta(t, trialPauseMin, fast.load(overload, time.Minute), float64(time.Second), "later ones do")
+	fast.load(observation{size: mib, load: 32 * mib, latency: latency, moving: latency}, time.Minute)
 	fast.try(t, time.Second)
 	require.EqualValues(t, 8*mib, fast.capacity)
 
