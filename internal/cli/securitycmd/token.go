@@ -286,8 +286,8 @@ ended. The name can be used for a new token.`,
 func newTokenResumeCommand() *cobra.Command {
 	return changeTokenCommand(&cobra.Command{
 		Use:   "resume NAME",
-		Short: "Make a token valid again after a restore",
-		Long: `Make a suspended token valid again. A restore or a recovery suspends all tokens, because
+		Short: "Make a token valid again after a recovery",
+		Long: `Make a suspended token valid again. A recovery suspends all tokens, because
 its metadata may be older than a revocation. Resume only tokens that were not revoked.`,
 		Example: `  wpd token resume shop`,
 	}, "resumed", (*wpd.Client).ResumeToken)
