@@ -287,8 +287,9 @@ func newTokenResumeCommand() *cobra.Command {
 	return changeTokenCommand(&cobra.Command{
 		Use:   "resume NAME",
 		Short: "Make a token valid again after a recovery",
-		Long: `Make a suspended token valid again. A recovery suspends all tokens, because
-its metadata may be older than a revocation. Resume only tokens that were not revoked.`,
+		Long: `Make a suspended token valid again. A recovery and wpd cluster snapshot restore suspend all
+tokens, because their metadata may be older than a revocation. Resume only tokens that were
+not revoked.`,
 		Example: `  wpd token resume shop`,
 	}, "resumed", (*wpd.Client).ResumeToken)
 }
