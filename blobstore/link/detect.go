@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -20,7 +21,7 @@ const (
 	trialRateMin = 7 << 20
 
 	// A trial costs a free link about half a latency of its throughput. The first waits for so many latencies of load,
-	// but no longer than trialPauseMin.
+	// but no longer than trialPauseMin. It does not wait if the load itself suggests a queue.
 	trialAfterLatencies = 8
 	// The time under load after a trial that found no queue doubles between these bounds.
 	trialPauseMin, trialPauseMax = 15 * time.Second, 2 * time.Minute
@@ -41,6 +42,7 @@ type detector struct {
 	pause   time.Duration // the least slowFor of the next trial
 	trial   *trial        // nil unless one runs
 	passed  bool          // the last trial found a queue
+	queued  time.Duration // the latency of the load before that trial
 	stalled bool          // the last transfers took very long, and few bytes moved meanwhile
 }
 
@@ -63,22 +65,30 @@ func (o observation) resembles(size int64) bool { return size >= o.size*2/3 }
 type trial struct {
 	before      observation
 	deadline    time.Time
-	started     bool // a transfer has begun under the lower load
-	quick, slow int  // how many of those have ended
+	running     int // the transfers in flight that have begun under the lower load
+	quick, slow int // how many of those have ended
 }
 
+// awaitNext allows the time for the link to drain, and for smaller transfers that come first.
+func (t *trial) awaitNext(now time.Time) { t.deadline = now.Add(2 * t.before.latency) }
+
 // quickLatency is the latency up to which a transfer of the trial shows a queue.
-func (t *trial) quickLatency() time.Duration { return t.before.latency / 2 }
+func (t *trial) quickLatency() time.Duration {
+	if t.before.load < trialShare*t.before.size { // even one transfer is more than the trial's share, so it gains less
+		return t.before.latency * 3 / 5
+	}
+	return t.before.latency / 2
+}
 
 // begin reports whether a transfer counts for the trial. inFlight is without it.
 func (t *trial) begin(now time.Time, size, inFlight int64) bool {
 	if !t.before.resembles(size) || inFlight > t.before.load/trialShare {
 		return false
 	}
-	if !t.started {
-		t.started = true
+	if t.running == 0 {
 		t.deadline = now.Add(t.quickLatency())
 	}
+	t.running++
 	return true
 }
 
@@ -113,15 +123,38 @@ func (d *detector) observe(now time.Time, s sample, o observation) (capacity flo
 		return 0
 	}
 	d.slowFor += time.Duration(float64(o.latency) * float64(o.size) / float64(o.load))
-	wait := max(d.pause, min(trialAfterLatencies*typical.latency, trialPauseMin))
-	if d.passed {
-		wait = typical.latency // until the queue is back
-	}
-	divisible := typical.load > 2*typical.size
-	if d.slowFor > wait && divisible && len(d.recent) == recentMax {
-		d.trial = &trial{before: typical, deadline: now.Add(2 * typical.latency)} // the time to drain
+	if divisible := typical.load > 2*typical.size; divisible && d.trialIsDue(typical) {
+		d.trial = &trial{before: typical}
+		d.trial.awaitNext(now)
 	}
 	return 0
+}
+
+func (d *detector) trialIsDue(typical observation) bool {
+	switch {
+	case d.passed:
+		queueIsBack := typical.latency >= d.queued || len(d.recent) == recentMax
+		return queueIsBack && d.slowFor > typical.latency
+	case d.pause == 0 && d.suggestsQueue(typical):
+		return true
+	}
+	wait := max(d.pause, min(trialAfterLatencies*typical.latency, trialPauseMin))
+	return d.slowFor > wait && len(d.recent) == recentMax
+}
+
+// suggestsQueue reports whether a transfer was overloaded, while another was much faster under a lighter load, as at
+// the end of a burst. That is no proof, because a store that slows down also makes the load grow.
+func (d *detector) suggestsQueue(typical observation) bool {
+	similar := slices.DeleteFunc(slices.Clone(d.recent), func(o observation) bool { return !typical.resembles(o.size) })
+	slowest := slices.MaxFunc(similar, func(a, b observation) int { return cmp.Compare(a.latency, b.latency) })
+	if slowest.latency <= overloadLatency {
+		return false
+	}
+	return slices.ContainsFunc(similar, func(o observation) bool {
+		lighter := o.load <= slowest.load*2/3
+		faster := rateOf(o.size, o.latency) >= 1.5*rateOf(slowest.size, slowest.latency)
+		return lighter && faster
+	})
 }
 
 // typical returns the median of the recent transfers that have most of the bytes, and how many those are.
@@ -157,12 +190,16 @@ func medianOf[T ~int64](values []T) T {
 
 func (d *detector) observeTrial(now time.Time, o observation) (capacity float64) {
 	t := d.trial
+	t.running--
 	if !t.before.resembles(o.size) { // it was smaller than expected
 		return 0
 	}
 	if o.latency <= t.quickLatency() {
 		t.quick++
 		t.deadline = now.Add(t.quickLatency())
+		if t.running == 0 {
+			t.awaitNext(now)
+		}
 	} else {
 		t.slow++
 	}
@@ -188,6 +225,7 @@ func (d *detector) restart(now time.Time) {
 }
 
 func (d *detector) endTrial(now time.Time, passed bool) {
+	d.queued = d.trial.before.latency
 	d.trial = nil
 	d.passed = passed
 	d.restart(now)

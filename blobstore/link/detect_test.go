@@ -130,6 +130,60 @@ func TestOverloadedLinkNeedsFewerTrials(t *testing.T) {
 	require.EqualValues(t, 4*mib, slow.capacity)
 }
 
+func TestBurstThatSuggestsAQueueGetsATrialAtOnce(t *testing.T) {
+	full := observation{size: 8 * mib, load: 30 * mib, latency: 3 * time.Second, moving: 3 * time.Second}
+	for name, c := range map[string]struct {
+		last  observation
+		trial bool
+	}{
+		"a full link":      {observation{size: 8 * mib, load: 15 * mib, latency: 1500 * ms}, true},
+		"slow connections": {observation{size: 8 * mib, load: 15 * mib, latency: 3 * time.Second}, false},
+		"a smaller one":    {observation{size: 6 * mib, load: 15 * mib, latency: 2250 * ms}, false},
+		"a lucky one":      {observation{size: 8 * mib, load: 30 * mib, latency: 1500 * ms}, false},
+	} {
+		r := newDetectorRig()
+		burst := func() {
+			for _, o := range []observation{full, full, full, c.last} {
+				require.Zero(t, r.observe(r.now, sample{began: r.now}, o), name)
+			}
+		}
+		burst()
+		require.Equal(t, c.trial, r.trial != nil, name)
+		if c.trial {
+			r.try(t, full.latency)
+			burst()
+			require.Nil(t, r.trial, "a trial has found no queue, so the next one waits")
+		}
+	}
+}
+
+// A trial cannot go below one transfer, which here is a third of the load.
+func TestTrialsFindTheQueueOfAFewLargeTransfers(t *testing.T) {
+	few := observation{size: 8 * mib, load: 24 * mib, latency: 2400 * ms, moving: 2400 * ms}
+	const alone = 1250 * ms
+	r := newDetectorRig()
+	r.load(few, time.Minute)
+	r.try(t, alone)
+	require.Less(t, r.load(few, time.Minute), 3*few.latency, "it only waits until the queue is back")
+	r.try(t, alone)
+	require.EqualValues(t, 10*mib, r.capacity)
+}
+
+// Smaller transfers may be admitted between those that count.
+func TestTrialTimesEachTransferFromItsOwnStart(t *testing.T) {
+	r := newDetectorRig()
+	r.load(queueing, time.Minute)
+	trial := r.trial
+	for range 2 {
+		require.True(t, trial.begin(r.now, mib, 0))
+		require.Equal(t, r.now.Add(500*ms), trial.deadline)
+		r.now = r.now.Add(400 * ms)
+		r.endInTrial(mib, 400*ms)
+		require.Equal(t, r.now.Add(2*time.Second), trial.deadline)
+		r.now = r.now.Add(time.Second)
+	}
+}
+
 func TestStallIsABottleneckOnlyIfItRepeats(t *testing.T) {
 	stalled := observation{size: mib, load: 16 * mib, latency: 4 * time.Second}
 	r := newDetectorRig()
