@@ -102,6 +102,7 @@ type sample struct {
 	carried  time.Time // when a link that is backed up will have carried it; zero: not known
 	probe    *probe    // set if it has the link to itself
 	trial    *trial    // set if it counts for one
+	yields   bool      // it is oversized background work
 
 	byteSeconds float64 // the estimate's, when it began
 }
@@ -163,6 +164,8 @@ func (e *estimate) end(now time.Time, s sample, delivered int64, p progress) {
 		e.addToRound(now, took, delivered)
 	case s.began.Before(e.limitedAt):
 		e.beginRound() // its size and its latency are those of the load without a limit
+	case s.yields:
+		e.beginRound() // a limit that suited it would keep clients waiting for seconds
 	case e.probe != nil && delivered < e.probe.size/2:
 		e.probe.noteSmaller(now, s, delivered)
 	case e.probe != nil:

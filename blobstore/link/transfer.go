@@ -12,7 +12,6 @@ type Transfer struct {
 	l            *Limit
 	sample       sample
 	repeat       bool
-	background   bool
 	ahead        int64 // Limit.ended once the transfers that were in flight before this one have ended
 	moved        atomic.Int64
 	movedBefore  int64         // Limit.moved at its start
@@ -73,7 +72,8 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := &Transfer{l: l, repeat: r.Repeat, background: r.Background, sample: l.estimate.begin(time.Now(), bytes)}
+	t := &Transfer{l: l, repeat: r.Repeat, sample: l.estimate.begin(time.Now(), bytes)}
+	t.sample.yields = r.Background && l.estimate.oversized(bytes)
 	t.ahead = l.ended + l.estimate.inFlight - bytes
 	t.movedBefore = l.moved.Load()
 	t.movingBefore = l.movingFor.Load()
@@ -241,7 +241,7 @@ func (t *Transfer) End(delivered int64) {
 	if t.overloaded {
 		l.overloadedBytes -= t.sample.expected
 	}
-	if t.background && l.estimate.oversized(delivered) {
+	if t.sample.yields && delivered > 0 {
 		l.restUntil = time.Now().Add(time.Since(t.sample.began))
 	}
 	fullBefore := l.estimate.fullTime

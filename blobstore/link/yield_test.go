@@ -58,3 +58,23 @@ func TestOversizedBackgroundTransfersRest(t *testing.T) {
 		second.admitted(t).End(0)
 	})
 }
+
+func TestProbeDoesNotTimeAnOversizedBackgroundTransfer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		up := limitedLink(mib).Up
+		change(up, func(e *estimate) {
+			e.rate = 8 * mib
+			e.size = mib / 4
+			e.beginProbe(time.Now(), targetInitial)
+		})
+		carry := func(r Request, took time.Duration) {
+			transfer := start(t.Context(), up, r).admitted(t)
+			time.Sleep(took)
+			transfer.End(r.Bytes)
+		}
+		carry(Request{Bytes: 8 * mib, Background: true}, time.Second)
+		carry(Request{Bytes: mib / 4}, 50*ms)
+		require.Equal(t, 50*ms, up.estimate.unloaded)
+		require.Less(t, up.Bytes(), int64(2*mib))
+	})
+}
