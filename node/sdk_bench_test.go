@@ -3,6 +3,7 @@ package node_test
 import (
 	"cmp"
 	"encoding/pem"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -53,7 +54,7 @@ func slowS3(withTLS bool, params string) func(testing.TB, uint64) string {
 	}
 }
 
-// delayedS3 holds each response back until the model's time for the request has passed.
+// delayedS3 makes each request take the model's time. As in the model, an object appears only at the end of that.
 type delayedS3 struct {
 	http.Handler
 	mu  sync.Mutex
@@ -62,25 +63,53 @@ type delayedS3 struct {
 
 func (s *delayedS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	profile := cloudmodel.S3()
+	isPut := r.Method == http.MethodPut
 	latency := profile.Read
-	if r.Method == http.MethodPut {
+	if isPut {
 		latency = profile.Create
 	}
 	s.mu.Lock()
-	due := time.Now().Add(latency.Draw(s.rnd))
+	d := delay{due: time.Now().Add(latency.Draw(s.rnd)), rate: profile.BytesPerSecond}
 	s.mu.Unlock()
-	s.Handler.ServeHTTP(&delayedResponse{ResponseWriter: w, due: due, received: max(r.ContentLength, 0), rate: profile.BytesPerSecond}, r)
+	if isPut {
+		r.Body = &delayedBody{ReadCloser: r.Body, delay: d, size: r.ContentLength}
+	} else {
+		w = &delayedResponse{ResponseWriter: w, delay: d}
+	}
+	s.Handler.ServeHTTP(w, r)
+}
+
+type delay struct {
+	due  time.Time // without the transfer
+	rate int64
+}
+
+func (d delay) wait(bytes int64) {
+	transfer := time.Duration(bytes) * time.Second / time.Duration(d.rate)
+	time.Sleep(time.Until(d.due.Add(transfer)))
+}
+
+type delayedBody struct {
+	io.ReadCloser
+	delay
+	size int64
+}
+
+func (b *delayedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		b.wait(b.size)
+	}
+	return n, err
 }
 
 type delayedResponse struct {
 	http.ResponseWriter
-	due            time.Time // without the transfer
-	received, rate int64
+	delay
 }
 
 func (w *delayedResponse) WriteHeader(status int) {
-	sent, _ := strconv.ParseInt(w.Header().Get("Content-Length"), 10, 64) // 0 if there is none
-	transfer := time.Duration(w.received+sent) * time.Second / time.Duration(w.rate)
-	time.Sleep(time.Until(w.due.Add(transfer)))
+	size, _ := strconv.ParseInt(w.Header().Get("Content-Length"), 10, 64) // 0 if there is none
+	w.wait(size)
 	w.ResponseWriter.WriteHeader(status)
 }

@@ -127,13 +127,10 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 		fail(w, http.StatusBadRequest, "BadDigest")
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, ok := s.objects[name]; ok && r.Header.Get("If-None-Match") == "*" {
+	if !s.store(name, body, r.Header.Get("If-None-Match") == "*") {
 		fail(w, http.StatusPreconditionFailed, "PreconditionFailed")
 		return
 	}
-	s.objects[name] = object{body, time.Now().UTC()}
 	for header := range checksums {
 		if sent := r.Header.Get(header); sent != "" {
 			w.Header().Set(header, sent)
@@ -142,6 +139,18 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 	w.Header().Set("ETag", `"stored"`)
 	w.Header().Set("Content-Length", "0") // also where a test calls the handler without a server
 	w.WriteHeader(http.StatusOK)
+}
+
+// store reports whether it has stored the object. No response is written under the lock, because a benchmark that
+// delays one would then delay all others.
+func (s *Server) store(name string, body []byte, onlyIfAbsent bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, exists := s.objects[name]; exists && onlyIfAbsent {
+		return false
+	}
+	s.objects[name] = object{body, time.Now().UTC()}
+	return true
 }
 
 // growMax bounds the memory that a request gets before its bytes have come.
