@@ -1,6 +1,9 @@
 package rpc
 
 import (
+	"slices"
+	"sync"
+
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -25,7 +28,22 @@ type PrefixFrame struct {
 	// Page is that of a received frame. Its entries share memory with each other, and with nothing else.
 	Page api.PrefixPage
 
-	out []byte
+	entries *[]api.Match // of all runs of Page
+	out     []byte
+}
+
+// entryLists holds the lists of received frames. For small entries, they are larger than the frames.
+var entryLists = sync.Pool{New: func() any { return new([]api.Match) }}
+
+// Free lets another frame reuse the lists of Page.Runs. The entries' data and headers stay valid. f may be nil.
+func (f *PrefixFrame) Free() {
+	if f == nil || f.entries == nil {
+		return
+	}
+	clear(*f.entries)
+	*f.entries = (*f.entries)[:0]
+	entryLists.Put(f.entries)
+	f.entries = nil
 }
 
 // NewPrefixFrame makes a frame of a copy of a page. Without valueHeaders, it leaves out the header that describes a
@@ -85,13 +103,14 @@ func appendRun(b []byte, run api.PrefixRun, valueHeaders bool) []byte {
 func (f *PrefixFrame) unmarshal(data mem.BufferSlice) error {
 	var runs []api.PrefixRun
 	var others []byte
+	f.entries = entryLists.Get().(*[]api.Match)
 	in := fieldReader{message: data.Materialize()}
 	for in.next() {
 		if !in.isBytes(fieldPrefixRuns) {
 			others = append(others, in.whole()...)
 			continue
 		}
-		run, err := parseRun(in.bytes())
+		run, err := f.parseRun(in.bytes())
 		if err != nil {
 			return err
 		}
@@ -110,24 +129,26 @@ func (f *PrefixFrame) unmarshal(data mem.BufferSlice) error {
 }
 
 // parseRun returns entries that point into b.
-func parseRun(b []byte) (run api.PrefixRun, _ error) {
-	run.Entries = make([]api.Match, countFields(b, fieldRunEntries))
-	unfilled := run.Entries
+func (f *PrefixFrame) parseRun(b []byte) (run api.PrefixRun, _ error) {
+	all := *f.entries
+	first := len(all)
 	var entries entryParser
 	in := fieldReader{message: b}
 	for in.next() {
 		switch {
 		case in.isBytes(fieldRunEntries):
-			if err := entries.parse(&unfilled[0], in.bytes()); err != nil {
+			all = append(all, api.Match{})
+			if err := entries.parse(&all[len(all)-1], in.bytes()); err != nil {
 				return run, err
 			}
-			unfilled = unfilled[1:]
 		case in.isBytes(fieldRunLog):
 			run.Name = string(in.bytes())
 		case in.isNumber(fieldRunLogID):
 			run.Log = fragment.LogID(in.number)
 		}
 	}
+	*f.entries = all
+	run.Entries = slices.Clip(all[first:])
 	return run, in.err
 }
 

@@ -59,6 +59,24 @@ func TestPrefixFrameRoundTrip(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
+func TestFreedPrefixFrameLeavesNothingToTheNext(t *testing.T) {
+	first, second := pageOfEntries(3), pageOfEntries(5)
+	second.Runs[0].Entries[0] = api.Match{LSN: 1}
+	var frame PrefixFrame
+	require.NoError(t, Codec{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encodePage(t, first))}, &frame))
+	kept := frame.Page.Runs[0].Entries[0]
+	frame.Free()
+	frame.Free()
+
+	got, err := decodePage(encodePage(t, second))
+	require.NoError(t, err)
+	other, err := decodePage(encodePage(t, first))
+	require.NoError(t, err)
+	require.Equal(t, second, got)
+	require.Equal(t, first, other)
+	require.Equal(t, first.Runs[0].Entries[0], kept)
+}
+
 func TestPrefixFrameKnowsAllFields(t *testing.T) {
 	for m, want := range map[proto.Message]int{&logv1.PrefixEntries{}: 3, &logv1.Entry{}: 5, &logv1.Header{}: 3} {
 		message := m.ProtoReflect().Descriptor()

@@ -115,14 +115,3 @@ func (r *fieldReader) isBytes(field protowire.Number) bool {
 func (r *fieldReader) isNumber(field protowire.Number) bool {
 	return r.tag == protowire.EncodeTag(field, protowire.VarintType)
 }
-
-// countFields returns how often a message has a field of bytes, up to its first error.
-func countFields(message []byte, field protowire.Number) (count int) {
-	in := fieldReader{message: message}
-	for in.next() {
-		if in.isBytes(field) {
-			count++
-		}
-	}
-	return count
-}

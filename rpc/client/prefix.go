@@ -21,6 +21,7 @@ type prefixStream struct {
 	pool     *pool
 	r        api.PrefixRequest           // From is a position once a node has answered, so a resumption never takes a new tail
 	call     *pagedCall[rpc.PrefixFrame] // nil: it has ended
+	last     *rpc.PrefixFrame            // that of the page which the caller has
 	outage   outage
 	caughtUp bool // a page has said so; each call says it again
 	closed   bool
@@ -82,6 +83,7 @@ func (st *prefixStream) Position() string { return st.r.From }
 
 // Next implements api.PrefixStream.
 func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
+	st.last.Free()
 	st.outage.renewDeadline()
 	for {
 		switch {
@@ -97,6 +99,7 @@ func (st *prefixStream) Next(ctx context.Context) (api.PrefixPage, error) {
 		select {
 		case m, ok := <-st.call.responses:
 			if ok {
+				st.last = m
 				return st.take(m.Page)
 			}
 			if again, err := st.callEnded(); !again {

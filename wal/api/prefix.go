@@ -51,6 +51,7 @@ type PrefixStream interface {
 	// Next returns the next page. Errors: io.EOF after the page with CaughtUp, unless the stream follows; *PrefixLossError and
 	// *PrefixTrimError (the next call goes on after those entries); ErrUnavailable (the next call tries again); ErrClosed; the
 	// context's, after which the stream stays usable; any other of Stream.Next, such as that of a missing key.
+	// The next call may reuse the lists of the page's Runs, but not the entries' data or headers.
 	Next(ctx context.Context) (PrefixPage, error)
 	// Position is that of the last page, *PrefixLossError or *PrefixTrimError. Before the first, it is where the stream starts.
 	Position() string
