@@ -42,15 +42,18 @@ func IsOtherHistory(err error) bool {
 
 // Ending returns the mark as the ending of an LSN or offset in a text, such as h6a1b2c3. If the mark is of another
 // position than at, the ending names that: h6a1b2c3n25. Users store it, so every later release must parse it.
-func (m HistoryMark) Ending(at fragment.LSN) string {
+func (m HistoryMark) Ending(at fragment.LSN) string { return string(m.AppendEnding(nil, at)) }
+
+// AppendEnding adds Ending to b.
+func (m HistoryMark) AppendEnding(b []byte, at fragment.LSN) []byte {
 	if m.Chain == 0 {
-		return ""
+		return b
 	}
-	ending := "h" + strconv.FormatUint(m.Chain, 16)
+	b = strconv.AppendUint(append(b, 'h'), m.Chain, 16)
 	if m.Next != at {
-		ending += "n" + strconv.FormatUint(uint64(m.Next), 10)
+		b = strconv.AppendUint(append(b, 'n'), uint64(m.Next), 10)
 	}
-	return ending
+	return b
 }
 
 // String returns the mark as a text of its own, which is empty for the zero HistoryMark.

@@ -41,9 +41,12 @@ func (e *entriesRead) beginLine() {
 
 // endLine adds what follows the line of an entry.
 func (e *entriesRead) endLine(lsn fragment.LSN) {
-	if e.events {
-		e.lines.WriteString("id:" + e.warner.offset(e.st, lsn+1) + "\n\n")
+	if !e.events {
+		return
 	}
+	id := append(e.lines.AvailableBuffer(), "id:"...)
+	id = e.warner.appendOffset(id, &e.st, lsn+1, e.life)
+	e.lines.Write(append(id, "\n\n"...))
 }
 
 // positionEvent returns an event that has no entry. mark ends its id.

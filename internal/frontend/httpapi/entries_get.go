@@ -30,6 +30,7 @@ func (st stream) setLife(h http.Header) {
 type entriesRead struct {
 	s      *Server
 	st     stream
+	life   string // of st, for the ids of events
 	state  streams.Result
 	scan   *filter.Scan
 	memory api.ReadMemory // of scan; each fill sets its own gate
@@ -220,6 +221,7 @@ func (e *entriesRead) open(ctx context.Context, r *http.Request, st stream, q en
 		read.To = min(cmp.Or(q.to, end), end)
 	}
 	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
+	e.life = st.life().String()
 	e.warner = q.warner
 	e.backlogEnd = e.state.Tail
 	if q.warner.strict { // acknowledged entries may lie behind an open transaction

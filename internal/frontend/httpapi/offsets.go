@@ -24,15 +24,18 @@ const (
 
 // Offset returns the offset in front of an LSN, without a life. It is the number of LSNs before
 // it, in two groups of decimal digits, which is the form that the protocol's other servers use.
-func Offset(next fragment.LSN) string {
+func Offset(next fragment.LSN) string { return string(appendDigits(nil, next)) }
+
+func appendDigits(b []byte, next fragment.LSN) []byte {
 	n := uint64(next - 1)
-	text := []byte("0000000000000000_0000000000000000")
+	b = append(b, "0000000000000000_0000000000000000"...)
+	text := b[len(b)-offsetBytes:]
 	for i := len(text) - 1; n > 0; i-- {
 		if i != offsetDigits {
 			text[i], n = '0'+byte(n%10), n/10
 		}
 	}
-	return string(text)
+	return b
 }
 
 // position is an offset that a client has sent.
@@ -101,10 +104,17 @@ func (st stream) life() life { return life{log: st.lifeOf(st.ID), incarnation: s
 
 // offset returns the offset in front of an LSN. The life comes last, so that offsets sort by position.
 func (st stream) offset(next fragment.LSN) string {
-	return Offset(next) + "_" + st.life().String() + st.historyAt(next).Ending(next)
+	return string(st.appendOffset(nil, next, st.life().String()))
 }
 
-func (st stream) historyAt(next fragment.LSN) api.HistoryMark {
+// appendOffset adds an offset to b. life is that of the stream, which a caller with many offsets formats once.
+func (st *stream) appendOffset(b []byte, next fragment.LSN, life string) []byte {
+	b = append(appendDigits(b, next), '_')
+	b = append(b, life...)
+	return st.historyAt(next).AppendEnding(b, next)
+}
+
+func (st *stream) historyAt(next fragment.LSN) api.HistoryMark {
 	if st.HistoryAt == nil {
 		return api.HistoryMark{}
 	}

@@ -103,5 +103,10 @@ func (w *warner) controlFields(held bool, state streams.Result) (fields string) 
 // offset is stream.offset for this read. While a read from the start is in the cleaned part, its
 // offsets say which tombstones it needs. Otherwise each further page would look like a late reader.
 func (w *warner) offset(st stream, next fragment.LSN) string {
-	return st.offset(next) + w.deletions.Ending(next)
+	return string(w.appendOffset(nil, &st, next, st.life().String()))
+}
+
+// appendOffset adds an offset to b, like stream.appendOffset.
+func (w *warner) appendOffset(b []byte, st *stream, next fragment.LSN, life string) []byte {
+	return append(st.appendOffset(b, next, life), w.deletions.Ending(next)...)
 }
