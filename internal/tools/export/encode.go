@@ -28,6 +28,9 @@ const (
 	// valueOverhead is at least what a value takes beside its bytes: its levels, and its length
 	// or its fixed size.
 	valueOverhead = 10
+	// batchBytes is how much of consecutive rows the library gets at a time. Row by row, its calls would take most of
+	// the time of small entries.
+	batchBytes = 16 << 10
 )
 
 // fastSnappy uses a faster encoder than the library's codec. Compression limits an export's speed.
@@ -73,7 +76,8 @@ type encoder struct {
 
 	// The row that prepare made.
 	row        [][]parquet.Value // by leaf column
-	rowBytes   int64             // at least what it adds to a file
+	rowLSN     wpd.LSN
+	rowBytes   int64 // at least what it adds to a file
 	rowNotJSON bool
 	rowMisfits []int // indexes of columns
 	rowInexact []int // likewise
@@ -85,6 +89,11 @@ type encoder struct {
 	raw    int64                       // its size before compression
 	counts Counts                      // without Values
 	tally  *tally
+
+	// The last rows of the open file, which writer does not have yet. They share memory with their entries.
+	batch      [][]parquet.Value // by leaf column
+	batchBytes int64
+	batchNext  wpd.LSN
 
 	previous bytes.Buffer // holds the last file, which may be uploading
 }
@@ -102,7 +111,11 @@ func newEncoder(l *layout, columns []Column) *encoder {
 			options = append(options, parquet.SkipPageBounds(path...))
 		}
 	}
-	return &encoder{layout: l, columns: columns, fields: newFields(columns), options: options, row: make([][]parquet.Value, l.leaves+len(columns))}
+	leaves := l.leaves + len(columns)
+	return &encoder{
+		layout: l, columns: columns, fields: newFields(columns), options: options,
+		row: make([][]parquet.Value, leaves), batch: make([][]parquet.Value, leaves),
+	}
 }
 
 // prepare turns an entry into the next row.
@@ -111,6 +124,7 @@ func (e *encoder) prepare(entry wpd.Entry) {
 		e.row[i] = e.row[i][:0]
 	}
 	e.rowBytes, e.rowMisfits, e.rowInexact = 0, e.rowMisfits[:0], e.rowInexact[:0]
+	e.rowLSN = entry.LSN
 	hasData := e.layout.putRow(e, entry)
 	e.rowNotJSON = len(e.columns) > 0 && !e.fields.extract(entry.Data) && hasData
 	room := typedBytesMax
@@ -131,7 +145,10 @@ func (e *encoder) prepare(entry wpd.Entry) {
 }
 
 func (e *encoder) put(column int, v parquet.Value, repetition, definition int) {
-	e.row[column] = append(e.row[column], v.Level(repetition, definition, column))
+	if repetition != 0 || definition != 0 { // the call is slow, and a column's writer needs no index
+		v = v.Level(repetition, definition, column)
+	}
+	e.row[column] = append(e.row[column], v)
 	e.rowBytes += valueOverhead + int64(variableBytes(v))
 }
 
@@ -145,7 +162,7 @@ func variableBytes(v parquet.Value) int {
 // fits reports whether the open file stays within limit bytes with the prepared row.
 func (e *encoder) fits(limit int64) bool {
 	if e.size+e.rowBytes > limit {
-		e.size = e.writer.Size() // compression has made room meanwhile
+		e.size = e.writer.Size() + e.batchBytes // compression has made room meanwhile
 	}
 	return e.size+e.rowBytes <= limit && e.raw+e.rowBytes <= rawBytesMax
 }
@@ -159,10 +176,8 @@ func (e *encoder) write() error {
 		e.writer, e.size, e.raw, e.counts = parquet.NewGenericWriter[any](&e.out, e.options...), 0, 0, Counts{}
 		e.tally = newTally(1)
 	}
-	for i, column := range e.writer.ColumnWriters() {
-		if _, err := column.WriteRowValues(e.row[i]); err != nil {
-			return err
-		}
+	if err := e.addToBatch(); err != nil {
+		return err
 	}
 	e.size += e.rowBytes
 	e.raw += e.rowBytes
@@ -185,12 +200,50 @@ func (e *encoder) write() error {
 	return nil
 }
 
+// addToBatch adds the prepared row. A batch ends at a gap, because entries far apart would each pin the memory of a read.
+func (e *encoder) addToBatch() error {
+	for i, values := range e.row {
+		e.batch[i] = append(e.batch[i], values...)
+	}
+	e.batchBytes += e.rowBytes
+	consecutive := e.rowLSN == e.batchNext
+	e.batchNext = e.rowLSN + 1
+	if consecutive && e.batchBytes < batchBytes {
+		return nil
+	}
+	return e.writeBatch()
+}
+
+func (e *encoder) writeBatch() error {
+	defer e.dropBatch()
+	for i, column := range e.writer.ColumnWriters() {
+		if _, err := column.WriteRowValues(e.batch[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *encoder) dropBatch() {
+	for i := range e.batch {
+		clear(e.batch[i])
+		e.batch[i] = e.batch[i][:0]
+	}
+	e.batchBytes = 0
+}
+
 // discard drops the open file, if there is one.
-func (e *encoder) discard() { e.writer = nil }
+func (e *encoder) discard() {
+	e.dropBatch()
+	e.writer = nil
+}
 
 // finish closes the open file. Its bytes are valid until the next finish.
 func (e *encoder) finish() ([]byte, Counts, error) {
 	defer e.discard()
+	if err := e.writeBatch(); err != nil {
+		return nil, Counts{}, err
+	}
 	if err := e.writer.Close(); err != nil {
 		return nil, Counts{}, err
 	}
