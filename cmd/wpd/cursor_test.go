@@ -2,13 +2,44 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/rpc"
 )
+
+func TestCursorListHasAllPages(t *testing.T) {
+	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {
+		client := w.Client()
+		var sets errgroup.Group
+		sets.SetLimit(100)
+		counts := map[string]int{"none": 0, "one-page": rpc.PageMax, "two-pages": rpc.PageMax + 1}
+		for name, count := range counts {
+			log, err := client.Create(t.Context(), name, wpd.LogConfig{})
+			require.NoError(t, err)
+			for i := range count {
+				sets.Go(func() error {
+					_, err := log.SetCursor(t.Context(), fmt.Sprint("c", i), wpd.Earliest)
+					return err
+				})
+			}
+		}
+		require.NoError(t, sets.Wait())
+
+		all := w.OK("cursor", "list")
+		for name, count := range counts {
+			require.Equal(t, count, strings.Count(all, name), name)
+			require.Equal(t, count, strings.Count(w.OK("cursor", "list", name), name), name)
+		}
+	})
+}
 
 func TestCursorCommands(t *testing.T) {
 	clitest.OnServer(t, func(t *testing.T, w *clitest.World) {

@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/rpc"
 )
 
 // NewCursorCommand returns wpd cursor.
@@ -106,23 +107,28 @@ const cursorListsAtOnce = 32
 
 // listCursors returns the cursors of the given log or, without one, of all that can be read.
 // Logs that are unavailable do not keep it from the others: missing has an error for each.
-func listCursors(ctx context.Context, c *wpd.Client, logs []string) (all []cursorJSON, missing []error, err error) {
-	if len(logs) > 0 {
-		all, err = cursorsOf(ctx, c, logs[0])
+func listCursors(ctx context.Context, c *wpd.Client, names []string) (all []cursorJSON, missing []error, err error) {
+	if len(names) > 0 {
+		log, err := lookup.Log(ctx, c, names[0])
+		if err != nil {
+			return nil, nil, err
+		}
+		all, err = cursorsOf(ctx, c, log.ID(), names[0])
 		return all, nil, err
 	}
+	var logs []wpd.LogInfo
 	for info, err := range c.KnownLogs(ctx, "") {
 		if err != nil {
 			return nil, nil, err
 		}
-		logs = append(logs, info.Name)
+		logs = append(logs, info)
 	}
 	lists, errs := make([][]cursorJSON, len(logs)), make([]error, len(logs))
 	var g errgroup.Group
 	g.SetLimit(cursorListsAtOnce)
-	for i, name := range logs {
+	for i := range logs {
 		g.Go(func() error {
-			lists[i], errs[i] = cursorsOf(ctx, c, name)
+			lists[i], errs[i] = cursorsOf(ctx, c, logs[i].ID, logs[i].Name)
 			return nil
 		})
 	}
@@ -132,9 +138,10 @@ func listCursors(ctx context.Context, c *wpd.Client, logs []string) (all []curso
 		switch {
 		case err == nil:
 			all = append(all, lists[i]...)
-		case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated):
+		case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrDeleted):
+		case errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated):
 		case errors.Is(err, wpd.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-			missing = append(missing, fmt.Errorf("log %s: %w", logs[i], err))
+			missing = append(missing, fmt.Errorf("log %s: %w", logs[i].Name, err))
 		default:
 			return nil, nil, err
 		}
@@ -142,19 +149,21 @@ func listCursors(ctx context.Context, c *wpd.Client, logs []string) (all []curso
 	return all, missing, nil
 }
 
-func cursorsOf(ctx context.Context, c *wpd.Client, name string) ([]cursorJSON, error) {
-	log, err := lookup.Log(ctx, c, name)
-	if err != nil {
-		return nil, err
-	}
+// cursorsOf makes one call for most logs. A handle of the log would make up to three.
+func cursorsOf(ctx context.Context, c *wpd.Client, log wpd.LogID, name string) ([]cursorJSON, error) {
 	all := []cursorJSON{}
-	for cursor, err := range log.Cursors(ctx) {
+	for after := ""; ; after = all[len(all)-1].Name {
+		page, err := c.Service().Cursors(ctx, log, after, rpc.PageMax)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, makeCursorJSON(name, cursor))
+		for _, cursor := range page {
+			all = append(all, makeCursorJSON(name, cursor))
+		}
+		if len(page) < rpc.PageMax {
+			return all, nil
+		}
 	}
-	return all, nil
 }
 
 func printCursors(w io.Writer, ink output.Ink, all []cursorJSON) error {
