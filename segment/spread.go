@@ -33,6 +33,7 @@ type burstEstimate struct {
 	unacked int       // bytes that have arrived and are not acknowledged
 	peak    int       // the most bytes that were unacknowledged or announced, within about burstMemory
 	peakAt  time.Time
+	highest int // the most such bytes since the last pause of burstMemory
 }
 
 // came records the arrival of n bytes, after which their client has announced so many more.
@@ -40,10 +41,19 @@ func (b *burstEstimate) came(now time.Time, n, announced int) {
 	if now.Sub(b.last) >= burstPause {
 		b.arrived = 0
 	}
+	// A large burst begins like a small one, and would fill the window with small fragments. So it counts as being as
+	// large as the one before.
+	if now.Sub(b.last) > burstMemory {
+		b.peak = b.highest
+		b.peakAt = now
+		b.highest = 0
+	}
 	b.last = now
 	b.arrived += n
 	b.unacked += n
-	if waiting := b.unacked + announced; waiting >= b.peak || now.Sub(b.peakAt) > burstMemory {
+	waiting := b.unacked + announced
+	b.highest = max(b.highest, waiting)
+	if waiting >= b.peak || now.Sub(b.peakAt) > burstMemory {
 		b.peak = waiting
 		b.peakAt = now
 	}

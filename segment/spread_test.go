@@ -34,6 +34,7 @@ type spreadLoad struct {
 	logs      int           // that take turns; default 1
 	announces bool          // all that is to come
 	every     time.Duration // between two batches
+	burst     int           // the batches after which it pauses for a minute; 0: it never does
 }
 
 type spreadResult struct {
@@ -74,6 +75,9 @@ func (l spreadLoad) run(t *testing.T, spread bool) (r spreadResult) {
 				_, err := w.Append(single(fragment.LogID(1+i%max(l.logs, 1)), batch, ready, inFlight))
 				require.NoError(t, err)
 				time.Sleep(l.every)
+				if l.burst > 0 && (i+1)%l.burst == 0 {
+					time.Sleep(time.Minute)
+				}
 			}
 			for range l.inFlight {
 				inFlight <- struct{}{}
@@ -115,6 +119,13 @@ func TestBurstIsSpreadOverFreeUploads(t *testing.T) {
 func TestSingleBurstIsSpread(t *testing.T) {
 	_, fragments := spreadLoad{entries: 1000, inFlight: 8, batches: 8, every: copyTime}.compare(t)
 	require.Greater(t, fragments, 2.0)
+}
+
+func TestBurstIsExpectedToBeLikeTheLast(t *testing.T) {
+	_, large := spreadLoad{entries: 1000, inFlight: 64, batches: 640, burst: 64, every: copyTime}.compare(t)
+	require.Less(t, large, 1.3, "only the first begins with small fragments")
+	_, small := spreadLoad{entries: 1000, inFlight: 8, batches: 80, burst: 8, every: copyTime}.compare(t)
+	require.Greater(t, small, 2.0)
 }
 
 // Spreading any of these loads over all uploads would take at least three times the fragments.
