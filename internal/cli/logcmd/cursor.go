@@ -116,19 +116,20 @@ func listCursors(ctx context.Context, c *wpd.Client, names []string) (all []curs
 		all, err = cursorsOf(ctx, c, log.ID(), names[0])
 		return all, nil, err
 	}
-	var logs []wpd.LogInfo
+	var ids []wpd.LogID
 	for info, err := range c.KnownLogs(ctx, "") {
 		if err != nil {
 			return nil, nil, err
 		}
-		logs = append(logs, info)
+		ids = append(ids, info.ID)
+		names = append(names, info.Name)
 	}
-	lists, errs := make([][]cursorJSON, len(logs)), make([]error, len(logs))
+	lists, errs := make([][]cursorJSON, len(ids)), make([]error, len(ids))
 	var g errgroup.Group
 	g.SetLimit(cursorListsAtOnce)
-	for i := range logs {
+	for i, id := range ids {
 		g.Go(func() error {
-			lists[i], errs[i] = cursorsOf(ctx, c, logs[i].ID, logs[i].Name)
+			lists[i], errs[i] = cursorsOf(ctx, c, id, names[i])
 			return nil
 		})
 	}
@@ -141,7 +142,7 @@ func listCursors(ctx context.Context, c *wpd.Client, names []string) (all []curs
 		case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrDeleted):
 		case errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated):
 		case errors.Is(err, wpd.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-			missing = append(missing, fmt.Errorf("log %s: %w", logs[i].Name, err))
+			missing = append(missing, fmt.Errorf("log %s: %w", names[i], err))
 		default:
 			return nil, nil, err
 		}
