@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"strconv"
@@ -159,26 +158,6 @@ func CountHealthy(nodes []*adminv1.Node) (well int, leads bool) {
 		leads = leads || n.GetRole() == "leader"
 	}
 	return well, leads
-}
-
-// FreePorts finds n unused ports in a row. They are below those
-// that systems give to connections, so that a node finds its own again when it is
-// started anew.
-func FreePorts(n int) (first int, err error) {
-	for range 100 {
-		first = 20000 + rand.IntN(12000)
-		free := true
-		for port := first; port < first+n && free; port++ {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-			if free = err == nil; free {
-				_ = l.Close() // it was only to find out
-			}
-		}
-		if free {
-			return first, nil
-		}
-	}
-	return 0, fmt.Errorf("no %d free ports in a row", n)
 }
 
 // TailBuffer keeps the last bytes that are written to it.
