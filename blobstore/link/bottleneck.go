@@ -27,12 +27,11 @@ func (e *estimate) detect(now time.Time, s sample, delivered int64, p progress) 
 }
 
 // foundBottleneck limits both directions. A request and its response cross both, so neither can be measured while the
-// other's queue is long. The other starts as if it were as slow: a faster one outgrows that in a few rounds.
+// other's queue is long.
 func (e *estimate) foundBottleneck(now time.Time, capacity float64) {
 	fitting := max(int64(capacity*targetInitial.Seconds()), limitMin)
-	limit := min(fitting, limitInitial)
-	e.applyLimit(now, capacity, limit)
-	e.other.applyLimit(now, capacity, limit)
+	e.applyLimit(now, capacity, min(fitting, limitInitial))
+	e.other.applyLimit(now, capacity, limitInitial)
 }
 
 func (e *estimate) applyLimit(now time.Time, capacity float64, limit int64) {

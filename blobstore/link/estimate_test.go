@@ -60,7 +60,7 @@ func TestBottleneckLimitsBothDirections(t *testing.T) {
 		e := &newLink().Down.estimate
 		e.foundBottleneck(time.Now(), capacity)
 		require.Equal(t, want, e.allowed())
-		require.Equal(t, want, e.other.allowed())
+		require.EqualValues(t, 8*mib, e.other.allowed())
 
 		e.other.foundBottleneck(time.Now(), 1)
 		require.Equal(t, want, e.allowed(), "a limit is not replaced")

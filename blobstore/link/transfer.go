@@ -35,6 +35,8 @@ type Request struct {
 	// Flow is an id from [Limit.NewFlow]. The transfers of one flow are admitted in order, and together get the share
 	// that a single one would. 0: the transfer has a flow of its own.
 	Flow uint64
+
+	weight int64 // what it counts against the limit
 }
 
 // ErrDivide is returned for a divisible transfer if the link has turned out to be too slow for it while it waited.
@@ -53,10 +55,12 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	}
 	bytes := r.Bytes
 	small := bytes <= SmallBytes
+	r.weight = bytes
 	var err error
 	switch {
 	case small:
 	case r.Background:
+		r.weight = l.backgroundWeight(bytes)
 		err = l.admitAfterRest(ctx, r)
 	default:
 		err = l.admit(ctx, r)
@@ -66,7 +70,7 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	}
 	if err := l.pause.wait(ctx); err != nil {
 		if !small {
-			l.queue.Release(bytes)
+			l.queue.Release(r.weight)
 		}
 		return nil, err
 	}
@@ -79,7 +83,7 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 	t.movingBefore = l.movingFor.Load()
 	t.patience = max(overdueMin, 4*l.estimate.target)
 	if !small {
-		t.held = bytes
+		t.held = r.weight
 		t.overdue = time.AfterFunc(t.patience, t.releaseUnlessQueued)
 	}
 	l.publishLocked()
@@ -87,14 +91,14 @@ func (l *Limit) Begin(ctx context.Context, r Request) (*Transfer, error) {
 }
 
 func (l *Limit) admit(ctx context.Context, r Request) error {
-	if l.queue.TryAcquire(r.Bytes) {
+	if l.queue.TryAcquire(r.weight) {
 		return nil
 	}
 	start := time.Now()
-	err := l.queue.Acquire(ctx, l.flowOf(r), r.Bytes)
+	err := l.queue.Acquire(ctx, l.flowOf(r), r.weight)
 	l.metrics.WaitSeconds.Add(time.Since(start).Seconds())
 	if err == nil && r.Divisible && l.Divides(r.Bytes) {
-		l.queue.Release(r.Bytes)
+		l.queue.Release(r.weight)
 		return ErrDivide
 	}
 	return err

@@ -159,7 +159,7 @@ func TestVerySlowLinkIsFoundFromProgress(t *testing.T) {
 					return
 				}
 				require.EqualValues(t, limitMin, l.Down.Bytes())
-				require.EqualValues(t, limitMin, l.Up.Bytes())
+				require.EqualValues(t, limitInitial, l.Up.Bytes())
 			})
 		})
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A small request never waits in the node, but on a full link it waits behind the bytes in the network. That adds up
-// when a client waits for many such requests in a row. This file has the two cases in which large transfers leave the
+// when a client waits for many such requests in a row. This file has the cases in which large transfers leave the
 // link's queue empty for them.
 
 // expediteMax bounds how long one call of [Link.Expedite] holds other transfers back. A longer task is not a matter of
@@ -53,11 +53,25 @@ func (l *Limit) admitAfterRest(ctx context.Context, r Request) error {
 		if rest <= 0 || !oversized {
 			return nil
 		}
-		l.queue.Release(r.Bytes)
+		l.queue.Release(r.weight)
 		if retry.Sleep(ctx, rest) != nil {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// backgroundWeight returns what a background transfer counts against the limit. Until a probe has measured a direction,
+// its limit is a guess in favour of clients. Background work then gets only what the known rate carries in the target.
+func (l *Limit) backgroundWeight(bytes int64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := &l.estimate
+	if !e.limited() || e.unloaded > 0 {
+		return bytes
+	}
+	known := max(max(e.capacity, e.bestRate)*e.target.Seconds(), limitMin)
+	share := min(float64(bytes)/known, 1)
+	return max(bytes, int64(share*float64(e.limit)))
 }
 
 // oversized reports whether a transfer has more bytes than the whole direction should have in flight.

@@ -78,3 +78,24 @@ func TestProbeDoesNotTimeAnOversizedBackgroundTransfer(t *testing.T) {
 		require.Less(t, up.Bytes(), int64(2*mib))
 	})
 }
+
+func TestBackgroundWorkDoesNotFillAGuessedLimit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := newLink()
+		change(l.Up, func(e *estimate) { e.foundBottleneck(time.Now(), 5*mib) })
+		require.EqualValues(t, limitInitial, l.Down.Bytes())
+		read := Request{Bytes: mib / 2, Background: true}
+		var admitted []*Transfer
+		for range 3 {
+			admitted = append(admitted, start(t.Context(), l.Down, read).admitted(t))
+		}
+		fourth := start(t.Context(), l.Down, read)
+		require.True(t, fourth.waits())
+		for _, transfer := range admitted {
+			transfer.End(0)
+		}
+		fourth.admitted(t).End(0)
+		used, _ := l.Down.queue.Usage()
+		require.Zero(t, used)
+	})
+}
