@@ -178,12 +178,15 @@ func TestWaitingFragmentsOfADeletedLog(t *testing.T) {
 	appends.Wait()
 	awaitFull(t, n, true)
 	deleteAndCollect(t, n, disk)
+	_, err = writer(t, n, "next", wpd.DurabilityBucket).Append(t.Context(), data)
+	require.NoError(t, err)
 
+	// The last fragments may have come too late for that cycle. They are all stored before this append.
+	_, err = n.Client().RunGC(t.Context())
+	require.NoError(t, err)
 	free, err := localdisk.Free(dir)
 	require.NoError(t, err)
 	require.Greater(t, free, uint64(disk/2))
-	_, err = writer(t, n, "next", wpd.DurabilityBucket).Append(t.Context(), data)
-	require.NoError(t, err)
 }
 
 func TestDiskThatAJournalHasFilled(t *testing.T) {
