@@ -80,6 +80,10 @@ func (t *trial) quickLatency() time.Duration {
 	return t.before.latency / 2
 }
 
+// mostlyQuick reports whether a trial that has not passed may just have met the store's tail. A transfer that is
+// still running at the deadline counts as one slow transfer.
+func (t *trial) mostlyQuick() bool { return t.quick > max(t.slow, 1) }
+
 // begin reports whether a transfer counts for the trial. inFlight is without it.
 func (t *trial) begin(now time.Time, size, inFlight int64) bool {
 	if !t.before.resembles(size) || inFlight > t.before.load/trialShare {
@@ -225,11 +229,11 @@ func (d *detector) restart(now time.Time) {
 }
 
 func (d *detector) endTrial(now time.Time, passed bool) {
+	if !passed && !d.trial.mostlyQuick() {
+		d.pause = min(max(2*d.pause, trialPauseMin), trialPauseMax)
+	}
 	d.queued = d.trial.before.latency
 	d.trial = nil
 	d.passed = passed
 	d.restart(now)
-	if !passed {
-		d.pause = min(max(2*d.pause, trialPauseMin), trialPauseMax)
-	}
 }

@@ -94,6 +94,26 @@ func TestTrialsOfASlowStoreBecomeRare(t *testing.T) {
 	require.Zero(t, r.capacity)
 }
 
+func TestTrialThatEndsAtTheStoresTailStartsNoPause(t *testing.T) {
+	endings := map[string]func(*detectorRig){
+		"a slow transfer": func(r *detectorRig) { r.endInTrial(mib, time.Second) },
+		"the deadline":    func(r *detectorRig) { r.endTrial(r.now, false) },
+	}
+	for name, end := range endings {
+		for quick, wantSeconds := range []float64{15, 15, 8} {
+			r := newDetectorRig()
+			r.load(queueing, time.Minute)
+			for range quick {
+				r.endInTrial(mib, 250*ms)
+			}
+			end(r)
+			require.Nil(t, r.trial)
+			require.False(t, r.passed)
+			require.InDelta(t, wantSeconds, r.load(queueing, time.Minute).Seconds(), 0.25, "%s after %d quick ones", name, quick)
+		}
+	}
+}
+
 func TestTrialCountsOnlyComparableTransfers(t *testing.T) {
 	r := newDetectorRig()
 	r.load(queueing, time.Minute)
