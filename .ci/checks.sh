@@ -115,6 +115,7 @@ protobuf_changed() {
 
 check_protobuf() {
   step "protobuf: buf lint, and the generated code is current"
+  need npm nodejs npm
   tool_buf
   tool "google.golang.org/protobuf/cmd/protoc-gen-go@$(go list -m -f '{{.Version}}' google.golang.org/protobuf)"
   tool "google.golang.org/grpc/cmd/protoc-gen-go-grpc@$protoc_gen_go_grpc_version"
@@ -130,6 +131,7 @@ check_protobuf() {
 
 check_compatibility() {
   step "compatibility with the released commits"
+  need npm nodejs npm
   .ci/compat
 }
 

@@ -44,7 +44,11 @@ tool() {
   export PATH="$dir:$PATH"
 }
 
-tool_buf() { tool github.com/bufbuild/buf/cmd/buf@v1.76.0; }
+# tool_buf puts the buf of the TypeScript library's lock file on PATH, which saves two minutes of compiling.
+tool_buf() {
+  install_node_modules clients/typescript
+  export PATH=$node_modules/.bin:$PATH
+}
 
 # tool_prometheus puts promtool and prometheus on PATH. It unpacks Debian's package, because
 # installing it would start a server.
@@ -99,8 +103,8 @@ tool_python() {
   python_env=$conda_env
 }
 
-# link_node_modules DIR gives a copy of an npm project the packages of its lock file, from the cache.
-link_node_modules() {
+# install_node_modules DIR puts the packages of an npm project's lock file into the cache, and sets node_modules to their folder.
+install_node_modules() {
   local packages
   packages=$wpd_cache/node/$(cksum <"$1/package-lock.json" | cut -d ' ' -f 1)
   if [ ! -e "$packages/installed" ]; then
@@ -109,5 +113,11 @@ link_node_modules() {
     (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund >&2)
     touch "$packages/installed"
   fi
-  ln -s "$packages/node_modules" "$1/node_modules"
+  node_modules=$packages/node_modules
+}
+
+# link_node_modules DIR gives a copy of an npm project the packages of its lock file, from the cache.
+link_node_modules() {
+  install_node_modules "$1"
+  ln -s "$node_modules" "$1/node_modules"
 }
