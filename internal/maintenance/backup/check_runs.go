@@ -80,7 +80,7 @@ type runChecker struct {
 	// What was met in a newer run.
 	cuts    map[fragment.Cut]bool
 	objects *objectSet
-	parts   map[string]bool // by the key of the first copy
+	parts   map[string]bool // whether each is intact, by the key of the first copy
 
 	// Of the run that is being walked.
 	onlyNotes bool // the caller checks its objects
@@ -153,29 +153,52 @@ func (c *runChecker) checkCut(ctx context.Context, e fragment.Epoch, cut fragmen
 			return err
 		}
 	}
-	x, root, err := indexstore.ReadRows(ctx, c.view, cut.Index)
+	rows, err := c.checkIndex(ctx, e, cut.Index)
 	if err != nil {
-		if err := c.report(ctx, cut.Index.Key, err); err != nil {
-			return err
-		}
-		x = &fragment.Index{}
-	} else {
-		c.count(int64(cut.Index.Size))
+		return err
 	}
-	for _, part := range root.StateParts() { // ReadRows has read the others
+	return c.checkObjects(ctx, chainmeta.Objects(e, cut, rows))
+}
+
+// checkIndex returns the rows of an index; none if they are lost. It reports a lost part under its own key,
+// because a recheck takes the mark from a root that is intact.
+func (c *runChecker) checkIndex(ctx context.Context, e fragment.Epoch, ref fragment.IndexRef) (*fragment.Index, error) {
+	x, err := indexstore.Open(ctx, c.view, ref)
+	if err != nil {
+		return &fragment.Index{}, c.report(ctx, ref.Key, err)
+	}
+	c.count(int64(ref.Size))
+	if _, err := c.checkParts(ctx, e, x.Root.StateParts()); err != nil {
+		return nil, err
+	}
+	rows, failure := x.ReadRows(ctx, c.view)
+	if failure == nil {
+		return rows, nil
+	}
+	intact, err := c.checkParts(ctx, e, x.Root.Rows)
+	if intact {
+		err = c.report(ctx, ref.Key, failure)
+	}
+	return &fragment.Index{}, err
+}
+
+// checkParts reads the parts that no newer run has, and reports whether all of the parts are intact.
+func (c *runChecker) checkParts(ctx context.Context, e fragment.Epoch, parts []indexstore.Part) (bool, error) {
+	allIntact := true
+	for _, part := range parts {
 		key := part.ID.Keys(e)[0]
-		met := c.parts[key]
-		c.parts[key] = true
-		if met || c.onlyNotes {
-			continue
-		}
-		if _, err := indexstore.ReadPart(ctx, c.view, e, part.ID); err != nil {
+		intact, met := c.parts[key]
+		if !met {
+			_, err := indexstore.ReadPart(ctx, c.view, e, part.ID)
+			intact = err == nil
+			c.parts[key] = intact
 			if err := c.report(ctx, key, err); err != nil {
-				return err
+				return false, err
 			}
 		}
+		allIntact = allIntact && intact
 	}
-	return c.checkObjects(ctx, chainmeta.Objects(e, cut, x))
+	return allIntact, nil
 }
 
 func (c *runChecker) checkObjects(ctx context.Context, objects []chainmeta.Object) error {

@@ -106,6 +106,41 @@ func TestRecheckEndsTheDamageOfOlderRuns(t *testing.T) {
 	})
 }
 
+func TestLostIndexObjectOfOlderRunsIsReportedOnce(t *testing.T) {
+	old := indexstore.Limits
+	t.Cleanup(func() { indexstore.Limits = old })
+	indexstore.Limits.Whole = 1
+	inHistoryWorld(t, func(w *historyWorld) {
+		w.fill(4, day)
+		whole, then := w.target, w.clock
+		parts := 0
+		for _, key := range slices.Concat(whole.Keys("index/"), whole.Keys("packs/")) {
+			stem, hasCopies := strings.CutSuffix(key, "-a")
+			if _, inSource := w.source.Object(key); inSource || !hasCopies {
+				continue
+			}
+			w.target, w.clock = whole.Clone(), then
+			require.True(w, w.target.Lose(key))
+			require.True(w, w.target.Lose(stem+"-b"))
+			_, err := w.recheck()
+			if err == nil { // no run needs it
+				continue
+			}
+			require.ErrorIs(w, err, backup.ErrDamaged)
+			for range 2 {
+				_, again := w.recheck()
+				require.NoError(w, again, key)
+				requireWhole(w.T, w.target)
+			}
+			require.ErrorContains(w, err, key)
+			if strings.Contains(key, "/part-") {
+				parts++
+			}
+		}
+		require.Positive(w, parts)
+	})
+}
+
 func TestBackupsGoOnWithoutAnyRecord(t *testing.T) {
 	for _, keep := range []time.Duration{0, day} {
 		inHistoryWorld(t, func(w *historyWorld) {
