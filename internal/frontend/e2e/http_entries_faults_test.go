@@ -28,6 +28,7 @@ type faultyLogs struct {
 	a     *linesAPI
 	lost  fragment.LSN // the first of ten lost entries, at the start of a slice; 0: none
 	reads atomic.Int64
+	tls   bool
 
 	expired fragment.LSN // a tombstone that expires when a read gets to it, at the start of a slice; 0: none
 }
@@ -69,7 +70,12 @@ func (l *faultyLogs) serve(t *testing.T, responseBytes int64) func(method, query
 		BodyBytes: 16 << 20, ResponseBytes: responseBytes, FetchBytes: 16 << 20,
 	})
 	s.HandleLogs(l.a.Client().Service())
-	server := httptest.NewServer(s)
+	server := httptest.NewUnstartedServer(s)
+	if l.tls {
+		server.StartTLS()
+	} else {
+		server.Start()
+	}
 	t.Cleanup(server.Close)
 	return func(method, query, body string) (int, string, error) {
 		r, err := http.NewRequestWithContext(t.Context(), method, server.URL+"/v1/entries/a?"+query, strings.NewReader(body))
@@ -102,12 +108,14 @@ func TestEntriesLoss(t *testing.T) {
 	l := &faultyLogs{a: newLinesAPI(t, node.Config{}), lost: 3}
 	l.a.want(200, "POST", "entries/a", numbered(1, 2))
 	l.a.want(200, "POST", "entries/a", numbered(3, 20))
-	do := l.serve(t, 64<<20)
-	_, text, err := do("GET", "", "")
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF, "the response must not look complete")
-	require.Equal(t, "1 2 <nil>", values(t, text, "lsn"))
-	require.Contains(t, text, `"status":410,"next_lsn":13}`)
-	code, text, _ := do("GET", "from=3", "")
-	require.Equal(t, 410, code)
-	require.Contains(t, text, httpapi.Offset(13))
+	for _, l.tls = range []bool{false, true} {
+		do := l.serve(t, 64<<20)
+		_, text, err := do("GET", "", "")
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "the response must not look complete")
+		require.Equal(t, "1 2 <nil>", values(t, text, "lsn"))
+		require.Contains(t, text, `"status":410,"next_lsn":13}`)
+		code, text, _ := do("GET", "from=3", "")
+		require.Equal(t, 410, code)
+		require.Contains(t, text, httpapi.Offset(13))
+	}
 }

@@ -141,8 +141,11 @@ func (p *pacer) read(body io.Reader, b []byte) (n int, err error) {
 	return n, err
 }
 
-// breakOff makes the connection fail before the end of the response is sent.
+// breakOff closes the connection before the end of the response is sent. Letting the last write time out
+// instead would skip a TLS record, which clients report as a failure of TLS.
 func (p *pacer) breakOff() {
 	p.broken = true
-	_ = p.control.SetWriteDeadline(time.Now().Add(-time.Second)) // fails only if the connection is closed
+	if conn, _, err := p.control.Hijack(); err == nil { // the listener serves only HTTP/1, where only a second call fails
+		_ = conn.Close() // the response has failed already
+	}
 }
