@@ -70,6 +70,7 @@ func (l *life) mirrorMore(trim, override bool) (err error) {
 	}
 	if g.id == 0 {
 		g.from = info.First
+		s.pending = slices.DeleteFunc(s.pending, func(e *entry) bool { return e.lsn < info.First }) // the copy never had them
 		l.add(s.copy)
 	}
 	l.stored(g, s.pending[0].lsn, s.pending)
