@@ -216,7 +216,9 @@ function describeMissed(page: PrefixPage): string {
   const missed: string[] = [];
   if (page.deletedLogs.length > 0) missed.push(`logs were deleted with unread entries: ${names(page.deletedLogs)}`);
   if (page.trimmed.length > 0) missed.push(`unread entries were trimmed in: ${names(page.trimmed)}`);
-  if (page.mayHaveMissed) missed.push("the position is too old to tell whether unread entries were deleted or trimmed");
+  if (page.mayHaveMissed) {
+    missed.push("unread entries may have been deleted or trimmed: the position is too old to tell, or from below feature level 9");
+  }
   if (page.mayRepeat.length > 0) missed.push(`entries may have come twice from: ${page.mayRepeat.join(", ")}`);
   return missed.join("; ");
 }

@@ -161,7 +161,7 @@ func (p *nodePrefix) warnOf(next wpd.PrefixPage) {
 		warn("%v", trim)
 	}
 	if next.MayHaveMissed {
-		warn("the position is too old to tell whether unread entries were deleted or trimmed")
+		warn("unread entries may have been deleted or trimmed: the position is too old to tell, or from below feature level 9")
 	}
 	// Below feature level 9, most resumptions name many logs.
 	if len(next.MayRepeat) > 0 && !p.saidRepeats {

@@ -115,7 +115,10 @@ class PrefixReader(BaseReader[PrefixEntry, str]):
         if page.trimmed:
             logger.warning("%s: unread entries were trimmed in: %s", self._what, ", ".join(trim.log for trim in page.trimmed))
         if page.may_have_missed:
-            logger.warning("%s: the position is too old to tell whether unread entries were deleted or trimmed", self._what)
+            logger.warning(
+                "%s: unread entries may have been deleted or trimmed: the position is too old to tell, or from below feature level 9",
+                self._what,
+            )
         self._page = None
 
     async def _release_value(self, entry: PrefixEntry) -> None:
