@@ -141,6 +141,9 @@ func (x RowIndex) Compacted() bool { return x.cuts[len(x.cuts)-1].Compacted() }
 // From returns the first object of the cut.
 func (x RowIndex) From() uint64 { return x.cuts[len(x.cuts)-1].From }
 
+// CoveredBy reports whether some cuts of its chain reach as far as its own.
+func (x RowIndex) CoveredBy(cuts []fragment.Cut) bool { return cutsEnd(x.cuts) <= cutsEnd(cuts) }
+
 // Starts returns where each of its blocks begins, in order. An index without parts is one block.
 func (x RowIndex) Starts(ctx context.Context) (starts []indexstore.Position, _ error) {
 	index, err := x.reader.open(ctx, x.view, x.cuts)

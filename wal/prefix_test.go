@@ -368,6 +368,27 @@ func TestPrefixReadWaitsForItsMetadata(t *testing.T) {
 	})
 }
 
+// A node learns of a cut from the chain's writer, and so can have its index before the metadata show the log on that chain.
+func TestPrefixReadWaitsForTheMetadataOfACut(t *testing.T) {
+	inPrefixGroup(t, func(g *group) {
+		a, c := g.node("a"), g.node("c")
+		id := g.create("p/x", api.LogConfig{})
+		other := g.plainWriter(a, "q/other")
+		other.puts(1)
+		r := c.readPrefix(newReadModel("")).drain()
+		c.view.freeze()
+		w := a.writer(id)
+		w.puts(2)
+		g.meta.must(g, fsm.NewRequestCuts())
+		synctest.Wait()
+		require.NotEmpty(g, g.chains("a")[0].Cuts)
+		require.Empty(g, r.drain().words)
+		c.view.thaw()
+		w.puts(1)
+		r.drain().has(w.id, w.all...)
+	})
+}
+
 func TestIdlePrefixReadGivesItsPrefetchBack(t *testing.T) {
 	inPrefixGroup(t, func(g *group) {
 		a, c := g.node("a"), g.node("c")

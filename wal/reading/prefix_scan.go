@@ -167,6 +167,9 @@ func (st *prefixStream) scanChains(ctx context.Context, onlyEnd bool) (scan *pre
 		if scan, err = st.viewChains(ctx, onlyEnd); err != nil {
 			return err
 		}
+		if err := st.s.awaitCuts(ctx, scan); err != nil {
+			return err
+		}
 		if err := st.keepOwnRows(ctx, scan); err != nil {
 			return err
 		}
@@ -274,6 +277,33 @@ func (s *Service) eachName(ctx context.Context, logs []fragment.IndexLog, f func
 // awaitAttachment waits until the metadata have had a log and an attachment, because a chain may be ahead of them.
 func (s *Service) awaitAttachment(ctx context.Context, id fragment.LogID, a fragment.Attachment) error {
 	known := func(m *fsm.State) bool { return id <= m.HighestLog() && a <= m.HighestAttachment() }
+	if err := s.awaitMetadata(ctx, known); err != nil {
+		return fmt.Errorf("%w: this node's metadata do not show yet where log %d is written: %w", api.ErrUnavailable, id, err)
+	}
+	return nil
+}
+
+// awaitCuts waits until the metadata have the cuts of a scan's indexes, and so the attachments of all their rows. A node
+// also learns of cuts from the chain's writer, and listLogs and checkMoves go by the metadata alone.
+func (s *Service) awaitCuts(ctx context.Context, scan *prefixScan) error {
+	for _, x := range scan.indexes {
+		view := x.chain.view
+		if view.Sealed != nil || x.CoveredBy(view.Cuts) {
+			continue
+		}
+		known := func(m *fsm.State) bool {
+			c, exists := m.Chain(view.Chain.Epoch)
+			return !exists || c.State == fsm.ChainSealed || x.CoveredBy(c.Cuts)
+		}
+		if err := s.awaitMetadata(ctx, known); err != nil {
+			return fmt.Errorf("%w: this node's metadata do not show the last cut of chain %d yet: %w", api.ErrUnavailable, uint64(view.Chain.Epoch), err)
+		}
+	}
+	return nil
+}
+
+// awaitMetadata waits for at most metadata.Timeout. Errors: the context's.
+func (s *Service) awaitMetadata(ctx context.Context, known func(*fsm.State) bool) error {
 	if s.metadataShow(known) {
 		return nil
 	}
@@ -287,7 +317,7 @@ func (s *Service) awaitAttachment(ctx context.Context, id fragment.LogID, a frag
 		select {
 		case <-changed:
 		case <-waiting.Done():
-			return fmt.Errorf("%w: this node's metadata do not show yet where log %d is written: %w", api.ErrUnavailable, id, waiting.Err())
+			return waiting.Err()
 		}
 	}
 }
