@@ -29,8 +29,8 @@ type DeletedLog struct {
 	Number    uint64 // counts the recorded deletions, from 1
 	ID        fragment.LogID
 	Name      string
-	Epochs    [2]fragment.Epoch // of its last two extents, the older first; 0 where it had none
-	Inherited bool              // it had entries in no extent of its own
+	Epochs    [2]fragment.Epoch // of the last extent with entries before its last, and of that; 0 where it had none
+	Inherited bool              // its last entries may be in neither, as those of a fork, or of a dropped extent
 	Time      fragment.Micros   // by the proposer's clock, so it need not rise with Number
 }
 
@@ -114,8 +114,11 @@ func recordDeletion(s *State, l *Log, c *fsmpb.DeleteLog) {
 	// A command has no time if the level rose while it was proposed. The last collection is then the best guess.
 	at := cmp.Or(fragment.Micros(c.GetTimeMicros()), s.collection.Time)
 	x := &DeletedLog{ID: l.ID, Name: l.Name, Inherited: inherited, Time: at}
-	for _, extent := range l.Extents {
-		x.Epochs = [2]fragment.Epoch{x.Epochs[1], extent.Epoch}
+	if last, ok := l.Last(); ok {
+		before, _ := l.ExtentAt(last.First - 1)
+		x.Epochs = [2]fragment.Epoch{before.Epoch, last.Epoch}
+		beforeIsDropped := before.Epoch == 0 && last.First > max(l.Fork.Start(), 1)
+		x.Inherited = inherited || beforeIsDropped
 	}
 	s.deleted.add(x)
 	if x.Number > DeletedLogsMax {

@@ -229,6 +229,35 @@ func TestPrefixReadReportsOnlyUnreadDeletions(t *testing.T) {
 	})
 }
 
+// The last extents of a log that has moved may all be empty, and a trim drops the earlier ones.
+func TestPrefixReadReportsTheDeletionOfALogThatHasMoved(t *testing.T) {
+	for moves := range 4 {
+		for _, c := range []struct{ isNew, trimmed bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+			t.Run(fmt.Sprint(moves, c), func(t *testing.T) {
+				inPrefixGroup(t, func(g *group) {
+					mark := g.node("c").bookmark()
+					w := g.plainWriter(g.node("a"), "p/x")
+					if !c.isNew {
+						w.puts(1)
+						mark = g.node("c").bookmark()
+					}
+					w.puts(2)
+					for _, name := range []string{"b", "c", "b"}[:moves] {
+						w.moveTo(g.node(name))
+					}
+					if c.trimmed {
+						require.NoError(g, w.m.Trim(g.Context(), logservice.Trim{Log: w.id, Before: fragment.LSN(len(w.all) + 1)}))
+					}
+					require.NoError(g, w.m.Delete(g.Context(), logservice.Delete{Log: w.id}))
+					g.collect()
+					missed := g.node("c").readPrefix(mark).drain().missed
+					require.Contains(g, missed.DeletedLogs, api.DeletedLog{Name: "p/x", Log: w.id})
+				})
+			})
+		}
+	}
+}
+
 // Each entry is a batch and a fragment of its own, which is the worst case.
 func TestOriginsAddLittleToTheStoredBytes(t *testing.T) {
 	for _, c := range []struct{ logs, entries, bytes int }{{1, 300, 20}, {30, 300, 100}, {200, 300, 200}} {

@@ -6708,9 +6708,9 @@ type DeletedLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	EpochBefore   uint64                 `protobuf:"varint,3,opt,name=epoch_before,json=epochBefore,proto3" json:"epoch_before,omitempty"` // of the extent before its last; 0: it had none
+	EpochBefore   uint64                 `protobuf:"varint,3,opt,name=epoch_before,json=epochBefore,proto3" json:"epoch_before,omitempty"` // of the last extent with entries before its last; 0: it had none
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                                // of its last extent; 0: it had none
-	Inherited     bool                   `protobuf:"varint,5,opt,name=inherited,proto3" json:"inherited,omitempty"`                        // it had entries in no extent of its own
+	Inherited     bool                   `protobuf:"varint,5,opt,name=inherited,proto3" json:"inherited,omitempty"`                        // its last entries may be in neither extent
 	TimeMicros    int64                  `protobuf:"varint,6,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -79,9 +79,12 @@ func (l *logLister) noteLog(m *fsm.Log) {
 	if m.ID <= l.newest && (isNew && hasEntriesWithoutRows || m.Base != nil && untraced) {
 		l.scan.visits = append(l.scan.visits, m.ID)
 	}
-	// If the oldest extent has lost entries, its index tells whether the reader has had them.
+	// If the oldest extent has lost entries, its index tells whether the reader has had them. But a round that has
+	// ended earlier may not reach those.
 	if _, seen := l.next[m.ID]; untraced && m.Base == nil && !seen && l.scan.retired {
-		if oldest, ok := m.ExtentAt(m.First); ok && oldest.First == m.First {
+		oldest, ok := m.ExtentAt(m.First)
+		_, afterRound := l.at.To.Next(oldest.Epoch)
+		if ok && (oldest.First == m.First || l.endsAtTo() && afterRound) {
 			l.scan.mayHaveMissed = true
 		}
 	}
@@ -151,6 +154,12 @@ func (l *logLister) noteDeleted(m *fsm.State, d *fsm.DeletedLog) {
 		case n < c.Seal.At && d.Number > from.Deleted:
 			l.scan.mayHaveMissed = true
 		}
+	}
+	if _, after := from.Next(d.Epochs[1]); after && d.Inherited && d.Epochs[0] == 0 && d.Number > from.Deleted {
+		// Its last entries may be in an extent that a trim had dropped, on any chain.
+		clear(l.unused)
+		l.scan.logs = append(l.scan.logs, d.ID)
+		l.scan.mayHaveMissed = l.scan.mayHaveMissed || l.scan.retired && !isNew
 	}
 	if unread && d.Number > from.Deleted && d.ID <= l.newest {
 		l.scan.visits = append(l.scan.visits, d.ID)
