@@ -169,7 +169,7 @@ func (c *prefixCall) applyTrimError(e *api.PrefixTrimError, streamPosition strin
 	switch {
 	case !c.strict:
 		return fmt.Errorf("it fails in spite of AllowIncomplete: %v", e)
-	case c.view.firstPass:
+	case c.view.firstPass && !c.view.inexact: // an inexact position shows the first pass only in its first round
 		return fmt.Errorf("it fails in a first pass: %v", e)
 	case e.Position == "" || e.Position != streamPosition:
 		return fmt.Errorf("the stream has the position %q after the error: %v", streamPosition, e)

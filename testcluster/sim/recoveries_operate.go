@@ -104,13 +104,14 @@ func (r *recoveredCluster) collectNoEntry(ctx context.Context) error {
 	return nil
 }
 
-// entries reads a log, with the chunks of its large values. It passes only a loss that the recovery has reported.
+// entries reads a log, with the chunks of its large values, also if its restore has not finished. It passes only a loss that
+// the recovery has reported.
 func (r *recoveredCluster) entries(ctx context.Context, name string) (all []wpd.Entry, _ error) {
 	log, err := r.Client().Log(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	for e, err := range log.Read(ctx, wpd.Earliest, wpd.Linearizable(), api.AsStored) {
+	for e, err := range log.Read(ctx, wpd.Earliest, wpd.Linearizable(), api.AsStored, wpd.AllowIncomplete()) {
 		switch {
 		case err == nil:
 			all = append(all, e)

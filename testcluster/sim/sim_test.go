@@ -30,7 +30,7 @@ func init() {
 // A seed that fails is run again so often, to find out how often it does, unless the
 // time of the test ends first: what is left of it then is for those under way.
 const (
-	againMax    = 100
+	againMax    = 10
 	againSpared = time.Minute
 )
 
