@@ -145,7 +145,9 @@ func (p *pacer) read(body io.Reader, b []byte) (n int, err error) {
 // instead would skip a TLS record, which clients report as a failure of TLS.
 func (p *pacer) breakOff() {
 	p.broken = true
-	if conn, _, err := p.control.Hijack(); err == nil { // the listener serves only HTTP/1, where only a second call fails
-		_ = conn.Close() // the response has failed already
+	conn, _, err := p.control.Hijack()
+	if err != nil { // the listener serves only HTTP/1, where only a second call fails
+		return
 	}
+	_ = conn.Close() // the response has failed already
 }
