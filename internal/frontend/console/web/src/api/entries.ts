@@ -38,6 +38,8 @@ export interface ReadResponse {
   counts?: Counts<string>;
   /** Likely mistakes in the filter, judged by the whole call so far. */
   warnings?: string[];
+  /** The log is closed, and this is a follower's last response. */
+  closed?: boolean;
 }
 
 /**

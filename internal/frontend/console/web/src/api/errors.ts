@@ -7,7 +7,6 @@ export interface ErrorDetail {
   what?: string;
   from?: string;
   to?: string;
-  conflict?: boolean;
 }
 
 function messageOf(status: number, { reason, what, message }: ErrorDetail): string {
@@ -39,11 +38,6 @@ export function asError(thrown: unknown): Error {
 
 export function hasReason(error: unknown, ...reasons: string[]): boolean {
   return error instanceof ApiError && reasons.includes(error.reason);
-}
-
-/** Whether the error says that a log is closed: it ends a live tail, and refuses an append. */
-export function isClosed(error: unknown): boolean {
-  return error instanceof ApiError && error.reason === "INVALID" && error.detail.conflict === true;
 }
 
 export function isOffline(error: unknown): boolean {

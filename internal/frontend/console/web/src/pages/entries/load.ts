@@ -20,7 +20,7 @@ export interface Selection {
 
 export interface Entries {
   page: Page;
-  phase: "reading" | "done" | "live" | "reconnecting";
+  phase: "reading" | "done" | "live" | "reconnecting" | "closed";
   behind?: bigint;
   /** The log has entries from this LSN on that a read did not get. */
   withheldFrom?: bigint;
@@ -66,6 +66,7 @@ export async function load(
 
   const readWhileVisible: Read = (request) => whileVisible(signal, (s) => readEntries({ ...request, logId, where }, s));
   await follow(readWhileVisible, page, { show: (page, behind) => update({ page, behind, phase: "live" }), wait });
+  update({ phase: "closed" });
 }
 
 /** Ends a stream when the tab is hidden. All tabs share six connections to the node, and hidden ones must not use them up. */

@@ -83,3 +83,14 @@ test("a live tail resumes at its position, keeps the newest rows, and ends on a 
   expect(lsns(last)).toEqual(upTo(n).slice(-liveRows));
   expect(last.from).toBe(base + 200n);
 });
+
+test("a follower ends with its closed log", async () => {
+  const read: Read = async function* (request) {
+    yield* fakeLog(10, 1)(request);
+    yield { entries: [], nextLsn: String(base + 10n), tailLsn: String(base + 10n), closed: true };
+  };
+  let last = emptyPage(base);
+  const wait = () => Promise.reject(new Error("the follower connects again"));
+  await follow(read, last, { show: (page) => (last = page), wait });
+  expect(lsns(last)).toEqual(upTo(10));
+});

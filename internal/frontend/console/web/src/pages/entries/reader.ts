@@ -104,8 +104,11 @@ interface Follower {
   wait: () => Promise<void>;
 }
 
-/** Extends a page with new entries. After an error it resumes at the page's end, so none is repeated or left out. */
-export async function follow(read: Read, page: Page, { show, wait }: Follower): Promise<never> {
+/**
+ * Extends a page with new entries, until the log is closed. After an error it resumes at the page's end, so none is
+ * repeated or left out.
+ */
+export async function follow(read: Read, page: Page, { show, wait }: Follower): Promise<void> {
   for (;;) {
     const base = page;
     try {
@@ -117,6 +120,7 @@ export async function follow(read: Read, page: Page, { show, wait }: Follower): 
           liveRows,
         );
         show(page, tail > to ? tail - to : 0n);
+        if (response.closed) return;
       }
     } catch (error) {
       if (!isTemporary(error)) throw error;

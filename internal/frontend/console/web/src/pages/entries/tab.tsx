@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { ApiError, hasReason, isClosed } from "../../api/errors";
+import { ApiError, hasReason } from "../../api/errors";
 import { entryCount, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
 import { PageButton } from "../../components/page-button";
@@ -47,6 +47,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         }
       />
       {error && <ReadError error={error} go={go} />}
+      {entries.phase === "closed" && <Notice tone="warn">This log is closed, so no more entries will come.</Notice>}
       {page.to === withheldFrom && (
         <Notice tone="warn">
           The entries from LSN {page.to} on cannot be read yet: a transaction is open, or their writer node does not answer.
@@ -105,17 +106,16 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
   );
 }
 
-function emptyText(log: Log, { where, live }: Selection, { phase }: Entries): string {
+function emptyText(log: Log, { where }: Selection, { phase }: Entries): string {
   if (phase === "reading") return "Loading…";
   if (phase === "reconnecting") return "The log cannot be read now. Trying again…";
-  if (live) return where ? "Waiting for entries that match" : "Waiting for entries";
+  if (phase === "live") return where ? "Waiting for entries that match" : "Waiting for entries";
   if (entryCount(log) === 0n) return "This log has no entries";
   return where ? "No entry matches" : "There are no entries here";
 }
 
 /** Says why a read ended, and offers a way on. */
 function ReadError({ error, go }: { error: Error; go: (position: Params) => void }) {
-  if (isClosed(error)) return <Notice tone="warn">This log is closed, so no more entries will come.</Notice>;
   const lost = error instanceof ApiError && error.reason === "DATA_LOSS" ? error.detail : undefined;
   const button = (label: string, position: Params) => (
     <button type="button" class="small" onClick={() => go(position)}>
