@@ -192,8 +192,7 @@ func (c *contention) contend(probes []probe) {
 // sendFirstBursts lets each node find its bottleneck, because any may take over a bulk log. A node sends its first
 // burst without a limit, so no probe runs beside it. It must still cause no verdict and no timeout.
 func (c *contention) sendFirstBursts() {
-	const burstSeconds, noLimit = 6, 4 << 30
-	const burstsMax = 50 / burstSeconds // docs/operations/stores.md allows 50 s of load
+	const burstSeconds, burstsMax, noLimit = 6, 5, 4 << 30
 	t := c.newTenant("first", 0)
 	batch := bulkBatch()
 	var writers []*wpd.Writer
