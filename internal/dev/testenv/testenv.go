@@ -21,12 +21,12 @@ const gcPercent = 400
 var sparesProcessors atomic.Bool
 
 // SparesProcessors reports whether a bubble of testing/synctest, or a lightly loaded node, gets only one processor.
-// Their goroutines mostly wake each other in turn, so further processors add more CPU time than speed. The full run
+// Their goroutines mostly wake each other in turn, so further processors add more CPU time than speed. The gate
 // keeps them all, because they allow more interleavings.
 func SparesProcessors() bool { return sparesProcessors.Load() }
 
 // Prepare puts temporary files into memory if the machine has the space, collects garbage less often, and
-// turns [SparesProcessors] on.
+// turns [SparesProcessors] on outside the gate.
 // TMPDIR, GOGC and GOMAXPROCS take precedence. It changes nothing for benchmarks and for the full run, because those
 // measure disks and memory.
 func Prepare() {
@@ -36,7 +36,7 @@ func Prepare() {
 		return
 	}
 	if os.Getenv("GOMAXPROCS") == "" {
-		sparesProcessors.Store(true)
+		sparesProcessors.Store(Scale(true, false))
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)

@@ -24,7 +24,7 @@ func TestPrepare(t *testing.T) {
 		wantPercent int
 		wantSpares  bool
 	}{
-		{name: "quick tests", wantDir: inMemory, wantPercent: gcPercent, wantSpares: true},
+		{name: "quick tests", wantDir: inMemory, wantPercent: gcPercent, wantSpares: Scale(true, false)},
 		{name: "own settings", env: map[string]string{"TMPDIR": "/own", "GOGC": "77", "GOMAXPROCS": "3"}, wantDir: "/own", wantPercent: before},
 		{name: "full run", env: map[string]string{"WPD_TEST_FULL": "1"}, wantPercent: before},
 		{name: "benchmarks", bench: ".", wantPercent: before},
