@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -20,7 +21,7 @@ import (
 // adds up to 2 MiB, so the smallest of several counts.
 func TestServeIdleMemory(t *testing.T) {
 	testenv.FullOnly(t, "measures memory")
-	binary := clitest.Built(t)
+	binary := buildOnDisk(t)
 	dropFromPageCache(t, binary)
 	var sizes []int
 	for range 5 {
@@ -30,6 +31,17 @@ func TestServeIdleMemory(t *testing.T) {
 	}
 	t.Logf("RSS of an idle server: %v KiB", sizes)
 	require.Less(t, slices.Min(sizes), 64<<10)
+}
+
+// buildOnDisk builds wpd in /var/tmp. TMPDIR may be in memory, where a file cannot leave the page cache.
+func buildOnDisk(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/var/tmp", "wpd-built-")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	binary := filepath.Join(dir, "wpd")
+	require.NoError(t, clitest.Build(binary))
+	return binary
 }
 
 // dropFromPageCache makes the next start read a program from its disk. Linux may cache a file that was just written in
