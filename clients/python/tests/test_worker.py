@@ -33,6 +33,9 @@ class SubscriptionNode(FakeNode):
     def __init__(self, test, late=False, **deliveries):
         super().__init__(test)
         self.answers = []
+        self.pull_waits = threading.Event()
+        self.answered_beside_pull = False
+        self._waiting_pull = None
         self._answered = threading.Condition()
         self._late = late
         self._deliveries = [{"receipt": receipt, "entries": [{"lsn": lsn} for lsn in lsns]} for receipt, lsns in deliveries.items()]
@@ -40,12 +43,15 @@ class SubscriptionNode(FakeNode):
 
     def _pull(self, requests, context):
         if next(requests).subscription.id:
+            self._waiting_pull = context
+            self.pull_waits.set()
             ending_of(context).wait(PATIENCE)
         return [pb.PullResponse(id=5, deliveries=self._deliveries)]
 
     def _answer(self, requests, context):
         answers = next(requests).answers
         with self._answered:
+            self.answered_beside_pull |= self.pull_waits.is_set() and self._waiting_pull.is_active()
             self.answers += [(answer.receipt, answer.outcome, answer.next_lsn) for answer in answers]
             self._answered.notify_all()
         return [pb.AnswerResponse(late=range(len(answers)) if self._late else [])]
@@ -74,6 +80,17 @@ class BlockingWorkerTest(unittest.TestCase):
         result = run_program(node.address, INTERRUPTED)
         self.assertEqual((result.stdout.split(), result.stderr), (["1", "interrupted"], ""))
         self.assertEqual(node.answers, [("a", pb.OUTCOME_DONE, 0)])
+
+    def test_a_shutdown_gives_nothing_back_while_its_last_pull_could_get_it_again(self):
+        def handle(job):
+            assert node.pull_waits.wait(PATIENCE)
+            stop.set()
+
+        stop = threading.Event()
+        node = SubscriptionNode(self, a=[1, 2])
+        with wpd.connect(node.address) as client:
+            client.work("s", handle, log="log", concurrency=2, stop=stop)
+        self.assertEqual((node.answers, node.answered_beside_pull), ([("a", pb.OUTCOME_RELEASE, 2)], False))
 
     def test_an_async_handler_is_refused_and_its_entry_is_not_done(self):
         node = SubscriptionNode(self, a=[1])

@@ -1,7 +1,7 @@
 import timers from "node:timers";
 import { inspect, types } from "node:util";
 import { ignore, onAbort } from "./abort.js";
-import { Answers } from "./answers.js";
+import { type Answer, Answers } from "./answers.js";
 import { checkInteger, wrongType } from "./arguments.js";
 import { decodeEntry } from "./entries.js";
 import { RetryAfter, UnknownOutcomeError } from "./errors.js";
@@ -74,6 +74,9 @@ export class Worker {
   #ahead = 1;
   #lastPullDeliveries = 0;
   #stopping = false;
+  #pullsHaveEnded = false;
+  /** At a shutdown, an answer could free entries for the worker's own Pull just as that is cancelled. So it waits here. */
+  readonly #withheld: Answer[] = [];
   #failure: { error: unknown } | undefined;
   /** Makes #run check its condition again. */
   #wake = ignore;
@@ -116,6 +119,8 @@ export class Worker {
     } catch (error) {
       if (error !== this.#pulling.signal.reason) this.#fail(error);
     }
+    this.#pullsHaveEnded = true;
+    for (const answer of this.#withheld) this.#answers.add(answer);
     await this.#until(() => this.#running.size === 0);
     timers.clearInterval(ticker);
     for (const withdraw of withdrawals) withdraw();
@@ -230,7 +235,9 @@ export class Worker {
 
   #finish({ delivery }: Lease, outcome: Fields<wire.DeliveryAnswer>): void {
     this.#heldEntries -= delivery.entries.length;
-    this.#answers.add({ fields: { receipt: delivery.receipt, ...outcome } });
+    const answer = { fields: { receipt: delivery.receipt, ...outcome } };
+    if (this.#stopping && !this.#pullsHaveEnded) this.#withheld.push(answer);
+    else this.#answers.add(answer);
     this.#wake();
   }
 

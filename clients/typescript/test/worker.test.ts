@@ -71,6 +71,26 @@ test("closing the client waits for the handler and its answer", async (t) => {
   await working;
 });
 
+test("a shutdown gives nothing back while its last Pull could get it again", async (t) => {
+  const lastPull = Promise.withResolvers<{ cancelled: boolean }>();
+  const received: { receipt: string; isPulling: boolean }[] = [];
+  const { client } = await startFake(t, {
+    pull(call: grpc.ServerUnaryCall<PullRequest, unknown>, done: Done) {
+      if (call.request.subscription?.id === 0n) done(null, { id: 5n, deliveries: [delivery("a", 1n, 2n)] });
+      else lastPull.resolve(call);
+    },
+    answer({ request }: grpc.ServerUnaryCall<AnswerRequest, unknown>, done: Done) {
+      void lastPull.promise.then(({ cancelled }) => {
+        received.push(...request.answers.map(({ receipt }) => ({ receipt, isPulling: !cancelled })));
+        done(null, {});
+      });
+    },
+  });
+  const stop = new AbortController();
+  await client.work("s", { log: "orders", concurrency: 2, signal: stop.signal }, () => lastPull.promise.then(() => stop.abort()));
+  assert.deepEqual(received, [{ receipt: "a", isPulling: false }]);
+});
+
 test("a shutdown reports answers that no node has confirmed", async (t) => {
   const { client } = await startNode(t, [delivery("a", 1n)], () => undefined, { timeoutMs: 2000 });
   const stop = new AbortController();

@@ -6,6 +6,7 @@ import functools
 import math
 import threading
 import time
+from collections.abc import Callable
 
 from ._generated import pb
 from ._runtime import Runtime
@@ -33,14 +34,19 @@ class Lease:
 class Leases:
     """Each lease waits until a slot takes it, and then runs. It gets one last answer, from finish or from a release."""
 
-    def __init__(self, runtime: Runtime, answers: Answers, concurrency: int, lease_seconds: float) -> None:
+    def __init__(
+        self, runtime: Runtime, answers: Answers, concurrency: int, lease_seconds: float, pull_is_ending: Callable[[], bool]
+    ) -> None:
         self._answers = answers
         self._concurrency = concurrency
         self._lease_seconds = lease_seconds
+        self._pull_is_ending = pull_is_ending
         self._lock = threading.Lock()  # never held across an await
         self._waiting: collections.deque[Lease] = collections.deque()  # oldest first
         self._running: set[Lease] = set()
         self._held_entries = 0  # of both
+        # At a shutdown, an answer could free entries for the worker's own Pull just as that is cancelled. So it waits here.
+        self._withheld: list[pb.DeliveryAnswer] = []
         self._ahead = 1  # how many entries to hold for each slot. It follows the speed of the handler
         self._last_pull_deliveries = 0
         self._arrived = runtime.event()
@@ -58,7 +64,7 @@ class Leases:
 
     def is_empty(self) -> bool:
         with self._lock:
-            return not self._held_entries
+            return not self._held_entries and not self._withheld
 
     def add(self, response: pb.PullResponse) -> None:
         now = time.monotonic()
@@ -106,6 +112,13 @@ class Leases:
             self._release_waiting(math.inf)
             self._arrived.set()
 
+    def send_withheld(self) -> None:
+        """Must be called once the last Pull has ended."""
+        with self._lock:
+            for answer in self._withheld:
+                self._answers.add(answer)
+            self._withheld.clear()
+
     def tick(self) -> None:
         """Gives back the leases that have waited for too long, and extends those that are due."""
         now = time.monotonic()
@@ -127,7 +140,10 @@ class Leases:
 
     def _answer_last(self, lease: Lease, answer: pb.DeliveryAnswer) -> None:
         answer.receipt = lease.delivery.receipt
-        self._answers.add(answer)
+        if self._pull_is_ending():
+            self._withheld.append(answer)
+        else:
+            self._answers.add(answer)
         self._held_entries -= len(lease.delivery.entries)
 
 

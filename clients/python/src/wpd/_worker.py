@@ -61,7 +61,7 @@ class Worker:
         self._what = self._pulls.what
         self._may_have_room = nodes.runtime.event()
         self._answers = Answers(nodes, self._pulls, self._may_have_room.set, self._fail)
-        self._leases = Leases(nodes.runtime, self._answers, concurrency, first.lease_micros / 1e6)
+        self._leases = Leases(nodes.runtime, self._answers, concurrency, first.lease_micros / 1e6, self._pull_is_ending)
         self._notice = ""  # why the subscription waits
         self._stopped_at = math.inf
         self._pulling = True
@@ -102,6 +102,9 @@ class Worker:
         if self._flag and self._flag.is_set() and self._stopped_at == math.inf:
             self.stop()
         return self._stopped_at < math.inf
+
+    def _pull_is_ending(self) -> bool:
+        return self._pulling and self._is_stopping()
 
     def _fail(self, error: BaseException) -> None:
         self._error = self._error or error
@@ -161,6 +164,7 @@ class Worker:
                     await self._may_have_room.wait()
         finally:
             self._pulling = False
+            self._leases.send_withheld()
             self._changed.set()
 
     def _accept(self, response: pb.PullResponse) -> None:
