@@ -6,10 +6,12 @@ import threading
 import time
 import unittest
 from datetime import timedelta
+from unittest import mock
 
 from support import PATIENCE, FakeNode, calls, ending_of, pb, run_program
 
 import wpd
+from wpd._leases import Leases
 
 INTERRUPTED = """
 import time
@@ -81,6 +83,23 @@ class BlockingWorkerTest(unittest.TestCase):
         self.assertEqual((result.stdout.split(), result.stderr), (["1", "interrupted"], ""))
         self.assertEqual(node.answers, [("a", pb.OUTCOME_DONE, 0)])
 
+    def test_a_free_slot_pulls_even_if_the_busy_one_has_begun_late(self):
+        def take_late(leases):
+            time.sleep(0.3)
+            return take(leases)
+
+        def handle(job):
+            pulled.append(node.pull_waits.wait(PATIENCE))
+            stop.set()
+
+        pulled = []
+        stop = threading.Event()
+        take = Leases.take
+        node = SubscriptionNode(self, a=[1])
+        with wpd.connect(node.address) as client, mock.patch.object(Leases, "take", take_late):
+            client.work("s", handle, log="log", concurrency=2, lease=timedelta(hours=1), stop=stop)
+        self.assertEqual(pulled, [True])
+
     def test_a_shutdown_gives_nothing_back_while_its_last_pull_could_get_it_again(self):
         def handle(job):
             assert node.pull_waits.wait(PATIENCE)
@@ -89,7 +108,7 @@ class BlockingWorkerTest(unittest.TestCase):
         stop = threading.Event()
         node = SubscriptionNode(self, a=[1, 2])
         with wpd.connect(node.address) as client:
-            client.work("s", handle, log="log", concurrency=2, stop=stop)
+            client.work("s", handle, log="log", concurrency=2, lease=timedelta(hours=1), stop=stop)
         self.assertEqual((node.answers, node.answered_beside_pull), ([("a", pb.OUTCOME_RELEASE, 2)], False))
 
     def test_an_async_handler_is_refused_and_its_entry_is_not_done(self):

@@ -179,6 +179,7 @@ class Worker:
         self.slots.add(self._nodes.runtime.caller())
         task = None if self._blocks else asyncio.current_task()
         while lease := await self._leases.take():
+            self._may_have_room.set()  # the next Pull waits until enough of the last response is begun
             started_at = time.monotonic()
             lease.task = task
             answer, begun = await self._handle(lease, started_at + STALE_SECONDS)
