@@ -9,8 +9,9 @@ errcheck_version=v1.30.0
 errcheck_exclude=$PWD/.ci/errcheck-exclude.txt
 protoc_gen_go_grpc_version=v1.6.2
 
-# With -trimpath, clones in different folders share Go's build cache.
-export GOFLAGS=-trimpath
+# With -trimpath, clones in different folders share Go's build cache. The tag adds the longer
+# variants of tests to every go command: see docs/internals/testing.md.
+export GOFLAGS='-trimpath -tags=slow'
 
 # By default the race detector maps new shadow memory for each allocation over 64 KiB,
 # which makes a test of 8 MiB fragments seven times slower. This makes it reuse the memory.
@@ -83,13 +84,13 @@ check_source() {
 
   step staticcheck
   tool "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
-  staticcheck ./...
+  staticcheck -tags slow ./...
   (cd .ci/apicheck && staticcheck ./...)
-  in_example staticcheck .
+  in_example staticcheck -tags slow .
 
   step errcheck
-  check_errors ./...
-  in_example check_errors .
+  check_errors -tags slow ./...
+  in_example check_errors -tags slow .
 }
 
 # check_errors FLAG... PACKAGE... fails on an unchecked error. errcheck prints each line that has one, but

@@ -16,7 +16,7 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("seed", 0, "seed of the random commands; 0 takes a new one")
-	roundFlag = flag.Int("rounds", 0, "rounds of random commands; 0 takes 25, or 100 with -tags slow")
+	roundFlag = flag.Int("rounds", 0, "rounds of random commands; 0 takes 100 in the gate, and 25 outside it")
 )
 
 var (

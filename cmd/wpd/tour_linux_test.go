@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/dev/testenv"
 )
 
-// TestTourNode runs the single node of docs/start/tour.md. The full run has it at the size that is written there.
+// TestTourNode runs the single node of docs/start/tour.md. The gate runs it at the size that is written there.
 func TestTourNode(t *testing.T) {
 	t.Parallel()
 	script := tourScript(t, "## Run it",

@@ -200,7 +200,7 @@ func TestQuietRuns(t *testing.T) {
 	figures.Record(t, figures.QuietIdleMoves, all.space[idleMoves])
 }
 
-// stormSeeds are those of TestSimulation. Without -tags slow it is only the first, which has the most kinds of clients.
+// stormSeeds are those of TestSimulation. Outside the gate it is only the first, which has the most kinds of clients.
 func stormSeeds() []uint64 {
 	all := seeds(200)
 	if *seedFlag != 0 || *seedsFlag != 0 {

@@ -34,7 +34,7 @@ func TestSubscriptionsAtHandovers(t *testing.T) {
 	}
 }
 
-// handoverSeeds are those to run. A seed costs as much as several of a workload, so only two run by default.
+// handoverSeeds are those to run. A seed costs as much as several of a workload, so the gate has only two.
 func handoverSeeds() []uint64 {
 	all := workloadSeeds()
 	if *seedFlag != 0 || *seedsFlag != 0 || figures.ForTheRecord() || len(all) == 1 {

@@ -30,7 +30,7 @@ func eachData(t *testing.T, level uint64, test func(t *testing.T, data compat.Da
 }
 
 // isBrief reports whether a test ends once it has read and continued all of the data. The further steps read back
-// what the current code has written. Without -tags slow, they run only at the lowest and the highest released feature level.
+// what the current code has written. Outside the gate, they run only at the lowest and the highest released feature level.
 func isBrief(t *testing.T, data compat.Data) bool {
 	t.Helper()
 	releases := compat.Releases()

@@ -27,7 +27,7 @@ import (
 )
 
 // TestServer runs the current server on the released data. It checks the JSON output of
-// the commands, the HTTP routes and the types of the metrics. Without -tags slow, it leaves out a
+// the commands, the HTTP routes and the types of the metrics. Outside the gate, it leaves out a
 // release whose server promises nothing beyond the later ones.
 func TestServer(t *testing.T) {
 	t.Parallel()

@@ -17,7 +17,7 @@ func FullSize() bool {
 	if os.Getenv("WPD_FIGURES") != "" {
 		return true
 	}
-	return Full() && os.Getenv("WPD_TEST_SIZE") != "slow"
+	return Full() && os.Getenv("WPD_TEST_SIZE") != "gate"
 }
 
 // FullOnly skips the test outside the full run. The reason says why it is not a quick test.
@@ -28,8 +28,8 @@ func FullOnly(t testing.TB, reason string) {
 	}
 }
 
-// Slow leaves a longer variant of another test to the build tag slow and to the full run.
-// It is never for the only test of a behaviour.
+// Slow leaves a longer variant of another test to the gate, which sets the build tag slow, and to the
+// full run. It is never for the only test of a behaviour.
 func Slow(t testing.TB) {
 	t.Helper()
 	if !slow && !Full() {
@@ -56,11 +56,11 @@ func Cases[T any](some, all T) T {
 	return some
 }
 
-// Scale returns larger under the build tag slow and in the full run, and plain otherwise. It sizes a test that
+// Scale returns gate under the build tag slow and in the full run, and plain otherwise. It sizes a test that
 // plain "go test" runs with fewer seeds, rounds or bytes. Call it inside a test, as [Pick].
-func Scale[T any](plain, larger T) T {
+func Scale[T any](plain, gate T) T {
 	if slow || Full() {
-		return larger
+		return gate
 	}
 	return plain
 }

@@ -103,7 +103,7 @@ func (w *World) Must(c *fsmpb.Command) fsm.Result {
 }
 
 // prepare is Must for a command that tests repeat for each of many logs. A check of the state reads all logs, so
-// without -tags slow it is left to the next other command.
+// outside the gate it is left to the next other command.
 func (w *World) prepare(c *fsmpb.Command) fsm.Result {
 	w.t.Helper()
 	r, err := w.apply(context.Background(), c, testenv.Scale(false, true))
