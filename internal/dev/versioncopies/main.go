@@ -26,6 +26,7 @@ var files = []versionFile{
 	{"clients/python/pyproject.toml", regexp.MustCompile(`(?m)^(version = ")[^"]*`), 1},
 	{"clients/typescript/package.json", npmVersion, 1},
 	{"clients/typescript/package-lock.json", npmVersion, 2},
+	{"examples/chat/package-lock.json", npmVersion, 1},
 	{"examples/grpc/typescript/package-lock.json", npmVersion, 1},
 }
 

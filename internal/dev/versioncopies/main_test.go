@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,6 +26,26 @@ func TestCopiesAreCurrent(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, text, "%s is stale: run go generate ./internal/base/release", file.path)
 	}
+}
+
+// An example that links the library gets its version in the lock file.
+func TestEveryLockFileOfTheLibraryIsListed(t *testing.T) {
+	listed := map[string]bool{}
+	for _, file := range files {
+		listed[file.path] = true
+	}
+	root := os.DirFS("../../..")
+	require.NoError(t, fs.WalkDir(root, ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && (entry.Name() == "node_modules" || entry.Name() == ".git"):
+			return fs.SkipDir
+		case entry.Name() == "package-lock.json":
+			require.Equal(t, npmVersion.MatchString(read(t, versionFile{path: path})), listed[path], "is %s in the list of files?", path)
+		}
+		return nil
+	}))
 }
 
 // Python accepts fewer suffixes than Helm and npm do.
