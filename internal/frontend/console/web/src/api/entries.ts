@@ -24,13 +24,26 @@ export type Start =
   | { from: "READ_FROM_LSN" | "READ_FROM_LAST"; value: bigint }
   | { from: "READ_FROM_TIME"; timeMicros: bigint };
 
-export type ReadRequest = Start & { logId: string; where?: string; toLsn?: bigint; limit?: number; follow?: boolean };
+/** An LSN can be given out again, as after a recovery. With these, a node refuses a position that is no longer valid. */
+export interface Origin {
+  incarnation?: string | undefined;
+  history?: string | undefined;
+}
+
+export type ReadRequest = Start & {
+  logId: string;
+  where?: string;
+  toLsn?: bigint;
+  limit?: number;
+  follow?: boolean;
+  origin?: Origin | undefined;
+};
 
 export const countNames = ["scanned", "matched", "missingField", "notJson", "failed"] as const;
 export type Counts<T> = Record<(typeof countNames)[number], T>;
 
 /** The first response has no entries, and tells where the read starts. */
-export interface ReadResponse {
+export interface ReadResponse extends Origin {
   entries: Entry[];
   nextLsn: string;
   tailLsn: string;
@@ -48,9 +61,14 @@ export interface ReadResponse {
  */
 const asStored = { level: { allowStale: true }, strict: false };
 
-export function readEntries(request: ReadRequest, signal: AbortSignal): AsyncIterable<ReadResponse> {
+export function readEntries({ origin, ...request }: ReadRequest, signal: AbortSignal): AsyncIterable<ReadResponse> {
   const name = request.where ? "FilterService/FilterEntries" : "EntryService/ReadEntries";
-  return stream<ReadResponse>(`wpd.log.v1.${name}`, { ...request, ...asStored, where: request.where || undefined }, signal);
+  const level = { ...asStored.level, ...origin };
+  return stream<ReadResponse>(
+    `wpd.log.v1.${name}`,
+    { ...request, ...asStored, level, where: request.where || undefined },
+    signal,
+  );
 }
 
 /** Returns the LSN at which such a read ends. */

@@ -94,3 +94,26 @@ test("a follower ends with its closed log", async () => {
   await follow(read, last, { show: (page) => (last = page), wait });
   expect(lsns(last)).toEqual(upTo(10));
 });
+
+test("a follower names the origin of its position, also of one from the first page", async () => {
+  const stored: Read = async function* (request) {
+    for await (const response of fakeLog(20, 1)(request)) {
+      const last = response.entries.at(-1);
+      yield { ...response, incarnation: "1", history: last ? `up to ${BigInt(last.lsn) - base}` : "" };
+    }
+  };
+  const page = await readBackward(stored, base, base + 20n, ignore);
+  const origins: unknown[] = [];
+  const read: Read = async function* ({ origin }) {
+    origins.push(origin);
+    const at = { entries: [], nextLsn: String(base + 20n), tailLsn: "0", incarnation: "2" };
+    if (origins.length === 2) yield await Promise.resolve({ ...at, history: "later" });
+    yield { ...at, history: "", closed: origins.length === 3 };
+  };
+  await follow(read, page, { show: ignore, wait: () => Promise.resolve() });
+  expect(origins).toEqual([
+    { incarnation: "1", history: "up to 19" },
+    { incarnation: "2", history: "up to 19" },
+    { incarnation: "2", history: "later" },
+  ]);
+});

@@ -1,6 +1,14 @@
 // Reads a page of a log in either direction, or follows it. Memory and scan time are bounded.
 
-import { countNames, type Counts, type Entry, type ReadRequest, type ReadResponse, type Start } from "../../api/entries";
+import {
+  countNames,
+  type Counts,
+  type Entry,
+  type Origin,
+  type ReadRequest,
+  type ReadResponse,
+  type Start,
+} from "../../api/entries";
 import { isTemporary } from "../../api/errors";
 
 export const pageRows = 100;
@@ -15,6 +23,8 @@ export interface Page {
   entries: Entry[];
   from: bigint;
   to: bigint;
+  /** Of the position at the page's end, from which a live tail goes on. */
+  origin?: Origin | undefined;
   /** Of everything that was scanned, which may be more than the page covers. */
   counts: Counts<number>;
   warnings?: string[] | undefined;
@@ -22,7 +32,7 @@ export interface Page {
   timedOut?: boolean;
 }
 
-export type Read = (request: Start & Pick<ReadRequest, "toLsn" | "limit" | "follow">) => AsyncIterable<ReadResponse>;
+export type Read = (request: Start & Pick<ReadRequest, "toLsn" | "limit" | "follow" | "origin">) => AsyncIterable<ReadResponse>;
 
 export function emptyPage(at = 0n): Page {
   return { entries: [], from: at, to: at, counts: { scanned: 0, matched: 0, missingField: 0, notJson: 0, failed: 0 } };
@@ -39,6 +49,12 @@ function addScan({ counts, warnings }: Page, response: ReadResponse): Pick<Page,
   const larger = Number(response.counts?.scanned ?? 0) >= counts.scanned;
   return { counts: addCounts(counts, response.counts), warnings: larger ? response.warnings : warnings };
 }
+
+/** Not every response repeats the history. */
+const originAfter = ({ origin }: Page, { incarnation, history = "" }: ReadResponse): Origin => ({
+  incarnation,
+  history: history === "" ? origin?.history : history,
+});
 
 const weight = (entries: Entry[]) => entries.reduce((sum, entry) => sum + entry.data.length, 0);
 
@@ -86,11 +102,13 @@ export async function readBackward(read: Read, first: bigint, before: bigint, sh
 
     let range = emptyPage(from);
     for await (const response of read({ from: "READ_FROM_LSN", value: from, toLsn: page.from })) {
-      range = keepNewest({ ...range, entries: [...range.entries, ...response.entries], ...addScan(page, response) }, pageRows);
+      const entries = [...range.entries, ...response.entries];
+      range = keepNewest({ ...range, entries, origin: originAfter(range, response), ...addScan(page, response) }, pageRows);
     }
     // Compaction by key can leave millions of LSNs without an entry, and passing them costs nothing.
     most = range.entries.length === 0 && range.counts.scanned === page.counts.scanned ? Infinity : spanMax;
-    page = keepNewest({ ...range, to: before, entries: [...range.entries, ...page.entries] }, pageRows);
+    const origin = page.origin ?? range.origin;
+    page = keepNewest({ ...range, to: before, origin, entries: [...range.entries, ...page.entries] }, pageRows);
     show(page);
     if (page.from > from) break; // entries were dropped, so the page is full
   }
@@ -112,13 +130,12 @@ export async function follow(read: Read, page: Page, { show, wait }: Follower): 
   for (;;) {
     const base = page;
     try {
-      for await (const response of read({ from: "READ_FROM_LSN", value: page.to, follow: true })) {
+      for await (const response of read({ from: "READ_FROM_LSN", value: page.to, origin: page.origin, follow: true })) {
         const to = BigInt(response.nextLsn);
         const tail = BigInt(response.tailLsn);
-        page = keepNewest(
-          { from: page.from, to, entries: [...page.entries, ...response.entries], ...addScan(base, response) },
-          liveRows,
-        );
+        const entries = [...page.entries, ...response.entries];
+        const origin = originAfter(page, response);
+        page = keepNewest({ from: page.from, to, origin, entries, ...addScan(base, response) }, liveRows);
         show(page, tail > to ? tail - to : 0n);
         if (response.closed) return;
       }

@@ -126,6 +126,7 @@ function ReadError({ error, go }: { error: Error; go: (position: Params) => void
     <Notice tone="bad">
       {error.message}
       {hasReason(error, "TRIMMED") && button("Go to the first entry left", { from: "earliest" })}
+      {hasReason(error, "BEYOND_TAIL") && button("Go to the log's end", {})}
       {lost && button("Read before the loss", { before: lost.from })}
       {lost && button("Read after the loss", { from: lost.to })}
     </Notice>
