@@ -166,7 +166,7 @@ func (s *Service) Pull(ctx context.Context, r api.PullRequest) (pulled api.Pulle
 		repeatable: true, byWorker: true,
 		remote: func(ctx context.Context, at logservice.Subscriptions) (api.Pulled, error) {
 			for {
-				pulled, err := at.Pull(ctx, rest())
+				pulled, err := forwardPull(ctx, at, rest())
 				if err != nil || len(pulled.Deliveries) > 0 || pulled.Finished || !time.Now().Before(until) {
 					return pulled, err
 				}

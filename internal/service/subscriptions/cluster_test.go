@@ -95,3 +95,54 @@ func TestPullAtASilentNodeSwallowsNoDelivery(t *testing.T) {
 		require.Less(t, time.Since(began), api.DefaultLease)
 	})
 }
+
+func TestPullAtAStoppingNodeSwallowsNoDelivery(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		link := testcluster.Link{Delay: 10 * time.Millisecond}
+		c := testcluster.New(t, 3, testcluster.WithLinks(link, link))
+		const coordinator = 0
+		service := c.Dial(testcluster.ClientHost, coordinator).Service()
+		request := api.PullRequest{Ref: api.SubscriptionRef{Name: "s", Prefix: "job/"}, Lease: api.LeaseMax}
+		_, err := service.Pull(t.Context(), request)
+		require.NoError(t, err)
+		c.Await("the move of the shard", func() bool {
+			_, err := c.Node(coordinator).Node().MoveLog(t.Context(), shardOfS, c.Node(coordinator).Name)
+			return err == nil
+		})
+		request.Wait = 10 * time.Second
+
+		// Each round stops the node a little later in the pull that it forwards.
+		underWay := map[bool]int{}
+		for round := range 10 {
+			_, _, err := service.AppendIf(t.Context(), logservice.Conditional{
+				Name: fmt.Sprint("job/", round), Entries: []fragment.Entry{{}}, IfTail: 1, ID: "1", Create: &wpd.LogConfig{},
+			})
+			require.NoError(t, err)
+			stopping := 1
+			if c.Leader() == stopping { // a leader first hands over
+				stopping = 2
+			}
+			forwarder := c.Dial(testcluster.ClientHost, stopping).Service()
+			_, err = forwarder.Subscription(t.Context(), request.Ref) // this opens the connections
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+
+			var pulled api.Pulled
+			done := make(chan error, 1)
+			go func() {
+				var err error
+				pulled, err = forwarder.Pull(t.Context(), request)
+				done <- err
+			}()
+			time.Sleep(time.Duration(round) * link.Delay)
+			underWay[len(done) == 0]++
+			c.Stop(stopping)
+			require.NoError(t, <-done, "the client goes on at another node")
+			require.Len(t, pulled.Deliveries, 1, "round %d", round)
+			require.EqualValues(t, 1, pulled.Deliveries[0].Attempt)
+			c.Start(stopping)
+			c.AwaitReady()
+		}
+		require.Len(t, underWay, 2, "the stops must span the whole pull")
+	})
+}

@@ -1,6 +1,7 @@
 package subscriptions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/logservice"
 )
 
 // pullBytes is the size from which a response is full.
@@ -21,7 +23,36 @@ const (
 	forwardedFreshFor = 5 * time.Millisecond
 	// repeatPatience is how long entries wait for those repeats, before further calls are ended.
 	repeatPatience = 20 * time.Millisecond
+	// forwardedReplyTime is how long after its start a forwarded pull may have deliveries on their way.
+	forwardedReplyTime = 500 * time.Millisecond
 )
+
+// forwardPull makes one call to the coordinator. If this node ends it, as at a shutdown, the worker still waits for the
+// answer. So a young call may finish first: its entries may be leased already.
+func forwardPull(ctx context.Context, at logservice.Subscriptions, r api.PullRequest) (api.Pulled, error) {
+	if err := ctx.Err(); err != nil {
+		return api.Pulled{}, err
+	}
+	young := time.NewTimer(forwardedReplyTime)
+	defer young.Stop()
+	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() {
+		cause := context.Cause(ctx)
+		if errors.Is(cause, api.ErrClosed) || errors.Is(cause, api.ErrUnavailable) {
+			select {
+			case <-young.C:
+			case <-call.Done():
+			}
+		}
+		cancel(cause)
+	})()
+	pulled, err := at.Pull(call, r)
+	if err != nil {
+		err = cmp.Or(ctx.Err(), err) // the call has no deadline, and would report one as a cancellation
+	}
+	return pulled, err
+}
 
 // waiter is a call that waits for deliveries.
 type waiter struct {
