@@ -139,7 +139,13 @@ func (q *quiet) release(ctx context.Context) error {
 		return err
 	}
 	q.logf("release %s", log.Name())
-	return q.Node(q.Writer(log.Name())).Node().Logs().Release(ctx, log.ID())
+	// The log may have no writer any more, if its chain was replaced. Nodes that do not write it do nothing.
+	for _, i := range q.All() {
+		if err := q.Node(i).Node().Logs().Release(ctx, log.ID()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (q *quiet) collect(ctx context.Context) error {
