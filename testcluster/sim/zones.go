@@ -43,8 +43,9 @@ type zones struct {
 	claimed    atomic.Bool // by a fault; they take turns, because journals survive the loss of one member
 	metFence   sync.Map    // the names of the chains whose writer has tried the key of a fence
 
-	mu    sync.Mutex
-	inUse []*zone // by the nodes that start from now on
+	mu         sync.Mutex
+	inUse      []*zone   // by the nodes that start from now on
+	replacedAt time.Time // when one of them last got another bucket
 }
 
 // withZones returns a run in which the nodes have journal buckets. The seed decides how many.
@@ -101,7 +102,7 @@ func (zs *zones) openChains() map[fragment.Epoch][]fragment.JournalBucket {
 // canSpare reports whether every open chain is certain to be sealed without a zone. Its other members
 // must not have been emptied or replaced, and each needs a record of the chain to count as intact.
 func (zs *zones) canSpare(lost *zone) bool {
-	if zs.count == 1 || !zs.knowsAllChains() {
+	if zs.count == 1 || !zs.knowsAllChains() || zs.startsWithReplaced() {
 		return false
 	}
 	byID := make(map[string]*zone)
@@ -123,6 +124,23 @@ func (zs *zones) canSpare(lost *zone) bool {
 		}
 	}
 	return true
+}
+
+// startsWithReplaced reports whether an instance is still starting with a bucket that has been replaced since. It lacks
+// one member of the newer chains already.
+func (zs *zones) startsWithReplaced() bool {
+	d := zs.deployment
+	if d == nil {
+		return false
+	}
+	zs.mu.Lock()
+	replacedAt := zs.replacedAt
+	zs.mu.Unlock()
+	d.state.Lock()
+	defer d.state.Unlock()
+	return slices.ContainsFunc(d.hosts, func(h *host) bool {
+		return h.instance.works() && h.instance.up == nil && !h.instance.began.After(replacedAt)
+	})
 }
 
 // knowsAllChains reports whether the running nodes have the newest metadata.

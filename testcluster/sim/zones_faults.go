@@ -171,5 +171,6 @@ func (zs *zones) replaceLast(old *zone) bool {
 	zs.mu.Lock()
 	defer zs.mu.Unlock()
 	zs.inUse[zs.count-1] = newZone(zs.w, old.host, zs.w.seed)
+	zs.replacedAt = time.Now()
 	return true
 }
