@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -221,6 +222,32 @@ func TestStatelessFenceInCollectedKey(t *testing.T) {
 		<-old.Done()
 		require.NoError(t, old.Close())
 		require.NoError(t, late.Close())
+	})
+}
+
+// A create that is sent again can arrive after its record was collected.
+func TestStatelessRecordInCollectedKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		in := b.start()
+		in.collectAll(t)
+		var stray string
+		late := in.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: metalog.Prefix, Late: true, Count: 1, Match: func(op blobtest.Op) bool {
+			stray = cmp.Or(stray, op.Key)
+			return true
+		}})
+		in.put(t, "a", "1")
+		in.collectAll(t)
+		require.NotContains(t, b.mem.Keys(metalog.Prefix), stray)
+		late.Release()
+		require.Contains(t, b.mem.Keys(metalog.Prefix), stray)
+
+		in.collectAll(t)
+		require.NotContains(t, b.mem.Keys(metalog.Prefix), stray)
+		in.kill()
+		in = b.start()
+		require.Equal(t, []string{"1"}, in.get(t, "a"))
+		require.NoError(t, in.Close())
 	})
 }
 

@@ -145,6 +145,11 @@ func (r *records) checkCollected() error {
 		body, _ := r.Object(key)
 		return isFence(key, body)
 	})
+	for _, key := range left {
+		if id, _ := metalog.ParseKey(key); id.Index <= r.collected {
+			return fmt.Errorf("whole cycles have deleted records up to index %x, and left %v", r.collected, left)
+		}
+	}
 	if len(left) > recordsLeftMax {
 		return fmt.Errorf("whole cycles have left %d records beside the fences: %v", len(left), left)
 	}

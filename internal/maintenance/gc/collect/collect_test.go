@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
@@ -235,4 +236,45 @@ func TestSearchGoesOn(t *testing.T) {
 		require.Zero(t, again(), "the search has ended")
 		w.RequireWhole()
 	})
+}
+
+// A search finds records in collected keys. Its reads do not grow with the fences, of which each start leaves one.
+func TestSearchAmongFences(t *testing.T) {
+	const fences = 3 * collect.SearchRecords
+	w := chaintest.New(t)
+	for range fences + 2 {
+		w.Must(fsm.NewBeginCollection())
+	}
+	s := state(t, w)
+	record := func(index uint64, fence bool) string {
+		id := checkpoint.ID{Incarnation: s.Cluster().Incarnation, Index: index}
+		r := metalog.Record{Head: metalog.Head{ID: id, Fence: fence, Cluster: s.Cluster().ID}, Commands: [][]byte{{0}}}
+		w.Mem.Put(metalog.Key(id), r.Encode())
+		return metalog.Key(id)
+	}
+	oldest := record(1, false)
+	var stay []string
+	for i := range uint64(fences) {
+		stay = append(stay, record(2+i, true))
+	}
+	recent := record(s.AppliedIndex(), false)
+	stay = append(stay, record(s.AppliedIndex()+1, false))
+
+	var c collect.Collector
+	c.Resume(s)
+	reads := w.Faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: metalog.Prefix})
+	search := func() {
+		before := reads.Hits()
+		_, err := c.Sweep(t.Context(), w.Store, s, true, func(context.Context) error { return nil })
+		require.NoError(t, err)
+		require.LessOrEqual(t, reads.Hits()-before, collect.SearchRecords)
+	}
+	search()
+	require.NotContains(t, w.Mem.Keys(metalog.Prefix), recent)
+	require.Contains(t, w.Mem.Keys(metalog.Prefix), oldest)
+	for range 4 {
+		search()
+	}
+	require.Equal(t, stay, w.Mem.Keys(metalog.Prefix))
+	require.Equal(t, fences+2, reads.Hits(), "each one was read once")
 }

@@ -1,21 +1,21 @@
 package collect
 
 import (
-	"context"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/segment/checked"
 )
 
 const (
 	// searchEvery is the pause between two searches for strays: dead objects that no change of the
-	// metadata points to. Only a paused writer or a compactor that has failed leaves those.
+	// metadata points to. Only a paused writer, a late request or a compactor that has failed leaves those.
 	searchEvery = 24 * time.Hour
+	// searchRecords bounds the records of a stateless node that one step of a search reads.
+	searchRecords = 128
 	// pageKeys is how many keys one request of a listing returns on most stores.
 	pageKeys = 1000
 	// cachedMax bounds the ids in an indexCache. That is enough for a bucket that is searched often.
@@ -31,8 +31,8 @@ var searchKeys = 1 << 20
 type Collector struct {
 	Guard *Guard // nil: Sweep reads no replacements
 
-	cache indexCache
-	gaps  keySet // keys of gaps and seals that a state showed to be dead
+	cache     indexCache
+	permanent keySet // keys of gaps, seals and fences that a state showed to be dead
 
 	point checkpoint.ID                // the last state whose garbage was all deleted
 	swept map[fragment.Epoch]chainMark // in that state; nil: there is none
@@ -127,18 +127,6 @@ func (c *indexCache) putNeeded(ref fragment.IndexRef, ids []fragment.ObjectID) {
 func (c *indexCache) putParts(ref fragment.IndexRef, ids []checked.PartID) {
 	if _, known := c.parts[ref]; !known && c.admit(len(ids)) {
 		c.parts[ref] = ids
-	}
-}
-
-// noteGap remembers an object that Inspect has kept, if it is a gap or a seal: those stay for ever.
-// A damaged fragment may be restored, so it is looked at again, as is an object whose read fails.
-func (c *Collector) noteGap(ctx context.Context, store segment.Store, key string) {
-	b, _, err := store.ReadRange(ctx, key, 0, fragment.HeadLen)
-	if err != nil {
-		return
-	}
-	if h, err := fragment.DecodeHead(b); err == nil && (h.Kind == fragment.KindGap || h.Kind == fragment.KindSeal) {
-		c.gaps.add(key)
 	}
 }
 

@@ -1,5 +1,7 @@
 package collect
 
+const SearchRecords = searchRecords
+
 // SetSearchKeys changes searchKeys until restore is called.
 func SetSearchKeys(n int) (restore func()) {
 	old := searchKeys

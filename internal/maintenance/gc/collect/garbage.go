@@ -14,7 +14,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/wpd-io/wpd/cluster/metalog"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
@@ -106,21 +105,6 @@ func (f *finder) checkpoints() plan {
 	}
 }
 
-// recordsAfter is the plan for a stateless node's records, from those after a checkpoint up to the state.
-func (f *finder) recordsAfter(swept checkpoint.ID) plan {
-	next := checkpoint.Of(f.state)
-	next.Index++
-	judge := func(_ context.Context, key string) (Reason, error) {
-		if _, ok := metalog.ParseKey(key); ok {
-			return OldRecord, nil
-		}
-		return "", nil
-	}
-	return func(ctx context.Context, yield func(listing) bool) {
-		yield(listing{f.between(ctx, metalog.Prefix, metalog.Key(swept), metalog.Key(next)), judge})
-	}
-}
-
 // searchFrom is the plan for all chains. It moves s on, and stops between two chains after most keys.
 func (f *finder) searchFrom(s *search, most int) plan {
 	return func(ctx context.Context, yield func(listing) bool) {
@@ -191,7 +175,7 @@ func (f *finder) garbage(ctx context.Context, plans ...plan) iter.Seq2[Object, e
 func (f *finder) judgeAll(ctx context.Context, l listing, yield func(Object, error) bool) bool {
 	for key, err := range l.keys {
 		var why Reason
-		if err == nil && !f.gaps.has(key) {
+		if err == nil && !f.permanent.has(key) {
 			why, err = l.judge(ctx, key)
 		}
 		if err == nil && why == "" {

@@ -62,7 +62,7 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager 
 	f, at := c.finder(store, s), c.search
 	f.check = k
 	k.beginSearch()
-	strays, err := f.deleteAll(ctx, store, admit, f.searchFrom(&at, searchKeys))
+	strays, err := f.deleteAll(ctx, store, admit, f.searchFrom(&at, searchKeys), f.strayRecords())
 	if err == nil {
 		c.advance(at)
 	}
@@ -142,8 +142,8 @@ func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.
 				unread.note(o.Key, err)
 			}
 			if !deletable {
-				if size > 0 {
-					f.noteGap(sweeping, store, o.Key)
+				if isPermanent(o.Key, start) {
+					f.permanent.add(o.Key)
 				}
 				return nil
 			}
@@ -256,4 +256,15 @@ func mayDelete(cluster fragment.ClusterID, key string, start []byte) (bool, erro
 		err = checked.Parse(cluster, key).CheckHead(h)
 	}
 	return err == nil && h.Kind == fragment.KindFragment, err
+}
+
+// isPermanent reports whether an object with these first bytes is a gap, a seal or a fence: those stay for ever.
+// A damaged fragment may be restored, so it is looked at again, as is an object whose read has failed.
+func isPermanent(key string, start []byte) bool {
+	if strings.HasPrefix(key, metalog.Prefix) {
+		h, err := metalog.DecodeHead(key, start)
+		return err == nil && h.Fence
+	}
+	h, err := fragment.DecodeHead(start)
+	return err == nil && (h.Kind == fragment.KindGap || h.Kind == fragment.KindSeal)
 }

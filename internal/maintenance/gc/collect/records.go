@@ -1,0 +1,59 @@
+package collect
+
+import (
+	"context"
+	"iter"
+
+	"github.com/wpd-io/wpd/cluster/metalog"
+	"github.com/wpd-io/wpd/fsm/checkpoint"
+)
+
+// recordsAfter is the plan for a stateless node's records, from those after a checkpoint up to the state.
+func (f *finder) recordsAfter(swept checkpoint.ID) plan {
+	return func(ctx context.Context, yield func(listing) bool) {
+		yield(listing{f.recordKeys(ctx, swept), judgeRecord})
+	}
+}
+
+// strayRecords is the plan for records in collected keys. A create that was sent twice leaves one if the second
+// request is late, or its sender was paused.
+//
+// Only a read tells such a record from a fence, and each start leaves a fence for ever. So the plan has only the
+// newest keys that are not known as fences, and the next search goes further back.
+func (f *finder) strayRecords() plan {
+	return func(ctx context.Context, yield func(listing) bool) {
+		yield(listing{f.newestUnknown(f.recordKeys(ctx, checkpoint.ID{})), judgeRecord})
+	}
+}
+
+// newestUnknown yields the last searchRecords keys that the collector does not know to be permanent.
+func (f *finder) newestUnknown(keys iter.Seq2[string, error]) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		var newest []string
+		for key, err := range keys {
+			if err != nil {
+				yield("", err)
+				return
+			}
+			if !f.permanent.has(key) {
+				newest = append(newest, key)
+				newest = newest[max(len(newest)-searchRecords, 0):]
+			}
+		}
+		given(newest)(yield)
+	}
+}
+
+// recordKeys lists the records from those after a checkpoint up to the state.
+func (f *finder) recordKeys(ctx context.Context, after checkpoint.ID) iter.Seq2[string, error] {
+	next := checkpoint.Of(f.state)
+	next.Index++
+	return f.between(ctx, metalog.Prefix, metalog.Key(after), metalog.Key(next))
+}
+
+func judgeRecord(_ context.Context, key string) (Reason, error) {
+	if _, ok := metalog.ParseKey(key); ok {
+		return OldRecord, nil
+	}
+	return "", nil
+}
