@@ -229,6 +229,52 @@ func TestPrefixReadReportsOnlyUnreadDeletions(t *testing.T) {
 	})
 }
 
+// A reader is inside its first round while a log that it has not reached gets more entries, loses all, and is compacted.
+func TestPrefixReadReportsWhatIsGoneBeforeItHasCaughtUp(t *testing.T) {
+	for _, deleted := range []bool{false, true} {
+		for _, later := range []int{0, 1, 2 * fragment.DroppedSpansMax} {
+			t.Run(fmt.Sprint(deleted, later), func(t *testing.T) {
+				inPrefixGroup(t, func(g *group) {
+					a := g.node("a")
+					first, w := g.plainWriter(a, "p/first"), g.plainWriter(a, "p/x")
+					w.puts(1)
+					mark := a.bookmark()
+					first.puts(1)
+					w.puts(2)
+					request := api.PrefixRequest{Prefix: "p/", From: mark.position, AllowIncomplete: true, PageEndAfter: 1}
+					st, err := a.Service.Reads().ReadPrefix(g.Context(), request, 1, a.Service.Read)
+					require.NoError(g, err)
+					defer st.Close()
+					page, err := st.Next(g.Context())
+					require.NoError(g, err)
+					require.Len(g, page.Runs, 1)
+					st.Release()
+
+					w.puts(later)
+					end := fragment.LSN(len(w.all) + 1)
+					require.NoError(g, a.Trim(g.Context(), logservice.Trim{Log: w.id, Before: end}))
+					if deleted {
+						require.NoError(g, a.Delete(g.Context(), logservice.Delete{Log: w.id}))
+					}
+					g.collect()
+					g.collected(g.chains("a")[0].Epoch, 3)
+
+					page, err = st.Next(g.Context())
+					require.NoError(g, err)
+					require.True(g, page.CaughtUp)
+					if deleted {
+						require.Equal(g, []api.DeletedLog{{Name: "p/x", Log: w.id}}, page.DeletedLogs)
+						require.LessOrEqual(g, page.DeletedFrom[0], fragment.LSN(2), "the reader lacks LSN 2")
+					} else {
+						require.Len(g, page.Trimmed, 1)
+						require.Equal(g, end, page.Trimmed[0].To)
+					}
+				})
+			})
+		}
+	}
+}
+
 // The last extents of a log that has moved may all be empty, and a trim drops the earlier ones.
 func TestPrefixReadReportsTheDeletionOfALogThatHasMoved(t *testing.T) {
 	for moves := range 4 {

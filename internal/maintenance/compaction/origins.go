@@ -108,7 +108,10 @@ func (j *job) droppedSpans() (all []fragment.Dropped) {
 	for some := range slices.Chunk(keys, staysPerView) {
 		j.cfg.Meta.View(func(s *fsm.State) {
 			for _, k := range some {
-				for _, span := range spansToKeep(s, k.log, j.run.dropped[k]) {
+				if !canBeNamed(s, k.log) {
+					continue
+				}
+				for _, span := range j.run.dropped[k] {
 					all = append(all, fragment.Dropped{Log: k.log, Attachment: k.attachment, Span: span})
 				}
 			}
@@ -117,12 +120,11 @@ func (j *job) droppedSpans() (all []fragment.Dropped) {
 	return all
 }
 
-func spansToKeep(s *fsm.State, id fragment.LogID, spans []fragment.Span) []fragment.Span {
-	if l, exists := s.Log(id); exists && !fsm.Internal(l.Name) {
-		return spans
+// canBeNamed reports whether a user's log exists, or the metadata record its deletion.
+func canBeNamed(s *fsm.State, id fragment.LogID) bool {
+	if l, exists := s.Log(id); exists {
+		return !fsm.Internal(l.Name)
 	}
-	if _, recorded := fsm.Deleted(s, id); recorded { // a reader only asks whether it has had the last entry
-		return spans[len(spans)-1:]
-	}
-	return nil
+	_, recorded := fsm.Deleted(s, id)
+	return recorded
 }
