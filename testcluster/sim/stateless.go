@@ -254,6 +254,7 @@ func (d *deployment) audit() error {
 	defer cancel()
 	expect := testcluster.Expect{AcknowledgedMin: ackedMin/storms + d.result.Space[kafkaload.Produced]}
 	d.kill(d.current())
+	killed := time.Now() // the first collection of the next instance searches for strays
 	if !d.startLast(1) {
 		return nil // it has failed the run
 	}
@@ -264,7 +265,7 @@ func (d *deployment) audit() error {
 	if err := errors.Join(wholeCycle(ctx, last.up), wholeCycle(ctx, last.up)); err != nil {
 		return fmt.Errorf("the last cycles: %w", err)
 	}
-	if err := d.records.checkCollected(); err != nil {
+	if err := d.records.checkCollected(killed); err != nil {
 		return err
 	}
 	d.shutDown(last)

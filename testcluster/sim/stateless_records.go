@@ -23,9 +23,9 @@ const recordsLeftMax = 20
 type records struct {
 	*blobtest.Mem
 
-	mu        sync.Mutex // guards what follows; held while a record is created
-	taken     map[string]bool
-	fences    []fence // the true ones; boot n has made the n-th
+	mu        sync.Mutex           // guards what follows; held while a record is created
+	taken     map[string]time.Time // when each key was last created
+	fences    []fence              // the true ones; boot n has made the n-th
 	strays    map[string]bool
 	collected uint64 // the highest index that was deleted
 }
@@ -37,7 +37,7 @@ type fence struct {
 }
 
 func newRecords(bucket *blobtest.Mem) *records {
-	return &records{Mem: bucket, taken: make(map[string]bool), strays: make(map[string]bool)}
+	return &records{Mem: bucket, taken: make(map[string]time.Time), strays: make(map[string]bool)}
 }
 
 // Create implements blobstore.Raw.
@@ -51,14 +51,14 @@ func (r *records) Create(ctx context.Context, key string, parts [][]byte) error 
 	if err := r.Mem.Create(ctx, key, parts); err != nil {
 		return err
 	}
-	switch {
+	switch _, taken := r.taken[key]; {
 	case !isFence(key, parts...):
-	case r.taken[key]:
+	case taken:
 		r.strays[key] = true
 	default:
 		r.fences = append(r.fences, fence{key, id.Index, time.Now()})
 	}
-	r.taken[key] = true
+	r.taken[key] = time.Now()
 	return nil
 }
 
@@ -100,7 +100,8 @@ func (r *records) isFreed(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, there := r.Object(key)
-	return r.taken[key] && !there
+	_, taken := r.taken[key]
+	return taken && !there
 }
 
 func (r *records) isStray(key string) bool {
@@ -131,8 +132,9 @@ func (r *records) checkState(s *fsm.State) error {
 	return nil
 }
 
-// checkCollected checks that all true fences are left, and little else.
-func (r *records) checkCollected() error {
+// checkCollected checks that all true fences are left, and little else. A search for strays has begun since some time.
+// What a late request has created after that may wait for the next search.
+func (r *records) checkCollected(since time.Time) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	left := r.Keys(metalog.Prefix)
@@ -146,8 +148,8 @@ func (r *records) checkCollected() error {
 		return isFence(key, body)
 	})
 	for _, key := range left {
-		if id, _ := metalog.ParseKey(key); id.Index <= r.collected {
-			return fmt.Errorf("whole cycles have deleted records up to index %x, and left %v", r.collected, left)
+		if id, _ := metalog.ParseKey(key); id.Index <= r.collected && r.taken[key].Before(since) {
+			return fmt.Errorf("whole cycles have deleted records up to index %x, and left the stray %s", r.collected, key)
 		}
 	}
 	if len(left) > recordsLeftMax {
