@@ -278,3 +278,29 @@ func TestSearchAmongFences(t *testing.T) {
 	require.Equal(t, stay, w.Mem.Keys(metalog.Prefix))
 	require.Equal(t, fences+2, reads.Hits(), "each one was read once")
 }
+
+// A paused owner could commit in the key of a fence, so no change of one byte may make the collector delete it.
+func TestDamagedFenceStays(t *testing.T) {
+	w := chaintest.New(t)
+	s := state(t, w)
+	head := metalog.Head{ID: checkpoint.Of(s), Cluster: s.Cluster().ID}
+	key := metalog.Key(head.ID)
+	deletable := func(object []byte) bool {
+		w.Mem.Put(key, object)
+		_, deletable, err := collect.Inspect(t.Context(), w.Store, head.Cluster, key)
+		require.NoError(t, err)
+		return deletable
+	}
+	for _, size := range []int{200, 1 << 20} {
+		require.True(t, deletable((&metalog.Record{Head: head, Commands: [][]byte{make([]byte, size)}}).Encode()))
+	}
+	head.Fence = true
+	fence := (&metalog.Record{Head: head, Commands: [][]byte{make([]byte, 200)}}).Encode()
+	for i := range fence {
+		for change := range 256 {
+			damaged := bytes.Clone(fence)
+			damaged[i] ^= byte(change)
+			require.False(t, deletable(damaged), "byte %d is %d", i, damaged[i])
+		}
+	}
+}

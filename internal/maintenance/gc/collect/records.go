@@ -5,8 +5,12 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd/cluster/metalog"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/checkpoint"
 )
+
+// fenceBytesMax is far more than a fence has, which only registers a boot.
+const fenceBytesMax = 64 << 10
 
 // recordsAfter is the plan for a stateless node's records, from those after a checkpoint up to the state.
 func (f *finder) recordsAfter(swept checkpoint.ID) plan {
@@ -56,4 +60,16 @@ func judgeRecord(_ context.Context, key string) (Reason, error) {
 		return OldRecord, nil
 	}
 	return "", nil
+}
+
+// mayDeleteRecord is mayDelete for a record. Its head has no checksum of its own, so a record that is small enough to
+// be a fence must be intact as a whole.
+func mayDeleteRecord(cluster fragment.ClusterID, key string, start []byte, size int64) (bool, error) {
+	if size <= fenceBytesMax {
+		if _, err := metalog.Decode(key, start); err != nil {
+			return false, err
+		}
+	}
+	h, err := metalog.DecodeHead(key, start)
+	return err == nil && !h.Fence && h.Cluster == cluster, err
 }

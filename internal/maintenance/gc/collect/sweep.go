@@ -227,13 +227,16 @@ func Inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterI
 	return size, deletable, err
 }
 
-// inspect is Inspect, and also returns up to length bytes from the object's start.
+// inspect is Inspect, and also returns the object's first bytes: at least length, if it has so many.
 func inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string, length int64) (start []byte, size int64, deletable bool, err error) {
+	if strings.HasPrefix(key, metalog.Prefix) {
+		length = max(length, fenceBytesMax)
+	}
 	deletable, err = checked.Twice(func() (_ bool, err error) {
 		if start, size, err = store.ReadRange(ctx, key, 0, length); err != nil {
 			return false, errs.Object("read", key, err)
 		}
-		return mayDelete(cluster, key, start)
+		return mayDelete(cluster, key, start, size)
 	})
 	if checked.VerdictOf(err) == checked.Unanswered {
 		return nil, 0, false, err
@@ -243,10 +246,9 @@ func inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterI
 
 // mayDelete reports whether a dead object with these first bytes may be deleted. An error says that its header is
 // damaged, misplaced or newer.
-func mayDelete(cluster fragment.ClusterID, key string, start []byte) (bool, error) {
+func mayDelete(cluster fragment.ClusterID, key string, start []byte, size int64) (bool, error) {
 	if strings.HasPrefix(key, metalog.Prefix) {
-		h, err := metalog.DecodeHead(key, start[:min(len(start), fragment.HeadLen)])
-		return err == nil && !h.Fence && h.Cluster == cluster, err
+		return mayDeleteRecord(cluster, key, start, size)
 	}
 	if !strings.HasPrefix(key, fragment.ChainsPrefix()) {
 		return true, nil
