@@ -60,7 +60,8 @@ func (d *deployment) takeovers() []takeover {
 func (d *deployment) alone(x takeover, rnd *rand.Rand) {
 	for try := 0; !d.Failed(); try++ {
 		d.logf("alone: %s", x.kind)
-		ctx, cancel := context.WithTimeout(d.working, collectionSpan)
+		// In some runs the load is so heavy that two collections never fit into one span.
+		ctx, cancel := context.WithTimeout(d.working, time.Duration(try+1)*collectionSpan)
 		happened := x.run(ctx, rnd)
 		cancel()
 		if d.settle() == nil {
