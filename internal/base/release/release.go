@@ -6,7 +6,7 @@ package release
 
 // Number is the version of this source. Between two releases it is the next one's, followed by "-dev".
 // After a change, run go generate here, which copies it into the Helm chart and the client libraries.
-const Number = "0.9.0-dev"
+const Number = "0.9.0"
 
 // Version is Number as the program and the nodes report it.
 const Version = "v" + Number
